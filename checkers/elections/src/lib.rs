@@ -5,8 +5,7 @@
 //! [`Judge`] processes events while they are recorded and reports violations immediately.
 //!
 //! **Proof.** A verdict is invalid only if the recorded events prove an error of the system. A *hazard* is harmful
-//! behaviour that the system does not promise to prevent. A verdict with hazards but without violations is valid. If
-//! the evidence is insufficient, the verdict is unknown.
+//! behaviour that the system does not promise to prevent. If the evidence is insufficient, the verdict is unknown.
 //!
 //! Checkers rely on three assumptions:
 //! - Candidates report correctly whether they believe that they lead.

@@ -1,5 +1,6 @@
 //! Defines the command line: commands, flags and their help texts.
 use crate::backends::EnvironmentArgs;
+use crate::exit::FailOn;
 use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
@@ -16,8 +17,8 @@ const STYLES: Styles = Styles::styled()
     .placeholder(AnsiColor::Cyan.on_default());
 
 const RUN_HELP: &str = "Exit codes:
-  0    all promises held
-  1    a promise was violated
+  0    valid, or valid with hazards: all promises held
+  1    invalid: a promise was violated; or the run has a result that --fail-on lists
   2    usage error, invalid plan, or a required program is not installed
   3    unknown: the history contains too little information for a verdict
   4    the harness or a host failed
@@ -35,10 +36,10 @@ Examples:
 const MATRIX_HELP: &str = "Exit codes (if several codes apply, the first one in this list is used):
   2    usage error, or a run is impossible on this machine; no run was started
   130  interrupted; all faults were healed; use --continue to start the remaining runs
-  1    a run violated a promise
+  1    a run violated a promise, or has a result that --fail-on lists
   4    a run failed or exceeded its time limit
   3    a run has an unknown verdict, or all runs were skipped
-  0    all completed runs are valid
+  0    all completed runs are valid, or valid with hazards
 
 Examples:
   splitbrain matrix --systems raft --env sim --seeds 10
@@ -204,6 +205,8 @@ pub struct RunArgs {
     /// Heal all faults and end the run when this event occurs; the only possible value is `violation`
     #[arg(long, value_name = "EVENT")]
     pub stop_on: Option<StopOn>,
+    #[command(flatten)]
+    pub fail_on: FailOn,
     /// (internal) Kind of fault that the harness does not inject: block, kill, pause, shape, clock or disk; tests use
     /// this flag to check that the harness detects faults without effect
     #[arg(long, hide = true)]
@@ -251,11 +254,14 @@ pub struct MatrixArgs {
     /// the skipped runs
     #[arg(long)]
     pub skip_missing: bool,
+    #[command(flatten)]
+    pub fail_on: FailOn,
     /// Folder in which runs are stored
     #[arg(long, value_name = "DIR", default_value = "store")]
     pub store: PathBuf,
     /// Continue the interrupted matrix in this folder; finished runs are not repeated
     #[arg(long = "continue", id = "resume", value_name = "DIR", conflicts_with_all = [
+        "fail_on",
         "systems", "faults", "workloads", "seeds", "seed", "env", "time_limit", "options", "skip_missing", "store",
         "rest",
     ])]
@@ -321,6 +327,8 @@ pub struct CheckArgs {
     /// Check a run while it is being recorded, and print each violation immediately
     #[arg(long, conflicts_with_all = ["model", "json"])]
     pub follow: bool,
+    #[command(flatten)]
+    pub fail_on: FailOn,
     /// Check the operations against this model instead of the system's promises, see `list models`
     #[arg(long, value_parser = str::parse::<ModelKind>)]
     pub model: Option<ModelKind>,

@@ -1,5 +1,6 @@
 //! Defines the exit codes of the program, and the error type of its commands.
-use splitbrain_core::Validity;
+use serde::{Deserialize, Serialize};
+use splitbrain_core::{Severity, Validity};
 use splitbrain_runner::run_store::OpenError;
 use std::process::ExitCode;
 
@@ -17,9 +18,49 @@ pub const INTERRUPTED: u8 = 130;
 /// Converts the verdict of a run to an exit code.
 pub fn from_validity(validity: Validity) -> u8 {
     match validity {
-        Validity::Valid => 0,
+        Validity::Valid | Validity::ValidWithHazards => 0,
         Validity::Invalid => PROMISE_VIOLATED,
         Validity::Unknown => UNKNOWN_VERDICT,
+    }
+}
+
+/// Result that `--fail-on` can select.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum FailingResult {
+    Violation,
+    Hazard,
+    Unknown,
+}
+
+// The flag `--fail-on`, which several commands share.
+#[derive(Clone, Debug, Default, PartialEq, clap::Args, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FailOn {
+    /// Results that cause exit code 1, comma separated; a violation always causes exit code 1
+    #[arg(long, value_delimiter = ',', value_name = "RESULT,...", default_value = "violation")]
+    fail_on: Vec<FailingResult>,
+}
+
+impl FailOn {
+    /// Returns the exit code for the results of several checkers or runs. An empty list of results counts as unknown.
+    pub fn exit_code(&self, results: &[Validity]) -> u8 {
+        let worst = results.iter().copied().max().unwrap_or(Validity::Unknown);
+        let hazard = results.contains(&Validity::ValidWithHazards) && self.fail_on.contains(&FailingResult::Hazard);
+        let unknown = worst == Validity::Unknown && self.fail_on.contains(&FailingResult::Unknown);
+        if hazard || unknown {
+            PROMISE_VIOLATED
+        } else {
+            from_validity(worst)
+        }
+    }
+
+    /// Returns the lowest severity of an anomaly that causes exit code 1.
+    pub fn min_severity(&self) -> Severity {
+        match self.fail_on.contains(&FailingResult::Hazard) {
+            true => Severity::Hazard,
+            false => Severity::Violation,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! Operations on different keys are checked in parallel. If a check exceeds its time limit or its memory limit, the
 //! verdict is unknown.
 use crate::args::{CheckArgs, ConvertArgs, FormatChoice};
-use crate::exit::{self, Failure};
+use crate::exit::Failure;
 use crate::output::{print, print_json};
 use serde_json::{Value as Json, json};
 use splitbrain_core::Validity;
@@ -54,7 +54,7 @@ pub fn check_with_model(args: &CheckArgs, kind: ModelKind) -> Result<ExitCode, F
         let all = json!({"validity": worst, "files": files});
         print_json(&all)?;
     }
-    Ok(ExitCode::from(exit::from_validity(worst)))
+    Ok(ExitCode::from(args.fail_on.exit_code(&[worst])))
 }
 
 fn validity(validity: models::Validity) -> Validity {

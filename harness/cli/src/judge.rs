@@ -1,6 +1,6 @@
 //! Implements `splitbrain check` and `splitbrain report`, which read stored histories and require no hosts.
 use crate::args::{CheckArgs, ReportArgs};
-use crate::exit::{self, Failure};
+use crate::exit::{FailOn, Failure};
 use crate::follow::follow_run;
 use crate::output::{print, print_json, to_json};
 use crate::{foreign, plan_file};
@@ -84,15 +84,22 @@ pub fn html_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) 
 }
 
 /// Creates the JUnit report of a history.
-pub fn junit(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> Result<String, String> {
-    splitbrain_report::junit(&report_run(history, verdicts, &replay(history, run), &title(history)))
-        .map_err(|e| format!("failed to write JUnit XML: {e}"))
+pub fn junit(history: &History, verdicts: &[Verdict], run: Option<&Path>, fail_on: &FailOn) -> String {
+    let (replay, title) = (replay(history, run), title(history));
+    splitbrain_report::junit(&report_run(history, verdicts, &replay, &title), fail_on.min_severity())
 }
 
-/// Formats the verdicts as a table for the terminal.
-pub fn terminal_table(verdicts: &[Verdict]) -> String {
+/// Formats the result of a run for the terminal.
+pub fn terminal_text(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
     let color = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
-    splitbrain_report::verdict_table(verdicts, color)
+    let report = run.map(|run| run.join("report.html")).filter(|file| file.is_file());
+    let report = report.map(|file| file.display().to_string());
+    let (replay, title) = (replay(history, run), title(history));
+    splitbrain_report::terminal_text(
+        &report_run(history, verdicts, &replay, &title),
+        report.as_deref(),
+        color,
+    )
 }
 
 /// Runs `splitbrain check`.
@@ -100,7 +107,7 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
     if let Some(kind) = args.model {
         return foreign::check_with_model(args, kind);
     }
-    let mut worst = Validity::Valid;
+    let mut results = Vec::new();
     let mut outcomes = Vec::new();
     for path in &args.paths {
         let (history, verdicts) = if args.follow {
@@ -111,7 +118,7 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
             (history, verdicts)
         };
         let outcome = Outcome::new(&history, &verdicts, run_folder(path).as_deref());
-        worst = worst.max(outcome.validity);
+        results.extend(verdicts.iter().map(|verdict| verdict.validity));
         if args.json {
             outcomes.push(serde_json::to_value(&outcome).expect("serialization to JSON cannot fail"));
             continue;
@@ -119,14 +126,14 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
         if args.paths.len() > 1 {
             print(&format!("{}\n", path.display()))?;
         }
-        print(&as_text(&outcome))?;
+        print(&as_text(&history, &outcome))?;
     }
     match outcomes.as_slice() {
         [] => {}
         [one] => print_json(one)?,
         all => print_json(&all)?,
     }
-    Ok(ExitCode::from(exit::from_validity(worst)))
+    Ok(ExitCode::from(args.fail_on.exit_code(&results)))
 }
 
 /// Runs `splitbrain report`.
@@ -181,7 +188,7 @@ fn report_run<'a>(
     }
 }
 
-fn as_text(outcome: &Outcome) -> String {
+fn as_text(history: &History, outcome: &Outcome) -> String {
     let mut text = String::new();
     if !outcome.complete {
         let torn = match outcome.partial_line_bytes {
@@ -193,6 +200,5 @@ fn as_text(outcome: &Outcome) -> String {
             n = outcome.events
         );
     }
-    let (sentence, replay) = (&outcome.summary, &outcome.replay_command);
-    text + &format!("{}\n{sentence}\n\nreplay: {replay}\n", terminal_table(outcome.verdicts))
+    text + &terminal_text(history, outcome.verdicts, outcome.run_dir.as_deref())
 }

@@ -180,23 +180,14 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
     let files = [
         dir.write("verdicts.json", &outcome.to_json()),
         dir.write("report.html", &judge::html_report(&history, &verdicts, run)),
-        judge::junit(&history, &verdicts, run).and_then(|xml| dir.write("junit.xml", &xml)),
+        dir.write("junit.xml", &judge::junit(&history, &verdicts, run, &args.fail_on)),
         dir.compress_history(),
     ];
     failures.extend(files.into_iter().filter_map(Result::err));
     if args.json {
         print(&outcome.to_json())?;
     } else {
-        let report = dir.file_path("report.html");
-        let report = match report.is_file() {
-            true => report.display().to_string(),
-            false => "not written".to_string(),
-        };
-        let (sentence, replay) = (&outcome.summary, &outcome.replay_command);
-        let table = judge::terminal_table(&verdicts);
-        print(&format!(
-            "\n{table}\n{sentence}\n\nreport: {report}\nreplay: {replay}\n"
-        ))?;
+        print(&format!("\n{}", judge::terminal_text(&history, &verdicts, run)))?;
     }
     // After a violation, the exit code is 1, even if the run also failed for another reason.
     let invalid = verdict::worst_validity(&verdicts) == Validity::Invalid;
@@ -208,8 +199,9 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             code
         });
     }
+    let results: Vec<Validity> = verdicts.iter().map(|verdict| verdict.validity).collect();
     Ok(match ended {
         RunOutcome::Interrupted if !invalid => ExitCode::from(exit::INTERRUPTED),
-        _ => ExitCode::from(exit::from_validity(outcome.validity)),
+        _ => ExitCode::from(args.fail_on.exit_code(&results)),
     })
 }

@@ -120,7 +120,7 @@ fn all_cells_run_and_are_reported() {
             junit.matches("<testsuite ").count(),
             junit.matches("<testcase ").count()
         ),
-        (3, 9),
+        (1, 9),
         "{junit}"
     );
     all_gone(&dir);

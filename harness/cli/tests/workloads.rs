@@ -86,7 +86,7 @@ fn without_fencing_ids_and_jobs_repeat() {
     let old_leaders = "--unfenced --rate 100 --targets leader --faults partition,pause -o check-quorum=false";
     for (workload, checker) in [("sequence", "unique-ids"), ("jobs", "exactly-once")] {
         let (seed, verdict) = found(&format!("--workload {workload} {old_leaders}"), checker);
-        assert_eq!(verdict["validity"], "valid", "it is a hazard");
+        assert_eq!(verdict["validity"], "valid with hazards");
         assert_eq!(verdict["anomalies"][0]["severity"], "hazard");
         let bench = Bench::new();
         let fenced = old_leaders.replace("--unfenced ", "");

@@ -4,14 +4,16 @@ use crate::promise::{Guarantee, Severity};
 use crate::time::Nanos;
 use serde::{Deserialize, Serialize};
 
-/// Result of a checker. The result of a run is the worst result of all checkers. Invalid is worse than unknown, and
-/// unknown is worse than valid.
+/// Result of a checker, ordered from best to worst. The result of a run is the worst result of all checkers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Validity {
-    /// The history contains enough evidence, and no promise was broken.
+    /// The history contains enough evidence, and no anomaly.
     #[default]
     Valid,
+    /// No promise was broken, but the history contains a hazard.
+    #[serde(rename = "valid with hazards")]
+    ValidWithHazards,
     /// The history contains too little evidence, or the checker reached its time or memory limit.
     Unknown,
     /// A promise was broken.
@@ -57,7 +59,7 @@ pub struct Measurement {
 pub struct Verdict {
     /// Name of the checker, such as `leader-per-epoch`.
     pub checker: String,
-    /// Result of the checker. A verdict is also valid if it contains hazards but no violation.
+    /// Result of the checker.
     pub validity: Validity,
     /// Summary of the verdict in one sentence. If the verdict is unknown, the summary states the reason.
     pub summary: String,
@@ -77,13 +79,16 @@ impl Verdict {
     /// Maximum number of anomalies in a verdict.
     pub const MAX_ANOMALIES: usize = 20;
 
-    /// Creates a verdict. The verdict is invalid if at least one anomaly is a violation.
+    /// Creates a verdict. The most severe anomaly determines the result.
     pub fn new(checker: &str, summary: String, mut anomalies: Vec<Anomaly>) -> Verdict {
         anomalies.sort_by_key(|a| (std::cmp::Reverse(a.severity), a.from));
         let total = anomalies.len() as u64;
-        let broken = anomalies.iter().any(|a| a.severity == Severity::Violation);
         anomalies.truncate(Verdict::MAX_ANOMALIES);
-        let validity = if broken { Validity::Invalid } else { Validity::Valid };
+        let validity = match anomalies.first().map(|anomaly| anomaly.severity) {
+            Some(Severity::Violation) => Validity::Invalid,
+            Some(Severity::Hazard) => Validity::ValidWithHazards,
+            None => Validity::Valid,
+        };
         Verdict {
             checker: checker.to_string(),
             validity,

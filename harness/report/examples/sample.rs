@@ -5,9 +5,9 @@
 mod synthetic;
 
 use splitbrain_core::Nanos;
-use splitbrain_report::{Run, html, junit, verdict_table};
+use splitbrain_report::{Run, html, junit, terminal_text};
 
-fn main() -> anyhow::Result<()> {
+fn main() -> Result<(), Box<dyn std::error::Error>> {
     let path = std::env::args().nth(1).unwrap_or_else(|| "report.html".into());
     let every: Nanos = std::env::args().nth(2).as_deref().unwrap_or("60ms").parse()?;
     let made = synthetic::run(every);
@@ -20,7 +20,7 @@ fn main() -> anyhow::Result<()> {
         partial_line_bytes: 0,
     };
     std::fs::write(&path, html(&run))?;
-    println!("{}", verdict_table(run.verdicts, true));
-    println!("{}", junit(&run)?);
+    println!("{}", terminal_text(&run, None, true));
+    println!("{}", junit(&run, splitbrain_core::Severity::Violation));
     Ok(())
 }

@@ -1,86 +1,121 @@
 //! Creates the JUnit report of a run. The report has one test suite, with one test case per checker.
 //!
-//! A violation is reported as a `failure`. An unknown verdict is reported as an `error`, because many CI services show
-//! skipped tests as passed. The output of a test case lists the hazards, but hazards do not make the test case fail.
-use crate::verdict_text;
-use crate::{Run, text};
-use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
+//! A violation is a `failure`. An unknown verdict is an `error`, because many CI services show skipped tests as passed.
+//! A hazard is a `failure` only if the user requests it. The output of each test case starts with its verdict.
+//!
+//! The file conforms to the schemas of Jenkins (`junit-10.xsd`) and Maven Surefire. Surefire requires a single
+//! `testsuite` as the root element.
+use crate::text::{self, show_hidden_chars};
+use crate::{Run, verdict_text};
+use maud::{PreEscaped, html};
 use splitbrain_core::{Severity, Validity, Verdict};
 use std::fmt::Write;
-use std::time::Duration;
 
-/// Converts a run to JUnit XML. Returns an error only if the XML cannot be written.
-pub fn junit(run: &Run) -> anyhow::Result<String> {
-    let plan = &run.header.plan;
-    let mut suite = TestSuite::new(text::show_hidden_chars(run.title));
-    let property = |name: &str, value: &str| Property::new(name, text::show_hidden_chars(value));
-    suite.properties.extend([
-        property("seed", &run.header.seed.to_string()),
-        property("system", &plan.system),
-        property("environment", &plan.environment.to_string()),
-        property("replay", run.replay_command),
-    ]);
-    if let Some(mutant) = &plan.mutant {
-        suite.properties.push(property("mutant", mutant));
-    }
-    if run.partial_line_bytes > 0 {
-        suite
-            .properties
-            .push(property("torn-bytes", &run.partial_line_bytes.to_string()));
-    }
-    let end = run.events.last().map_or(0, |e| e.time.0);
-    suite.set_time(Duration::from_nanos(end));
-    for verdict in run.verdicts {
-        suite.add_test_case(case(run, verdict));
-    }
-    let mut report = Report::new("splitbrain");
-    report.add_test_suite(suite);
-    Ok(report.to_string()?)
+/// Result of a test case. The text of a failure or an error is its `type` attribute.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CaseStatus {
+    Passed,
+    Failure(&'static str),
+    Error(&'static str),
+    Skipped,
 }
 
-fn case(run: &Run, verdict: &Verdict) -> TestCase {
-    let mut status = match verdict.validity {
-        Validity::Valid => TestCaseStatus::success(),
-        Validity::Invalid => TestCaseStatus::non_success(NonSuccessKind::Failure),
-        Validity::Unknown => TestCaseStatus::non_success(NonSuccessKind::Error),
-    };
-    let summary = text::show_hidden_chars(&verdict.summary);
-    match verdict.validity {
-        Validity::Valid => {}
-        Validity::Invalid => {
-            let violations = anomalies(verdict, Severity::Violation);
-            status.set_message(summary.as_ref()).set_type("violation");
-            status.set_description(format!(
-                "{violations}replay: {command}\n",
-                command = text::show_hidden_chars(run.replay_command)
-            ));
-        }
-        Validity::Unknown => {
-            status.set_message(summary.as_ref()).set_type("unknown");
-            status.set_description(format!(
-                "unknown: {summary}\nreplay: {command}\n",
-                command = text::show_hidden_chars(run.replay_command)
-            ));
+impl CaseStatus {
+    /// Anomalies that are less severe than `fail_on` do not make the test case fail.
+    pub fn from_validity(validity: Validity, fail_on: Severity) -> CaseStatus {
+        match validity {
+            Validity::ValidWithHazards if fail_on == Severity::Hazard => CaseStatus::Failure("hazard"),
+            Validity::Valid | Validity::ValidWithHazards => CaseStatus::Passed,
+            Validity::Unknown => CaseStatus::Error("unknown"),
+            Validity::Invalid => CaseStatus::Failure("violation"),
         }
     }
-    let mut case = TestCase::new(text::show_hidden_chars(&verdict.checker), status);
-    case.set_classname(format!(
-        "splitbrain.{}",
-        text::show_hidden_chars(&run.header.plan.system)
-    ));
-    let mut out = format!("{summary}\n");
+}
+
+/// One test case of a JUnit file.
+pub(crate) struct TestCase {
+    pub name: String,
+    pub class: String,
+    pub seconds: f64,
+    pub status: CaseStatus,
+    /// Summary in one line.
+    pub message: String,
+    /// Details of the result. The text may contain newlines, but no other control characters.
+    pub output: String,
+}
+
+/// Formats a test suite as an XML document.
+pub(crate) fn suite_xml(name: &str, seconds: f64, properties: &[(&str, &str)], cases: &[TestCase]) -> String {
+    let count = |pick: fn(CaseStatus) -> bool| cases.iter().filter(|case| pick(case.status)).count();
+    let failures = count(|status| matches!(status, CaseStatus::Failure(_)));
+    let errors = count(|status| matches!(status, CaseStatus::Error(_)));
+    let skipped = count(|status| status == CaseStatus::Skipped);
+    let xml = html! {
+        (PreEscaped("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n"))
+        testsuite name=(show_hidden_chars(name)) tests=(cases.len()) skipped=(skipped) failures=(failures)
+            errors=(errors) time=(format!("{seconds:.3}")) {
+            "\n"
+            properties { @for (name, value) in properties { property name=(name) value=(show_hidden_chars(value)) {} } }
+            "\n"
+            @for case in cases {
+                @let message = show_hidden_chars(&case.message);
+                testcase name=(show_hidden_chars(&case.name)) classname=(show_hidden_chars(&case.class))
+                    time=(format!("{:.3}", case.seconds)) {
+                    @match case.status {
+                        CaseStatus::Passed => {},
+                        CaseStatus::Failure(kind) => failure message=(message) type=(kind) { (case.output) },
+                        CaseStatus::Error(kind) => error message=(message) type=(kind) { (case.output) },
+                        CaseStatus::Skipped => skipped message=(message) {},
+                    }
+                    system-out { (case.output) }
+                }
+                "\n"
+            }
+        }
+        "\n"
+    };
+    xml.into_string()
+}
+
+/// Converts a run to JUnit XML. `fail_on` is the lowest severity of an anomaly that makes a test case fail.
+pub fn junit(run: &Run, fail_on: Severity) -> String {
+    let plan = &run.header.plan;
+    let (seed, torn) = (run.header.seed.to_string(), run.partial_line_bytes.to_string());
+    let validity = splitbrain_core::verdict::worst_validity(run.verdicts);
+    let mut properties = vec![
+        ("verdict", verdict_text::validity_name(validity)),
+        ("seed", &seed),
+        ("system", &plan.system),
+        ("environment", plan.environment.name()),
+        ("replay", run.replay_command),
+    ];
+    properties.extend(plan.mutant.as_deref().map(|mutant| ("mutant", mutant)));
+    properties.extend((run.partial_line_bytes > 0).then_some(("torn-bytes", torn.as_str())));
+    let cases: Vec<TestCase> = run.verdicts.iter().map(|verdict| case(run, verdict, fail_on)).collect();
+    let seconds = run.events.last().map_or(0.0, |event| event.time.as_secs_f64());
+    suite_xml(run.title, seconds, &properties, &cases)
+}
+
+fn case(run: &Run, verdict: &Verdict, fail_on: Severity) -> TestCase {
+    let validity = verdict_text::validity_name(verdict.validity);
+    let mut output = format!("{validity}: {}\n", show_hidden_chars(&verdict.summary));
+    output += &anomalies(verdict, Severity::Violation);
+    output += &anomalies(verdict, Severity::Hazard);
     for figure in &verdict.measurements {
         let value = text::format_measurement(figure.value, &figure.unit);
-        let _ = writeln!(
-            out,
-            "{}: {}",
-            text::show_hidden_chars(&figure.name),
-            text::show_hidden_chars(&value)
-        );
+        let _ = writeln!(output, "{}", show_hidden_chars(&format!("{}: {value}", figure.name)));
     }
-    out.push_str(&anomalies(verdict, Severity::Hazard));
-    case.set_system_out(out);
-    case
+    if verdict.validity != Validity::Valid {
+        let _ = writeln!(output, "replay: {}", show_hidden_chars(run.replay_command));
+    }
+    TestCase {
+        name: verdict.checker.clone(),
+        class: format!("splitbrain.{}", run.header.plan.system),
+        seconds: 0.0,
+        status: CaseStatus::from_validity(verdict.validity, fail_on),
+        message: verdict.summary.clone(),
+        output,
+    }
 }
 
 fn anomalies(verdict: &Verdict, severity: Severity) -> String {
@@ -91,10 +126,10 @@ fn anomalies(verdict: &Verdict, severity: Severity) -> String {
             out,
             "{word} of {}: {}",
             anomaly.guarantee.name(),
-            text::show_hidden_chars(&anomaly.title)
+            show_hidden_chars(&anomaly.title)
         );
         for line in &anomaly.explanation {
-            let _ = writeln!(out, "  {}", text::show_hidden_chars(line));
+            let _ = writeln!(out, "  {}", show_hidden_chars(line));
         }
     }
     let kept = verdict.anomalies.iter().filter(|a| a.severity == severity).count() as u64;

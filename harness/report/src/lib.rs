@@ -4,7 +4,7 @@
 //!
 //! - [`html`] creates one self-contained page. The content security policy of the page forbids all network access.
 //! - [`junit`] creates a JUnit file, which CI services can show.
-//! - [`verdict_table`] and [`run_summary`] format the verdicts as text for a terminal.
+//! - [`terminal_text`] and [`run_summary`] format the verdicts as text for a terminal.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
 //! - [`timeline`] computes the time intervals that the drawings show, for example the duration of each fault.
 //!
@@ -19,6 +19,7 @@ mod junit;
 pub mod matrix;
 mod page;
 mod table;
+mod terminal;
 pub mod text;
 pub mod timeline;
 mod verdict_text;
@@ -29,7 +30,7 @@ mod synthetic;
 
 pub use junit::junit;
 pub use page::html;
-pub use table::verdict_table;
+pub use terminal::terminal_text;
 pub use verdict_text::{anomaly_count, run_summary};
 
 use splitbrain_core::{Event, Header, Verdict};

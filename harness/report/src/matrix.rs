@@ -34,12 +34,13 @@ pub enum CellResult {
 
 impl CellResult {
     /// All results, from worst to best.
-    pub const ALL: [CellResult; 6] = [
+    pub const ALL: [CellResult; 7] = [
         CellResult::Judged(Validity::Invalid),
         CellResult::Failed,
         CellResult::Judged(Validity::Unknown),
         CellResult::NotRun,
         CellResult::Skipped,
+        CellResult::Judged(Validity::ValidWithHazards),
         CellResult::Judged(Validity::Valid),
     ];
 

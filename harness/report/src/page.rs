@@ -5,7 +5,7 @@
 //! policy also forbids inline `style` attributes, so colours are CSS classes.
 //!
 //! Only the interactive timeline needs the script. All other parts of the page are text and SVG.
-mod anomalies;
+pub(crate) mod anomalies;
 mod charts;
 mod interactive;
 mod svg;
@@ -98,8 +98,9 @@ fn head(run: &Run) -> Markup {
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="referrer" content="no-referrer";
-            title { (verdict_text::validity_symbol(worst_validity(run.verdicts))) " " (show_hidden_chars(run.title))
-                " – splitbrain" }
+            @let validity = worst_validity(run.verdicts);
+            title { (verdict_text::validity_symbol(validity)) " " (verdict_text::validity_name(validity)) ": "
+                (show_hidden_chars(run.title)) " – splitbrain" }
             link rel="icon" href="data:,";
             style { (PreEscaped(STYLE.as_str())) }
         }
@@ -108,14 +109,15 @@ fn head(run: &Run) -> Markup {
 
 fn verdict(run: &Run, timeline: &Timeline) -> Markup {
     let merged = worst_validity(run.verdicts);
-    let word = verdict_text::validity_name(merged);
+    let class = verdict_text::validity_class(merged);
     html! {
-        div class=(format!("verdict {word}")) {
+        div class=(format!("verdict {class}")) {
             p.kicker { "splitbrain · " (show_hidden_chars(run.title)) }
             h1 {
                 span.symbol aria-hidden="true" { (verdict_text::validity_symbol(merged)) }
                 span.word { @match merged {
                     Validity::Valid => "Valid",
+                    Validity::ValidWithHazards => "Valid with hazards",
                     Validity::Unknown => "Unknown",
                     Validity::Invalid => "Invalid",
                 } }

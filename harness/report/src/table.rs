@@ -38,7 +38,8 @@ pub fn verdict_table(verdicts: &[Verdict], color: bool) -> String {
         for (row, v) in verdicts.iter().enumerate() {
             let paint = match v.validity {
                 Validity::Valid => Color::FG_GREEN,
-                Validity::Unknown => Color::FG_YELLOW,
+                Validity::ValidWithHazards => Color::FG_YELLOW,
+                Validity::Unknown => Color::FG_MAGENTA,
                 Validity::Invalid => Color::FG_RED,
             };
             table.modify((row + 1, 1), paint);
@@ -53,7 +54,8 @@ fn summary_width(verdicts: &[Verdict]) -> usize {
         .map(|v| show_hidden_chars(&v.checker).chars().count())
         .max()
         .unwrap_or(0);
-    let others = "| ? unknown | violations | hazards |  |".len() + 4;
+    let names = verdicts.iter().map(|v| verdict_text::validity_name(v.validity).len());
+    let others = "| ?  | violations | hazards |  |".len() + names.max().unwrap_or(0) + 4;
     120usize.saturating_sub(checker.max("checker".len()) + others).max(30)
 }
 

@@ -29,7 +29,7 @@ fn is_hidden(c: char) -> bool {
     c.is_control()
         || matches!(c as u32,
             0xAD | 0x61C | 0x180E | 0x200B..=0x200F | 0x2028..=0x202E | 0x2060..=0x206F | 0xFEFF | 0xFFF9..=0xFFFB
-            | 0xE0000..=0xE007F)
+            | 0xFFFE | 0xFFFF | 0xE0000..=0xE007F)
 }
 
 /// Returns the first `max` characters of `text`, with hidden characters made visible. If the text is longer, `…`

@@ -8,8 +8,17 @@ use std::collections::BTreeMap;
 pub fn validity_name(v: Validity) -> &'static str {
     match v {
         Validity::Valid => "valid",
+        Validity::ValidWithHazards => "valid with hazards",
         Validity::Unknown => "unknown",
         Validity::Invalid => "invalid",
+    }
+}
+
+/// Returns the CSS class of a result.
+pub fn validity_class(v: Validity) -> &'static str {
+    match v {
+        Validity::ValidWithHazards => "hazard",
+        other => validity_name(other),
     }
 }
 
@@ -17,6 +26,7 @@ pub fn validity_name(v: Validity) -> &'static str {
 pub fn validity_symbol(v: Validity) -> &'static str {
     match v {
         Validity::Valid => "✓",
+        Validity::ValidWithHazards => "◆",
         Validity::Unknown => "?",
         Validity::Invalid => "✗",
     }
@@ -86,7 +96,9 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
         ),
     };
     match worst_validity(verdicts) {
-        Validity::Valid => format!("{system} kept all promises that were checked (seed {seed}){harm}."),
+        Validity::Valid | Validity::ValidWithHazards => {
+            format!("{system} kept all promises that were checked (seed {seed}){harm}.")
+        }
         Validity::Invalid => {
             let (n, broken) = affected_guarantees(verdicts, Severity::Violation);
             let broken = if broken.is_empty() { "a promise".into() } else { broken };

@@ -2,32 +2,33 @@
 #[path = "synthetic/mod.rs"]
 mod synthetic;
 
-use splitbrain_core::Nanos;
+use splitbrain_core::{Nanos, Severity};
 use splitbrain_report::{Run, junit};
 
 fn xml(edit: impl Fn(&mut synthetic::Synthetic)) -> String {
     let mut made = synthetic::run(Nanos::millis(200));
     edit(&mut made);
-    junit(&Run {
-        header: &made.header,
-        events: &made.events,
-        verdicts: &made.verdicts,
-        replay_command: synthetic::REPLAY,
-        title: "raft-unfenced",
-        partial_line_bytes: 0,
-    })
-    .unwrap()
+    junit(
+        &Run {
+            header: &made.header,
+            events: &made.events,
+            verdicts: &made.verdicts,
+            replay_command: synthetic::REPLAY,
+            title: "raft-unfenced",
+            partial_line_bytes: 0,
+        },
+        Severity::Violation,
+    )
 }
 
 #[test]
 fn violation_is_a_failure_and_unknown_is_an_error() {
     let xml = xml(|_| {});
     for part in [
-        r#"<testsuites name="splitbrain" tests="8" skipped="0" failures="1" errors="1">"#,
-        r#"<testsuite name="raft-unfenced""#,
-        r#"<property name="seed" value="20261120"/>"#,
-        r#"<property name="system" value="raft"/>"#,
-        r#"<property name="environment" value="local"/>"#,
+        r#"<testsuite name="raft-unfenced" tests="8" skipped="0" failures="1" errors="1""#,
+        r#"<property name="seed" value="20261120">"#,
+        r#"<property name="system" value="raft">"#,
+        r#"<property name="environment" value="local">"#,
         r#"<failure message="22 of 918 accepted"#,
         r#"<error message="no member told what it applied" type="unknown">"#,
         "violation of no-damage: n2 wrote under token 1",

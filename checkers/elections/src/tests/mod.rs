@@ -385,7 +385,11 @@ pub(super) fn invalid(checker: &str, text: &str, title: &str) {
 #[track_caller]
 pub(super) fn hazard(header: &Header, checker: &str, text: &str, title: &str) {
     let v = verdict(header, checker, text);
-    assert_eq!((v.validity, v.total_anomalies), (Validity::Valid, 1), "{v:#?}");
+    assert_eq!(
+        (v.validity, v.total_anomalies),
+        (Validity::ValidWithHazards, 1),
+        "{v:#?}"
+    );
     assert_eq!(v.anomalies[0].severity, Severity::Hazard);
     assert!(v.anomalies[0].title.contains(title), "{v:#?}");
 }

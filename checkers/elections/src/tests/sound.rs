@@ -69,7 +69,7 @@ proptest! {
         for v in &verdicts {
             well_formed(v, &events);
             prop_assert!(v.validity != Validity::Invalid, "{v:#?}");
-            prop_assert!(v.validity == Validity::Valid || !CERTAIN.contains(&&v.checker[..]), "{v:#?}");
+            prop_assert!(v.validity <= Validity::ValidWithHazards || !CERTAIN.contains(&&v.checker[..]), "{v:#?}");
         }
     }
 

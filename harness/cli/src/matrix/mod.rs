@@ -80,13 +80,18 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
     });
     let matrix = write_reports(&dir, &plan, &records)?;
     result.map_err(Failure::harness_error)?;
-    print_result(args, &dir, &matrix, cancellation.was_interrupted())
+    let code = match cancellation.was_interrupted() && matrix.count(CellResult::NotRun) > 0 {
+        true => exit::INTERRUPTED,
+        false => exit_code(&matrix, &plan.fail_on),
+    };
+    print_result(args, &dir, &matrix, code)
 }
 
 /// Deletes the disks of the hosts if the verdict of the run is valid. The disks of one host can contain 100 MB. Errors
 /// are ignored, because remaining files are harmless.
 fn delete_disks(dir: &Path, cell: &Cell) {
-    if let (CellResult::Judged(Validity::Valid), Some(run)) = (&cell.result, &cell.run_dir) {
+    if let (CellResult::Judged(Validity::Valid | Validity::ValidWithHazards), Some(run)) = (&cell.result, &cell.run_dir)
+    {
         let _ = std::fs::remove_dir_all(dir.join(run).join("hosts"));
     }
 }
@@ -157,18 +162,13 @@ fn write_reports(dir: &RunDir, plan: &MatrixPlan, records: &Records) -> Result<M
     };
     dir.write("index.html", &report::html(&matrix))
         .map_err(Failure::harness_error)?;
-    let junit =
-        report::junit(&matrix).map_err(|e| Failure::harness_error(format!("failed to write JUnit XML: {e}")))?;
+    let junit = report::junit(&matrix, plan.fail_on.min_severity());
     dir.write("junit.xml", &junit).map_err(Failure::harness_error)?;
     Ok(matrix)
 }
 
-fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, interrupted: bool) -> Result<ExitCode, Failure> {
+fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, code: u8) -> Result<ExitCode, Failure> {
     let unfinished = matrix.count(CellResult::NotRun) > 0;
-    let code = match interrupted && unfinished {
-        true => exit::INTERRUPTED,
-        false => exit_code(matrix),
-    };
     let sentence = matrix.summary();
     if args.json {
         print_json(&serde_json::json!({
@@ -188,16 +188,18 @@ fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, interrupted: b
 
 /// Returns the exit code for the worst result of all runs. Skipped runs are ignored. If all runs were skipped, the
 /// result is unknown.
-fn exit_code(matrix: &Matrix) -> u8 {
-    let any = |ending| matrix.count(ending) > 0;
-    if any(CellResult::Judged(Validity::Invalid)) {
-        exit::PROMISE_VIOLATED
-    } else if any(CellResult::Failed) {
-        exit::HARNESS_ERROR
-    } else if any(CellResult::Judged(Validity::Unknown)) || !any(CellResult::Judged(Validity::Valid)) {
-        exit::UNKNOWN_VERDICT
-    } else {
-        0
+fn exit_code(matrix: &Matrix, fail_on: &exit::FailOn) -> u8 {
+    let mut results = Vec::new();
+    for cell in &matrix.cells {
+        if let CellResult::Judged(validity) = cell.result {
+            results.push(validity);
+            // A run with an unknown verdict can also have hazards.
+            results.extend((cell.hazards > 0).then_some(Validity::ValidWithHazards));
+        }
+    }
+    match fail_on.exit_code(&results) {
+        code if code != exit::PROMISE_VIOLATED && matrix.count(CellResult::Failed) > 0 => exit::HARNESS_ERROR,
+        code => code,
     }
 }
 

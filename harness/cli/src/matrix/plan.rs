@@ -3,7 +3,7 @@
 //! Before the first run starts, this module checks all command lines with the code of `splitbrain run`.
 use crate::args::{Args, Command, MatrixArgs, RunArgs};
 use crate::backends::backend;
-use crate::exit::Failure;
+use crate::exit::{FailOn, Failure};
 use crate::{plan_check, plan_file};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,9 @@ pub struct MatrixPlan {
     /// determines the maximum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<u32>,
+    /// Results that cause exit code 1.
+    #[serde(default)]
+    pub fail_on: FailOn,
     /// Runs of the matrix, in the order of their start.
     #[serde(default, rename = "cell")]
     pub cells: Vec<PlannedCell>,
@@ -181,6 +184,7 @@ pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> 
         working_dir: std::env::current_dir()
             .map_err(|e| Failure::harness_error(format!("failed to find the current folder: {e}")))?,
         jobs: args.jobs,
+        fail_on: args.fail_on.clone(),
         cells,
     })
 }
@@ -247,6 +251,11 @@ fn template(
         add("-o", option);
     }
     words.extend(args.rest.iter().cloned());
+    if args.rest.iter().any(|word| word.starts_with("--fail-on")) {
+        return Err(Failure::usage_error(
+            "--fail-on is a flag of the matrix: put it before `--`",
+        ));
+    }
     let run = parse(&words)?;
     let plan = plan_file::plan_from_args(&run)?;
     let left_out = match check(&plan, seed) {

@@ -74,9 +74,9 @@ pub fn finished_cell(
             );
             (CellResult::Failed, why)
         }
-        CellExit::Ended(status) => match (verdict(*status), &result) {
-            (Some(validity), Some(result)) if result.validity == validity => {
-                (CellResult::Judged(validity), result.sentence.clone())
+        CellExit::Ended(status) => match (verdict_code(*status), &result) {
+            (Some(code), Some(result)) if exit::from_validity(result.validity) == code => {
+                (CellResult::Judged(result.validity), result.sentence.clone())
             }
             // An interrupted run is repeated later, so its error is ignored.
             _ if interrupted => return None,
@@ -139,12 +139,11 @@ pub fn unfinished_cell(planned: &PlannedCell) -> Cell {
     }
 }
 
-/// Converts the exit code of a run to a verdict.
-fn verdict(status: ExitStatus) -> Option<Validity> {
-    let verdicts = [Validity::Valid, Validity::Invalid, Validity::Unknown];
-    verdicts
+/// Returns the exit code of a run if this code reports a verdict.
+fn verdict_code(status: ExitStatus) -> Option<u8> {
+    [0, exit::PROMISE_VIOLATED, exit::UNKNOWN_VERDICT]
         .into_iter()
-        .find(|validity| status.code() == Some(i32::from(exit::from_validity(*validity))))
+        .find(|code| status.code() == Some(i32::from(*code)))
 }
 
 fn describe(status: ExitStatus) -> String {

@@ -1,71 +1,40 @@
-//! Creates the JUnit report of a matrix. The report has one test suite for each combination of system, faults and
-//! workload. Each test suite has one test case per seed.
+//! Creates the JUnit report of a matrix. Each run is one test case. The class name of a test case contains the system,
+//! the faults and the workload.
 //!
 //! A run that was not started is reported as *skipped*. A run that failed or has an unknown verdict is reported as an
 //! *error*.
-use super::{Cell, CellResult, Matrix, Row, rows};
+use super::{Cell, CellResult, Matrix};
+use crate::junit::{CaseStatus, TestCase, suite_xml};
 use crate::text::show_hidden_chars;
-use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
-use splitbrain_core::Validity;
-use std::time::Duration;
+use splitbrain_core::Severity;
 
-/// Converts a matrix to JUnit XML. Returns an error only if the XML cannot be written.
-pub fn junit(matrix: &Matrix) -> anyhow::Result<String> {
-    let mut report = Report::new("splitbrain matrix");
-    for row in rows(matrix) {
-        let mut suite = TestSuite::new(show_hidden_chars(&name(&row)));
-        suite
-            .properties
-            .push(Property::new("command", show_hidden_chars(&matrix.command)));
-        suite.set_time(Duration::try_from_secs_f64(row.seconds()).unwrap_or_default());
-        for cell in &row.cells {
-            suite.add_test_case(case(&row, cell));
-        }
-        report.add_test_suite(suite);
-    }
-    Ok(report.to_string()?)
+/// Converts a matrix to JUnit XML. `fail_on` is the lowest severity of an anomaly that makes a test case fail.
+pub fn junit(matrix: &Matrix, fail_on: Severity) -> String {
+    let cases: Vec<TestCase> = matrix.cells.iter().map(|cell| case(cell, fail_on)).collect();
+    let seconds = cases.iter().map(|case| case.seconds).sum();
+    suite_xml("splitbrain matrix", seconds, &[("command", &matrix.command)], &cases)
 }
 
-fn name(row: &Row) -> String {
-    format!("{}, {}, {}", row.system, row.faults, row.workload)
-}
-
-fn case(row: &Row, cell: &Cell) -> TestCase {
-    let sentence = show_hidden_chars(&cell.summary);
-    let mut status = match cell.result {
-        CellResult::Judged(Validity::Valid) => TestCaseStatus::success(),
-        CellResult::Judged(Validity::Invalid) => TestCaseStatus::non_success(NonSuccessKind::Failure),
-        CellResult::Judged(Validity::Unknown) | CellResult::Failed => {
-            TestCaseStatus::non_success(NonSuccessKind::Error)
-        }
-        CellResult::Skipped | CellResult::NotRun => TestCaseStatus::skipped(),
-    };
-    if cell.result != CellResult::Judged(Validity::Valid) {
-        status.set_message(sentence.as_ref()).set_type(cell.result.name());
+fn case(cell: &Cell, fail_on: Severity) -> TestCase {
+    let mut lines = vec![
+        format!("{}: {}", cell.result.name(), cell.summary),
+        format!("elections: {}", cell.elections),
+        format!("injected faults: {}", cell.injected_faults),
+        format!("hazards: {}", cell.hazards),
+        format!("violations: {}", cell.violations),
+        format!("replay: {}", cell.replay_command),
+    ];
+    lines.extend(cell.run_dir.iter().map(|run| format!("run: {run}")));
+    TestCase {
+        name: format!("seed {}", cell.seed),
+        class: format!("splitbrain.{}, {}, {}", cell.system, cell.faults, cell.workload),
+        seconds: cell.seconds,
+        status: match cell.result {
+            CellResult::Judged(validity) => CaseStatus::from_validity(validity, fail_on),
+            CellResult::Failed => CaseStatus::Error("failed"),
+            CellResult::Skipped | CellResult::NotRun => CaseStatus::Skipped,
+        },
+        message: cell.summary.clone(),
+        output: lines.iter().map(|line| show_hidden_chars(line) + "\n").collect(),
     }
-    if !matches!(
-        cell.result,
-        CellResult::Judged(Validity::Valid) | CellResult::Skipped | CellResult::NotRun
-    ) {
-        status.set_description(format!(
-            "{sentence}\nreplay: {command}\n",
-            command = show_hidden_chars(&cell.replay_command)
-        ));
-    }
-    let mut case = TestCase::new(format!("seed {}", cell.seed), status);
-    case.set_classname(show_hidden_chars(&format!("splitbrain.{}", name(row))));
-    case.set_time(Duration::try_from_secs_f64(cell.seconds).unwrap_or_default());
-    let run = cell
-        .run_dir
-        .as_deref()
-        .map_or(String::new(), |run| format!("run: {}\n", show_hidden_chars(run)));
-    case.set_system_out(format!(
-        "{sentence}\nelections: {elections}\ninjected faults: {faults}\nhazards: {hazards}\nviolations: \
-         {violations}\n{run}",
-        elections = cell.elections,
-        faults = cell.injected_faults,
-        hazards = cell.hazards,
-        violations = cell.violations
-    ));
-    case
 }

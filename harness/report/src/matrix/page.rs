@@ -49,7 +49,7 @@ fn head(matrix: &Matrix, worst: CellResult) -> Markup {
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="referrer" content="no-referrer";
-            title { (worst.symbol()) " matrix " (show_hidden_chars(&matrix.title)) " – splitbrain" }
+            title { (worst.symbol()) " " (worst.name()) ": matrix " (show_hidden_chars(&matrix.title)) " – splitbrain" }
             link rel="icon" href="data:,";
             style { (PreEscaped(STYLE)) }
         }
@@ -58,7 +58,7 @@ fn head(matrix: &Matrix, worst: CellResult) -> Markup {
 
 fn class(ending: CellResult) -> &'static str {
     match ending {
-        CellResult::Judged(validity) => crate::verdict_text::validity_name(validity),
+        CellResult::Judged(validity) => crate::verdict_text::validity_class(validity),
         CellResult::Failed => "failed",
         CellResult::Skipped | CellResult::NotRun => "absent",
     }
@@ -79,6 +79,7 @@ fn summary(matrix: &Matrix, worst: CellResult) -> Markup {
     ];
     let word = match worst {
         CellResult::Judged(Validity::Valid) => "All valid",
+        CellResult::Judged(Validity::ValidWithHazards) => "Valid with hazards",
         CellResult::Judged(Validity::Invalid) => "Invalid",
         CellResult::Judged(Validity::Unknown) => "Unknown",
         CellResult::Failed => "Failed",

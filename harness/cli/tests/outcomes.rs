@@ -1,0 +1,68 @@
+//! Checks that all outputs show the same verdict, and that `--fail-on` selects the exit code.
+mod common;
+#[path = "common/outcomes.rs"]
+mod outcomes;
+
+use common::Bench;
+use outcomes::{OUTCOMES, commands};
+
+#[test]
+fn all_outputs_show_the_same_verdict() {
+    for (verdict, code, flags) in OUTCOMES {
+        let bench = Bench::new();
+        let [run, matrix] = commands(flags);
+        let file = |name, file| std::fs::read_to_string(bench.latest(name).join(file)).unwrap();
+        let contains = |text: String, part: String| assert!(text.contains(&part), "no '{part}' in {text}");
+        contains(bench.run(&run).exits(code).out, format!(" {verdict}: "));
+        contains(
+            bench.run("check store/raft/latest").exits(code).out,
+            format!(" {verdict}: "),
+        );
+        contains(bench.run("list runs").out, format!(" {verdict} "));
+        assert_eq!(bench.verdicts("raft")["validity"], verdict);
+        contains(file("raft", "report.html"), format!(" {verdict}: raft, seed 1"));
+        contains(
+            file("raft", "report.html").to_lowercase(),
+            format!(">{verdict}</span></h1>"),
+        );
+        contains(
+            file("raft", "junit.xml"),
+            format!("name=\"verdict\" value=\"{verdict}\""),
+        );
+        contains(bench.run(&matrix).exits(code).out, format!("1 run: 1 {verdict}."));
+        contains(file("matrix", "index.html"), format!(" {verdict}: matrix"));
+    }
+}
+
+#[test]
+fn fail_on_selects_the_exit_code() {
+    for (fail_on, codes) in [("violation,hazard", [0, 1, 1, 3]), ("unknown", [0, 0, 1, 1])] {
+        for ((_, _, flags), code) in OUTCOMES.into_iter().zip(codes) {
+            let bench = Bench::new();
+            for command in commands(&format!("--fail-on {fail_on} {flags}")) {
+                bench.run(&command).exits(code);
+            }
+            bench
+                .run(&format!("check store/raft/latest --fail-on {fail_on}"))
+                .exits(code);
+        }
+    }
+}
+
+#[test]
+fn terminal_shows_faults_leaders_and_three_anomalies() {
+    let [run, _] = commands(OUTCOMES[1].2);
+    let out = Bench::new().run(&format!("{run} --time-limit 2m")).exits(0).out;
+    for (part, count) in [
+        ("hazard of ", 3),
+        ("  hosts: ", 3),
+        ("  faults: ", 3),
+        ("  evidence: ", 6),
+        ("report.html#a", 3),
+        (" more anomalies\n", 1),
+        ("fault 1 isolate-one", 1),
+        (" in epoch 1\n", 1),
+    ] {
+        assert_eq!(out.matches(part).count(), count, "{part}: {out}");
+    }
+}
