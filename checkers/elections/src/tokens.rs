@@ -1,7 +1,8 @@
-//! Checks that each fencing token belongs to one reign.
+//! Checks that each fencing token belongs to one process.
 //!
-//! Violations: two reigns have the same token, or a host wrote with the token of another host. A reign is identified by
-//! its host, the incarnation of the host, and the number of the reign.
+//! Violations: two hosts have the same token, or a host has the same token before and after a restart. One process may
+//! lead several times with the same token. For example, Curator's `LeaderLatch` steps down when it loses its
+//! connection, and leads again with the same znode after it has reconnected.
 //!
 //! A correct system derives each token from a value that only one leader can have, such as a term. The token of a write
 //! must belong to the writer's host, but the reign may already have ended. The checker ignores [`Token::NONE`].
@@ -14,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::TokenPerReign.name(),
-    about: "a fencing token belongs to one reign",
+    about: "a fencing token belongs to one incarnation of one host",
     applies: |header| {
         let storage = header.hosts.iter().any(|host| host.role == HostRole::Storage);
         storage || crate::is_promised(header, Guarantee::TokenPerReign)
@@ -45,7 +46,7 @@ impl TokenPerReign {
         }
         let owner = self.owners.entry(token).or_insert(Owner { host, reign, at });
         let same = match (owner.reign, reign) {
-            (Some(a), Some(b)) => owner.host == host && a == b,
+            (Some((a, _)), Some((b, _))) => owner.host == host && a == b,
             _ => owner.host == host,
         };
         if same {
@@ -66,7 +67,7 @@ impl TokenPerReign {
         };
         let story = vec![use_of(owner.host, owner.reign, owner.at), use_of(host, reign, at)];
         let title = match owner.host == host {
-            true => format!("two reigns of {host} had token {token}"),
+            true => format!("{host} had token {token} before and after a restart"),
             false => format!("{other} and {host} both had token {token}", other = owner.host),
         };
         let (evidence, hosts) = ([owner.at, at], [owner.host, host]);
@@ -99,9 +100,9 @@ impl Checker for TokenPerReign {
         }
         let tokens = count(self.owners.len() as u64, "token", "tokens");
         let summary = match self.findings.anomaly_count() {
-            0 => format!("each of {tokens} belonged to one reign"),
+            0 => format!("each of {tokens} belonged to one process"),
             n => format!(
-                "{reigns} had the token of another reign ({tokens} in total)",
+                "{reigns} had the token of another process ({tokens} in total)",
                 reigns = count(n, "reign", "reigns")
             ),
         };

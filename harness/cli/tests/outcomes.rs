@@ -66,3 +66,27 @@ fn terminal_shows_faults_leaders_and_three_anomalies() {
         assert_eq!(out.matches(part).count(), count, "{part}: {out}");
     }
 }
+
+/// The history is from Curator 5.9.0 (`LeaderLatch`). Its leader c2 loses its connection, and then leads again with the
+/// same session and znode.
+#[test]
+fn one_process_may_lead_twice_with_one_token() {
+    let sample = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../checkers/samples/curator-latch.jsonl.zst"
+    );
+    let bench = Bench::new();
+    let out = bench.run(&format!("check {sample}")).exits(0).out;
+    assert_eq!(out.matches("s  leader c2 in epoch 1").count(), 2, "{out}");
+
+    let history =
+        std::io::read_to_string(splitbrain_runner::run_store::open_decompressed(sample.as_ref()).unwrap()).unwrap();
+    let on_two_hosts = history.replacen(
+        r#""elected","value":{"host":"c2""#,
+        r#""elected","value":{"host":"c1""#,
+        1,
+    );
+    std::fs::write(bench.dir.path().join("history.jsonl"), on_two_hosts).unwrap();
+    let out = bench.run("check history.jsonl").exits(1).out;
+    assert!(out.contains("c1 and c2 both had token 1"), "{out}");
+}

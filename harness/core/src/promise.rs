@@ -19,7 +19,7 @@ pub enum Guarantee {
     /// A leadership that begins later has a higher epoch. Leaderships whose order is unknown are not compared. Raft
     /// does not promise this guarantee, because a candidate may learn late that it was elected.
     EpochsInRealTime,
-    /// Each fencing token belongs to only one reign.
+    /// Each fencing token belongs to only one process. This process may use the token in several reigns.
     TokenPerReign,
     /// The fencing token of a new leader is higher than all fencing tokens of earlier leaders.
     TokensInRealTime,

@@ -117,7 +117,7 @@ fn tokens_in_real_time() {
 }
 
 #[test]
-fn a_token_belongs_to_one_reign() {
+fn a_token_belongs_to_one_process() {
     let check = |text: &str| valid("token-per-reign", text);
     check("10 n1 elected 1/1 t5; 20..30 n1 leads 1/1 t5; 25 stored 1 t5 v1 base0 n1; 40 n2 elected 2/1 t6");
     check("10 stored 1 t5 v1 base0 n1; 20 n1 elected 1/1 t5; 30..40 n1 leads 1/1 t5");
@@ -126,13 +126,13 @@ fn a_token_belongs_to_one_reign() {
         "10 n1 elected 1/1 t5; 40 n2 elected 2/1 t5",
         "n1 and n2 both had token 5",
     );
+    check("10 n1 elected 1/1 t5; 40 n1 elected 1/2 t5");
+    let restarted = "10 n1 elected 1/1 t5; 20 n1 started 2; 40 n1 elected 1/1 t5; 50..60 n1 leads 1/1 t5";
     invalid(
         "token-per-reign",
-        "10 n1 elected 1/1 t5; 40 n1 elected 2/2 t5",
-        "two reigns of n1 had token 5",
+        restarted,
+        "n1 had token 5 before and after a restart",
     );
-    let restarted = "10 n1 elected 1/1 t5; 20 n1 started 2; 40 n1 elected 1/1 t5; 50..60 n1 leads 1/1 t5";
-    invalid("token-per-reign", restarted, "two reigns of n1 had token 5");
     let stolen = "10 n1 elected 1/1 t5; 40 stored 1 t5 v1 base0 n2; 50 refused t5 h6 v2 n2";
     invalid("token-per-reign", stolen, "n1 and n2 both had token 5");
     unknown("token-per-reign", "10..20 n1 follows 5", "no token was recorded");

@@ -36,24 +36,6 @@ use splitbrain_core::{
     Plan, Process, Promise, Reign, Role, Severity, Status, Token, Validity, Verdict,
 };
 
-pub(super) const GUARANTEES: [Guarantee; 15] = [
-    Guarantee::LeaderPerEpoch,
-    Guarantee::EpochsPerObserver,
-    Guarantee::EpochsInRealTime,
-    Guarantee::TokenPerReign,
-    Guarantee::TokensInRealTime,
-    Guarantee::StorageOrder,
-    Guarantee::Exclusion,
-    Guarantee::AppliedAgreement,
-    Guarantee::NoDamage,
-    Guarantee::UniqueIds,
-    Guarantee::RisingIds,
-    Guarantee::ExactlyOnce,
-    Guarantee::Linearizable,
-    Guarantee::Recovery,
-    Guarantee::FinalAgreement,
-];
-
 pub(super) fn name(s: &str) -> Name {
     s.parse().unwrap()
 }
@@ -75,7 +57,7 @@ pub(super) fn header() -> Header {
             host("n3", HostRole::Member, true),
             host("storage", HostRole::Storage, false),
         ],
-        promises: GUARANTEES.map(promise).to_vec(),
+        promises: Guarantee::ALL.map(promise).to_vec(),
         belief_source: String::new(),
         versions: Default::default(),
     }
