@@ -5,6 +5,9 @@
 //!
 //! A correct system applies only committed entries, and a committed entry never changes. A member may skip log entries
 //! by installing a snapshot.
+//!
+//! A digest covers all earlier entries, so one wrong entry changes all later digests. The checker reports only the
+//! first of these differences.
 use crate::checker::{Checker, CheckerInfo};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -33,8 +36,8 @@ struct AppliedAgreement {
     entries: BTreeMap<u64, Entry>,
     hosts: BTreeSet<Name>,
     applied: u64,
-    /// Pairs of hosts for which a difference was already reported.
-    reported: BTreeSet<(Name, Name)>,
+    /// Indexes at which two members differ.
+    diverged: BTreeSet<u64>,
     different: u64,
     findings: Findings,
 }
@@ -59,7 +62,10 @@ impl Checker for AppliedAgreement {
             return;
         }
         self.different += 1;
-        if self.reported.insert((first.host.min(host), first.host.max(host))) {
+        let earlier = self.diverged.range(..=index).next_back();
+        let is_consequence = earlier.is_some_and(|earlier| index - earlier <= 1 || first.term == term);
+        self.diverged.insert(index);
+        if !is_consequence {
             self.findings.add_anomaly(difference(index, first, entry));
         }
     }

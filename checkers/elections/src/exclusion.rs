@@ -12,6 +12,8 @@
 //! guarantees a single leader only while no process is paused. If the system does not promise a single leader, two
 //! concurrent leaders are a hazard and not a violation.
 //!
+//! An uninterrupted period with more than one leader is reported as one anomaly.
+//!
 //! Caveat: the checker can miss a split brain, because the belief of a host after its last answer is unknown.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
@@ -205,6 +207,68 @@ impl<'a> Proven<'a> {
     }
 }
 
+/// Uninterrupted period in which at least two hosts certainly led.
+struct OverlapPeriod<'a> {
+    reigns: Vec<&'a Proven<'a>>,
+    from: Nanos,
+    to: Nanos,
+    /// Highest number of concurrent leaders, and the longest time for which so many hosts led.
+    peak: (usize, Nanos),
+}
+
+/// `proven` must be sorted by the start of the reigns.
+fn overlap_periods<'a>(proven: &'a [Proven<'a>]) -> Vec<OverlapPeriod<'a>> {
+    let mut periods: Vec<OverlapPeriod> = Vec::new();
+    let mut active: BTreeMap<Name, &Proven> = BTreeMap::new();
+    for new in proven.iter().filter(|reign| reign.from.time < reign.to.time) {
+        if active.get(&new.reign.host).is_some_and(|own| own.to >= new.to) {
+            continue;
+        }
+        let from = new.from.time;
+        active.retain(|host, reign| reign.to.time > from && *host != new.reign.host);
+        let ends = || active.values().map(|reign| reign.to.time.min(new.to.time));
+        if let Some((first_end, to)) = ends().min().zip(ends().max()) {
+            let peak = (active.len() + 1, first_end - from);
+            match periods.last_mut().filter(|period| period.to > from) {
+                Some(period) => {
+                    period.reigns.push(new);
+                    (period.to, period.peak) = (period.to.max(to), period.peak.max(peak));
+                }
+                None => {
+                    let reigns = active.values().copied().chain([new]).collect();
+                    periods.push(OverlapPeriod { reigns, from, to, peak });
+                }
+            }
+        }
+        active.insert(new.reign.host, new);
+    }
+    periods
+}
+
+impl OverlapPeriod<'_> {
+    /// Maximum number of reigns in the explanation of an anomaly.
+    const MAX_REIGNS: usize = 12;
+
+    fn to_anomaly(&self) -> Anomaly {
+        let (leaders, duration) = self.peak;
+        let shown = || self.reigns.iter().take(Self::MAX_REIGNS);
+        let evidence: Vec<Position> = shown().flat_map(|p| [p.from, p.to, p.completed]).collect();
+        let hosts: Vec<Name> = self.reigns.iter().map(|p| p.reign.host).collect();
+        let mut story: Vec<String> = shown().map(|p| p.describe()).collect();
+        story.push(format!(
+            "At least two hosts led for {}, in {} reigns.",
+            self.to - self.from,
+            self.reigns.len()
+        ));
+        let title = format!("{leaders} leaders at once for {duration}");
+        Anomaly {
+            from: self.from,
+            to: self.to,
+            ..anomaly(Guarantee::Exclusion, title, story, &evidence, &hosts)
+        }
+    }
+}
+
 impl Checker for Exclusion {
     fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
@@ -233,18 +297,14 @@ impl Checker for Exclusion {
         }
         let mut findings = Findings::default();
         let mut longest = Nanos::ZERO;
-        // The loop keeps only the latest reign of each host, because a host has only one reign at a time.
-        let mut active: BTreeMap<Name, &Proven> = BTreeMap::new();
-        for p in &proven {
-            for other in active.values().filter(|other| other.reign.host != p.reign.host) {
-                if let Some(found) = self.split_brain(other, p) {
-                    longest = longest.max(found.to - found.from);
-                    findings.add_anomaly(found);
-                }
-            }
-            let kept = active.entry(p.reign.host).or_insert(p);
-            if p.to > kept.to {
-                *kept = p;
+        for period in overlap_periods(&proven) {
+            let found = match period.reigns[..] {
+                [a, b] => self.split_brain(a, b),
+                _ => Some(period.to_anomaly()),
+            };
+            if let Some(found) = found {
+                longest = longest.max(found.to - found.from);
+                findings.add_anomaly(found);
             }
         }
         let reigns = count(proven.len() as u64, "reign", "reigns");
@@ -252,8 +312,8 @@ impl Checker for Exclusion {
         let summary = match total {
             0 => format!("no proven overlap between reigns ({reigns} in total)"),
             _ => format!(
-                "{pairs} overlapped ({reigns} in total); the longest overlap lasted at least {longest}",
-                pairs = count(total, "pair of reigns", "pairs of reigns")
+                "{periods} with several leaders ({reigns} in total); the longest lasted at least {longest}",
+                periods = count(total, "period", "periods")
             ),
         };
         let mut verdict = findings.verdict(CHECKER.name, state, summary);
