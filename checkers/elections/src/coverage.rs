@@ -11,9 +11,10 @@ use crate::figures::figure;
 use crate::findings::count;
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
+use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::{Body, Event, Kind, Plan, Verdict};
+use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -27,7 +28,9 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 struct Coverage {
     /// Faults without a recorded outcome.
     pending: BTreeMap<u32, String>,
-    effective: BTreeMap<u32, FaultKind>,
+    effects: FaultEffects,
+    /// Total time for which the control process was stopped.
+    stalled: Nanos,
     /// Faults that were planned for a leader, but hit another host.
     off_target: BTreeSet<u32>,
     hits: u64,
@@ -44,12 +47,12 @@ impl Coverage {
     }
 
     fn summary(&self, state: &State) -> String {
-        let effective: BTreeSet<FaultKind> = self.effective.values().copied().collect();
+        let effective = self.effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
         let elections = count(state.beliefs.reigns().len() as u64, "election", "elections");
         let mut summary = format!(
             "{elections}, {faults}",
-            faults = count(self.effective.len() as u64, "fault", "faults")
+            faults = count(self.effects.effective().count() as u64, "fault", "faults")
         );
         if !names.is_empty() {
             summary += &format!(" ({})", names.join(", "));
@@ -76,9 +79,14 @@ impl Coverage {
         if state.beliefs.reigns().is_empty() {
             why.push("no leader was elected".to_string());
         }
-        if planned && self.effective.is_empty() {
+        if planned && self.effects.effective().next().is_none() {
             why.push("no planned fault took effect".to_string());
-        } else if planned && self.effective.keys().all(|fault| self.off_target.contains(fault)) {
+        } else if planned
+            && self
+                .effects
+                .effective()
+                .all(|(fault, _)| self.off_target.contains(&fault))
+        {
             let faults = count(self.off_target.len() as u64, "fault", "faults");
             why.push(format!(
                 "{faults} targeted the leader but hit other hosts, and no other fault took effect"
@@ -105,6 +113,7 @@ fn planned(plan: &Plan) -> BTreeSet<FaultKind> {
 impl Checker for Coverage {
     fn process_event(&mut self, event: &Event, _: &State) {
         self.may_end.apply_event(event);
+        self.effects.apply_event(event);
         let error = || event.error.as_deref().unwrap_or("no reason given");
         match &event.body {
             Body::Fault(step) => {
@@ -113,8 +122,7 @@ impl Checker for Coverage {
                     _ => drop(self.pending.remove(&step.fault)),
                 }
                 match event.kind {
-                    Kind::Invoke => {}
-                    Kind::Ok => drop(self.effective.insert(step.fault, step.kind)),
+                    Kind::Invoke | Kind::Ok => {}
                     Kind::Fail | Kind::Info => {
                         let description = format!("fault {} ({}): {}", step.fault, step.description, error());
                         self.problem("a fault did not take effect", description);
@@ -125,6 +133,7 @@ impl Checker for Coverage {
                 let description = format!("fault {} ({}): {}", step.fault, step.description, error());
                 self.problem("a fault was not healed", description);
             }
+            Body::Stalled { duration } => self.stalled += *duration,
             Body::Aim {
                 fault,
                 hit,
@@ -156,10 +165,16 @@ impl Checker for Coverage {
             true => Verdict::new(CHECKER.name, self.summary(state), Vec::new()),
             false => Verdict::unknown(CHECKER.name, reasons.join("; ")),
         };
+        if self.stalled > Nanos::ZERO {
+            verdict.summary += &format!("; the control process was stopped for {} in total", self.stalled);
+            verdict
+                .measurements
+                .push(figure("control stopped", self.stalled.as_secs_f64(), "s"));
+        }
         let mut add = |name: &str, n: usize| verdict.measurements.push(figure(name, n as f64, ""));
         add("elections", state.beliefs.reigns().len());
         for kind in FaultKind::ALL {
-            let n = self.effective.values().filter(|k| **k == kind).count();
+            let n = self.effects.effective().filter(|(_, k)| *k == kind).count();
             if n > 0 {
                 add(&format!("{} faults", kind.name()), n);
             }

@@ -144,6 +144,8 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Garbage { what, .. } => ("garbage", text(what)),
         Body::Fault(step) => ("fault", text(&step.description)),
         Body::Heal(step) => ("heal", text(&step.description)),
+        Body::Verify(step) => ("verify", text(&step.description)),
+        Body::Stalled { duration } => ("stalled", number(duration.0)),
         Body::Aim { why, .. } => ("aim", text(why)),
         Body::Phase { phase } => ("phase", text(&format!("{phase:?}").to_lowercase())),
         Body::Aborted { why } => ("aborted", text(why)),

@@ -30,6 +30,7 @@ pub(crate) struct State {
     storage: Option<Name>,
     storage_starts: u32,
     storage_died: bool,
+    stalled_in_recovery: bool,
 }
 
 impl State {
@@ -49,6 +50,7 @@ impl State {
             unhealed: BTreeSet::new(),
             storage_starts: 0,
             storage_died: false,
+            stalled_in_recovery: false,
         }
     }
 
@@ -62,6 +64,7 @@ impl State {
             Body::Phase { phase } => {
                 self.phases.entry(*phase).or_insert(at);
             }
+            Body::Stalled { .. } => self.stalled_in_recovery |= self.phases.contains_key(&RunPhase::Recovery),
             Body::Aborted { why } => self.abort_reason = Some(why.clone()),
             Body::Fault(step) => {
                 self.attempted.insert(step.kind);
@@ -129,6 +132,9 @@ impl State {
     pub fn recovery_failure_reason(&self) -> Option<String> {
         if let Some(why) = &self.abort_reason {
             return Some(format!("the run was aborted: {why}"));
+        }
+        if self.stalled_in_recovery {
+            return Some("the control process was stopped during the recovery phase".to_string());
         }
         let first = self.unhealed.first()?;
         Some(format!("the history does not show that fault {first} was healed"))

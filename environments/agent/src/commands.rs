@@ -185,7 +185,7 @@ impl Worker {
 
     fn on_processes(&mut self, command: &HostCommand) -> Result<Vec<Proof>, String> {
         let entry = match command {
-            HostCommand::Kill(UnsyncedWrites::Kept) | HostCommand::Resume => None,
+            HostCommand::Kill(UnsyncedWrites::Kept) | HostCommand::Resume | HostCommand::Verify(_) => None,
             HostCommand::Kill(unsynced) => Some(Entry::Disk {
                 what: format!("{unsynced:?}"),
             }),
@@ -230,6 +230,7 @@ impl Worker {
                 note(format!("shape packets from {}", listed(&names)))?;
                 network.shape_traffic_from(&names, shape).map(Reply::from)
             }
+            AgentCommand::VerifyRules => network.verify_rules().map(|()| Reply::default()),
             AgentCommand::SendProbes(bursts) => network.send_probes(&bursts).map(|sent| Reply {
                 sent_probes: sent,
                 ..Reply::default()

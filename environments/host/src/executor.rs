@@ -7,6 +7,7 @@ use crate::fuse::Disks;
 use crate::processes::{self, ProcessLookup, ProcessTable, Spawn};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
+use splitbrain_core::Action;
 use splitbrain_core::environment::ClockTarget;
 use splitbrain_core::{Disk, FaultBypass, FaultKind, Name, Proof, Skew, UnsyncedWrites};
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ pub enum HostCommand {
     Disk(Disk),
     /// Skew the clocks of the processes, or the host's own clock.
     Clock(Skew, ClockTarget),
+    /// Check that this process, clock or disk action is still in effect.
+    Verify(Action),
 }
 
 /// Starts processes on the hosts of this machine, and carries out commands on these processes.
@@ -99,7 +102,19 @@ impl Executor {
                 processes::set_disk_fault(members, hosts, disk, skip.then_some(timeout), skip)
             }
             HostCommand::Clock(skew, of) => self.skew_clocks(hosts, skew, of),
+            HostCommand::Verify(ref injection) => hosts.iter().map(|host| self.verify(*host, injection)).collect(),
         }
+    }
+
+    fn verify(&self, host: Name, injection: &Action) -> Result<Proof, String> {
+        let observed = match (injection, self.clocks.get(&host)) {
+            (Action::Kill { .. }, _) => processes::verify_dead(&self.process_table, host),
+            (Action::Pause { .. }, _) => processes::verify_paused(&self.process_table, host),
+            (Action::Disk { disk, .. }, _) => processes::verify_disk_fault(&self.process_table, host, *disk),
+            (Action::Clock { .. }, Some(clocks)) => clocks.verify_skew(),
+            _ => Err(format!("no such fault was injected: {injection:?}")),
+        };
+        Ok(Proof::new(host, observed.map_err(|why| format!("{host}: {why}"))?))
     }
 
     fn skew_clocks(&mut self, hosts: &[Name], skew: Skew, of: ClockTarget) -> Result<Vec<Proof>, String> {

@@ -172,6 +172,8 @@ pub enum AgentCommand {
     ShapeTrafficTo(Vec<Name>, TrafficShape),
     /// Set the link faults (delay, loss and others) for packets from these hosts, with a netfilter queue.
     ShapeTrafficFrom(Vec<Name>, TrafficShape),
+    /// Check that the firewall rules and qdiscs of all link faults are still in place.
+    VerifyRules,
     /// Send probes (test packets) to other hosts.
     SendProbes(Vec<ProbeBurst>),
     /// Report the probes that arrived since the last report, and the number of dropped packets.

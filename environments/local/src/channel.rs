@@ -42,6 +42,8 @@ pub(crate) enum SandboxCommand {
     Block(Vec<Link>),
     Unblock(Vec<Link>),
     Shape(Vec<Link>, TrafficShape),
+    /// Check that this action is still in effect.
+    Verify(splitbrain_core::Action),
     #[serde(rename = "Traffic")]
     ReportTraffic,
 }

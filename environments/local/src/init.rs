@@ -8,9 +8,11 @@ use super::probe::{Expect, Prober};
 use super::switch::{Health, Switch};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
+use splitbrain_core::Action;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::executor::Executor;
+use splitbrain_host::executor::HostCommand;
 use splitbrain_host::processes::{ProcessLookup, Spawn};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -148,6 +150,7 @@ impl Init {
             SandboxCommand::Block(links) => self.block(&links),
             SandboxCommand::Unblock(links) => self.unblock(&links),
             SandboxCommand::Shape(links, shape) => self.shape(&links, shape),
+            SandboxCommand::Verify(injection) => self.verify_fault(&injection),
         };
         result.map_or_else(Report::Failed, Report::Done)
     }
@@ -230,6 +233,23 @@ impl Init {
             proof.observed += &format!(", shape read back{clean}");
         }
         Ok(proofs)
+    }
+
+    fn verify_fault(&mut self, injection: &Action) -> Result<Vec<Proof>, String> {
+        match injection {
+            Action::Block { links } => self.verify(links, |_| Ok(Expect::Blocked)),
+            Action::Shape { links, shape } => {
+                let switch = &self.cluster()?.switch;
+                let check = |link: &Link| match switch.link_state(*link).map_err(|e| e.to_string())?.shape {
+                    found if found == *shape => Ok(Proof::new(link, "the traffic shape is unchanged")),
+                    found => Err(format!("{link}: the traffic shape has changed to {found:?}")),
+                };
+                links.iter().map(check).collect()
+            }
+            other => self
+                .executor
+                .execute(other.hosts(), &HostCommand::Verify(other.clone())),
+        }
     }
 
     fn verify(&self, links: &[Link], expect: impl Fn(Link) -> Result<Expect, String>) -> Result<Vec<Proof>, String> {

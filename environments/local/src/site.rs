@@ -212,6 +212,7 @@ impl HostBackend for LocalCluster {
             Action::Block { links } => SandboxCommand::Block(links),
             Action::Unblock { links } => SandboxCommand::Unblock(links),
             Action::Shape { links, shape } => SandboxCommand::Shape(links, shape),
+            Action::Verify { injection } => SandboxCommand::Verify(*injection),
             Action::Start { .. } => unreachable!("processes must be started with the method launch"),
         };
         self.sandbox.run_command(&command, &[])

@@ -29,6 +29,7 @@ impl SimWorld {
     fn execute(&mut self, action: &Action) -> Result<Vec<Proof>, String> {
         match action {
             Action::Kill { hosts, .. } => self.each_host("kill", hosts, SimWorld::kill),
+            Action::Verify { injection } => self.verify_fault(injection),
             Action::Start { hosts } => self.each_host("start", hosts, SimWorld::restart),
             Action::Pause { hosts } => self.each_host("pause", hosts, SimWorld::pause),
             Action::Resume { hosts } => self.each_host("resume", hosts, SimWorld::resume),
@@ -41,6 +42,38 @@ impl SimWorld {
             Action::Disk { hosts, disk } => {
                 self.each_host("break the disk of", hosts, |world, name| world.set_disk(name, *disk))
             }
+        }
+    }
+
+    fn verify_fault(&mut self, injection: &Action) -> Result<Vec<Proof>, String> {
+        let active = |is_active: bool| match is_active {
+            true => Ok("still active".to_string()),
+            false => Err("the fault is not active".to_string()),
+        };
+        match injection {
+            Action::Block { links } => {
+                self.each_link("verify", links, |world, link| active(world.net.is_blocked(link)))
+            }
+            Action::Shape { links, shape } => self.each_link("verify", links, |world, link| {
+                active(world.net.shape_of(link) == *shape)
+            }),
+            _ => self.each_host("verify", injection.hosts(), |world, name| {
+                let host = &world.hosts[&name];
+                match (injection, host.state()) {
+                    (Action::Kill { .. }, ProcessState::Dead) | (Action::Pause { .. }, ProcessState::Paused) => {
+                        active(true)
+                    }
+                    (Action::Disk { disk, .. }, _) if *disk == host.disk => Ok(match host.disk_fault_has_effect {
+                        true => Proof::DISK_USED.to_string(),
+                        false => Proof::DISK_UNUSED.to_string(),
+                    }),
+                    (Action::Pause { .. } | Action::Clock { .. }, ProcessState::Dead) => {
+                        Ok(Proof::NO_PROCESS.to_string())
+                    }
+                    (Action::Clock { skew, .. }, _) => host.clocks.verify(*skew),
+                    _ => active(false),
+                }
+            }),
         }
     }
 
@@ -89,7 +122,7 @@ impl SimWorld {
 
     fn kill(&mut self, name: Name) -> Result<&'static str, String> {
         if self.hosts[&name].state() == ProcessState::Dead {
-            return Ok("already dead");
+            return Ok(Proof::NO_PROCESS);
         }
         if self.bypass != Some(FaultBypass(FaultKind::Kill)) {
             let process = self.running(name).expect("the process is not dead");
@@ -121,7 +154,7 @@ impl SimWorld {
             process.is_paused = true;
         }
         match self.hosts[&name].state() {
-            ProcessState::Dead => Ok("already dead"),
+            ProcessState::Dead => Ok(Proof::NO_PROCESS),
             ProcessState::Paused => Ok("stopped, inputs are held"),
             ProcessState::WaitingForDisk | ProcessState::Running => Err("its process still handles inputs".to_string()),
         }
@@ -129,7 +162,7 @@ impl SimWorld {
 
     fn resume(&mut self, name: Name) -> Result<&'static str, String> {
         let Some(process) = self.running(name) else {
-            return Ok("already dead");
+            return Ok(Proof::NO_PROCESS);
         };
         if !process.is_paused {
             return Ok("already running");
@@ -153,7 +186,7 @@ impl SimWorld {
         if self.bypass != Some(FaultBypass(FaultKind::Clock)) {
             self.host(name).clocks = HostClocks::new(skew, now);
         }
-        self.hosts[&name].clocks.verify(skew, now)
+        self.hosts[&name].clocks.verify(skew)
     }
 
     fn block(&mut self, link: Link) -> Result<String, String> {

@@ -33,9 +33,9 @@ impl HostClocks {
     }
 
     /// Checks that both clocks show the skew `expected`. Returns the observed skew as text.
-    pub(crate) fn verify(&self, expected: Skew, now: Nanos) -> Result<String, String> {
-        let realtime = self.verify_clock(ClockKind::Realtime, expected, now)?;
-        let monotonic = self.verify_clock(ClockKind::Monotonic, expected, now)?;
+    pub(crate) fn verify(&self, expected: Skew) -> Result<String, String> {
+        let realtime = self.verify_clock(ClockKind::Realtime, expected, self.since)?;
+        let monotonic = self.verify_clock(ClockKind::Monotonic, expected, self.since)?;
         Ok(format!("realtime {realtime}, monotonic {monotonic}"))
     }
 

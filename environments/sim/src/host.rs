@@ -11,6 +11,8 @@ pub(crate) struct Host {
     /// Records on the disk of the host, oldest first.
     pub(crate) records: Vec<Vec<u8>>,
     pub(crate) disk: Disk,
+    /// Whether the current disk fault has affected a write or a sync.
+    pub(crate) disk_fault_has_effect: bool,
     pub(crate) clocks: HostClocks,
     /// Incarnation of the process: 1 after the first start, 2 after the first restart.
     pub(crate) incarnation: u32,
@@ -28,6 +30,7 @@ impl Host {
             role,
             records: Vec::new(),
             disk: Disk::default(),
+            disk_fault_has_effect: false,
             clocks: HostClocks::default(),
             incarnation: 0,
             process: None,

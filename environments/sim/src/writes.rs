@@ -25,6 +25,7 @@ impl SimWorld {
         disk.check_ranges()?;
         if self.bypass != Some(FaultBypass(FaultKind::Disk)) {
             self.host(name).disk = disk;
+            self.host(name).disk_fault_has_effect = false;
         }
         let proof = disk::verify(&self.hosts[&name].disk, &disk, self.disk_rng.clone())?;
         self.retry_write(name);
@@ -48,6 +49,7 @@ impl SimWorld {
         let host = &self.hosts[&name];
         let (now, incarnation, disk) = (self.now, host.incarnation, host.disk);
         let start = disk::start_write(&disk, &mut self.disk_rng);
+        self.host(name).disk_fault_has_effect |= disk.disk_full || disk.sync_delay > Nanos::ZERO;
         let process = self.running(name).expect("only a running process writes");
         process.is_stalled = start == WriteStart::NoRoom || disk.sync_delay > Nanos::ZERO || delay > Nanos::ZERO;
         match start {
@@ -63,6 +65,7 @@ impl SimWorld {
     }
 
     pub(crate) fn fail_sync(&mut self, name: Name) {
+        self.host(name).disk_fault_has_effect = true;
         let mut kept = 0;
         if let Some(Write::Append(records)) = &self.running(name).expect("the process writes").write {
             let max = records.len();
@@ -99,7 +102,7 @@ impl SimWorld {
         let mut writing = Vec::new();
         for &name in hosts {
             match self.hosts[&name].process.as_ref() {
-                None => cut.proofs.push(proof(name, "already dead")),
+                None => cut.proofs.push(proof(name, Proof::NO_PROCESS)),
                 Some(process) => {
                     cut.waiting.insert(name);
                     writing.extend(process.write.is_some().then_some(name));

@@ -123,7 +123,10 @@ fn record(
         hosts: &header.hosts,
         nemesis: &mut nemesis,
         workload: &mut workload,
-        limits: Limits::new(plan.time_limit, recovery_bound(header)),
+        limits: Limits {
+            dead_man: plan.hosts.dead_man,
+            ..Limits::new(plan.time_limit, recovery_bound(header))
+        },
         record_event: &mut sink,
         stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
             0 => violated.borrow().clone(),

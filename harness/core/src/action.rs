@@ -312,6 +312,11 @@ pub enum Action {
         /// New behaviour of the disks. The default disk is healthy.
         disk: Disk,
     },
+    /// Checks that an earlier action is still in effect. This action changes nothing.
+    Verify {
+        /// Action that injected the fault.
+        injection: Box<Action>,
+    },
 }
 
 impl Action {
@@ -325,6 +330,7 @@ impl Action {
             | Action::Clock { hosts, .. }
             | Action::Disk { hosts, .. } => hosts,
             Action::Block { .. } | Action::Unblock { .. } | Action::Shape { .. } => &[],
+            Action::Verify { injection } => injection.hosts(),
         }
     }
 }
@@ -338,4 +344,26 @@ pub struct Proof {
     /// Observed effect, for example `probe dropped` or `stopped by signal 19`.
     #[serde(rename = "saw")]
     pub observed: String,
+}
+
+impl Proof {
+    /// Observation on a host without running processes.
+    pub const NO_PROCESS: &str = "already dead";
+    /// Observation of a disk fault that no process has encountered.
+    pub const DISK_UNUSED: &str = "the disk fault is active, but has affected no write and no sync";
+    /// Observation of a disk fault that a process has encountered.
+    pub const DISK_USED: &str = "the disk fault is active, and has affected a write or a sync";
+
+    /// Creates a proof from a host or link and an observation.
+    pub fn new(host_or_link: impl fmt::Display, observed: impl Into<String>) -> Proof {
+        Proof {
+            host_or_link: host_or_link.to_string(),
+            observed: observed.into(),
+        }
+    }
+
+    /// Returns `false` if the fault had nothing to act on at this host.
+    pub fn shows_effect(&self) -> bool {
+        ![Proof::NO_PROCESS, Proof::DISK_UNUSED].contains(&self.observed.as_str())
+    }
 }

@@ -2,12 +2,13 @@
 //!
 //! Each disk layer controls the disk access of one process. The built-in protocols, such as Raft, contain their own
 //! disk layer. For other processes, the disk layer is a FUSE file system that is mounted over the directory of the
-//! process. The environment and the disk layer communicate through three files in the folder [`DISK_LAYER_FOLDER`]:
+//! process. The environment and the disk layer communicate through files in the folder [`DISK_LAYER_FOLDER`]:
 //!
 //! - The disk layer creates [`READY_FILE`] before the first write of the process. The ready file remains after the
 //!   process has ended. Without a ready file, the environment reports that disk faults are not possible.
 //! - The environment writes each [`DiskRequest`] to [`REQUEST_FILE`].
 //! - The disk layer writes each [`DiskResponse`] to [`RESPONSE_FILE`].
+//! - The disk layer creates an empty file ([`effect_file`]) when a fault first affects a write or sync of the process.
 //!
 //! Each file is written under a temporary name and then renamed, so that the reader never sees a partial file.
 //!
@@ -53,6 +54,11 @@ pub const POWER_CUT_DELAY: Nanos = Nanos::millis(300);
 /// Returns the path of the disk layer's file `name`. `dir` is the working directory of the process.
 pub fn disk_layer_file(dir: &Path, name: &str) -> PathBuf {
     dir.join(DISK_LAYER_FOLDER).join(name)
+}
+
+/// Returns the name of the file which shows that the fault of a request has affected the process.
+pub fn effect_file(request_number: u64) -> String {
+    format!("effect-{request_number}")
 }
 
 /// A request from the environment to the disk layer.

@@ -318,6 +318,13 @@ pub enum Body {
     Fault(FaultStep),
     /// An action that heals a fault.
     Heal(FaultStep),
+    /// Result of a check that an injected fault is still active. The event has the type `ok` or `fail`.
+    Verify(FaultStep),
+    /// The control process did not run for some time, for example because it was stopped by a signal.
+    Stalled {
+        /// Length of the gap, which ended at the time of this event.
+        duration: Nanos,
+    },
     /// Reports whether the target of a fault had the intended role (`leader` or `non-leader`).
     Aim {
         /// Number of the fault.
@@ -364,7 +371,7 @@ impl Body {
             | Body::Ready { host }
             | Body::Exited { host, .. }
             | Body::Garbage { host, .. } => Some(host),
-            Body::Stored { .. } | Body::Rejected { .. } => None,
+            Body::Stored { .. } | Body::Rejected { .. } | Body::Verify(_) | Body::Stalled { .. } => None,
             Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Phase { .. } | Body::Aborted { .. } => None,
         }
     }

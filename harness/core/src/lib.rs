@@ -30,6 +30,7 @@ pub mod availability;
 pub mod belief;
 pub mod deploy;
 pub mod disk;
+pub mod effects;
 pub mod environment;
 pub mod event;
 pub mod fault;

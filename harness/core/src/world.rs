@@ -7,6 +7,7 @@
 //! - Each operation and each action has an id. For each id, the world returns at most one completion event
 //!   ([`WorldEvent::Completed`], [`WorldEvent::ActionCompleted`]). The operations of a killed candidate may never
 //!   complete, so the runner uses a timeout for each operation.
+//! - Actions are executed in the order in which they were started.
 //! - The events of a host are returned in the order in which they occurred. After a [`WorldEvent::Started`] event, the
 //!   world returns no events of the host's previous processes.
 use crate::action::{Action, Proof};

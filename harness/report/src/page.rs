@@ -12,7 +12,7 @@ mod svg;
 mod tables;
 mod toml;
 
-use crate::text::{format_count, format_duration, plural, show_hidden_chars};
+use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars};
 use crate::timeline::Timeline;
 use crate::{Run, verdict_text};
 use base64::Engine;
@@ -21,7 +21,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest, Sha256};
 use splitbrain_core::event::TargetMatch;
 use splitbrain_core::verdict::worst_validity;
-use splitbrain_core::{FaultKind, Severity, Validity};
+use splitbrain_core::{Body, FaultKind, Severity, Validity};
 use std::sync::LazyLock;
 
 /// Number of fault colours in `page.css`. The names of these colours are `--f0`, `--f1`, and so on.
@@ -124,6 +124,7 @@ fn verdict(run: &Run, timeline: &Timeline) -> Markup {
             }
             p.sentence { (verdict_text::run_summary(run.header, run.verdicts)) }
             (incomplete(run, timeline))
+            (stalls(run))
             (facts(run, timeline))
             div.copy {
                 span.quiet #replay-label { "Replay" }
@@ -151,6 +152,23 @@ fn incomplete(run: &Run, timeline: &Timeline) -> Markup {
             p.warning role="alert" {
                 b { "! This history is incomplete." }
                 " The run was killed or is still running. The missing part could change the verdict." (torn)
+            }
+        }
+    }
+}
+
+/// Creates a warning if the control process was stopped during the run.
+fn stalls(run: &Run) -> Markup {
+    let stalls = run.events.iter().filter_map(|event| match event.body {
+        Body::Stalled { duration } => Some((duration, event.time)),
+        _ => None,
+    });
+    html! {
+        @if let Some((duration, end)) = stalls.clone().max() {
+            p.warning role="alert" {
+                b { "! The control process was stopped " (plural(stalls.count() as u64, "time", "times")) "." }
+                " The longest gap lasted " (format_duration(duration)) " and ended at " (format_time(end)) " s."
+                " No host was observed during the gap."
             }
         }
     }

@@ -265,6 +265,7 @@ impl Fold {
                     },
                 ));
             }
+            (Body::Verify(step), _) => faults::step(&mut self.timeline.faults, event, step),
             (Body::Phase { phase }, _) => self.phase(now, *phase),
             (Body::Aborted { why }, _) => self.timeline.abort_reason = Some(why.clone()),
             (&Body::Stored { seq, token, by, .. }, _) => self.stored(now, token, Some(seq), by),
@@ -351,12 +352,7 @@ impl Fold {
             Action::Kill { hosts, .. } => (hosts, |lane, now| lane.go_down(now, DownReason::Killed)),
             Action::Pause { hosts } => (hosts, HostTimeline::pause),
             Action::Resume { hosts } => (hosts, HostTimeline::resume),
-            Action::Start { .. }
-            | Action::Block { .. }
-            | Action::Unblock { .. }
-            | Action::Shape { .. }
-            | Action::Clock { .. }
-            | Action::Disk { .. } => return,
+            _ => return,
         };
         for host in hosts {
             let lane = self.lane(*host);

@@ -17,14 +17,20 @@
 //!
 //! If a process exits because of a disk fault, the run continues (see [`splitbrain_core::disk::ExpectedExits`]).
 //!
+//! If the loop itself did not run for some time, it records a `stalled` event and extends the current phase. If the gap
+//! is longer than the dead-man time, the run fails, because remote hosts have then healed their faults.
+//!
 //! Caveat: the time of an event is the time at which the runner received the event. An operation may therefore have
 //! completed before the recorded time. A recorded time that is too late cannot cause a false violation.
+mod actions;
+
 use crate::protocol_checks::ProtocolChecks;
-use crate::run_state::{self, PendingAction, RunState};
+use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::op::Outcome;
-use splitbrain_core::world::{UnsolicitedEvent, World, WorldEvent};
-use splitbrain_core::{Action, Command, Generator, HostSpec, Name, Nanos, NextCommand};
+use splitbrain_core::world::{World, WorldEvent};
+use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand};
+use std::collections::BTreeMap;
 
 /// Time limits of the event loop, measured by the clock of the environment.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +45,8 @@ pub struct Limits {
     pub heal_timeout: Nanos,
     /// Maximum duration of the recovery phase. The system promises that a leader is elected within this time.
     pub recovery_timeout: Nanos,
+    /// Maximum time for which the control process may be stopped.
+    pub dead_man: Nanos,
 }
 
 impl Limits {
@@ -50,6 +58,7 @@ impl Limits {
             setup_timeout: Nanos::secs(30),
             heal_timeout: Nanos::secs(10),
             recovery_timeout: recovery,
+            dead_man: splitbrain_core::environment::HostSettings::default().dead_man,
         }
     }
 }
@@ -88,6 +97,10 @@ pub struct EventLoopInputs<'a> {
 pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
     let state = RunState::new(setup.hosts);
     let mut run = Loop {
+        last_tick: setup.world.now(),
+        last_stall: None,
+        phase_extension: Nanos::ZERO,
+        active_faults: BTreeMap::new(),
         input: setup,
         state,
         checks: ProtocolChecks::default(),
@@ -108,6 +121,8 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
 
 /// Maximum time between two calls of [`EventLoopInputs::stop_reason`].
 const MAX_WAIT: Nanos = Nanos::millis(100);
+/// Shortest gap between two iterations of the loop that is recorded as a stall.
+const MIN_STALL: Nanos = Nanos::secs(1);
 
 struct Loop<'a> {
     input: EventLoopInputs<'a>,
@@ -121,12 +136,20 @@ struct Loop<'a> {
     interrupted: bool,
     /// Whether the nemesis has returned its last command.
     nemesis_done: bool,
+    /// Injected faults whose healing has not started, each with the time of its next verification.
+    active_faults: BTreeMap<u32, (FaultStep, Nanos)>,
+    /// Time at which the loop last read the clock to detect a stall.
+    last_tick: Nanos,
+    /// End and length of the last stall.
+    last_stall: Option<(Nanos, Nanos)>,
+    /// Total length of the stalls in the current phase.
+    phase_extension: Nanos,
 }
 
 impl Loop<'_> {
     /// Returns `false` after the end of the run.
     fn step(&mut self) -> bool {
-        let now = self.input.world.now();
+        let now = self.detect_stall();
         if !self.interrupted
             && let Some(why) = (self.input.stop_reason)()
         {
@@ -137,6 +160,7 @@ impl Loop<'_> {
             self.enter(RunPhase::Heal);
         }
         let wake = self.run_generators(now);
+        self.verify_due_faults(now);
         self.time_out(now);
         if self.advance(now, wake) {
             return self.state.view.phase != Some(RunPhase::End);
@@ -148,9 +172,29 @@ impl Loop<'_> {
             .min(self.phase_end())
             .min(now + MAX_WAIT);
         if let Some((time, event)) = self.input.world.poll(until) {
+            self.detect_stall();
             self.world_event(time, event);
         }
         self.phase() != RunPhase::End
+    }
+
+    /// Records a stall if the loop has not run for some time. Returns the current time.
+    fn detect_stall(&mut self) -> Nanos {
+        let now = self.input.world.now();
+        let duration = now - std::mem::replace(&mut self.last_tick, now);
+        if duration >= MIN_STALL {
+            self.record(now, Process::Control, Kind::Info, Body::Stalled { duration }, None);
+            self.phase_extension += duration;
+            let limit = self.input.limits.dead_man;
+            if duration > limit {
+                self.fail(format!(
+                    "the control process was stopped for {duration}, longer than the dead-man time of {limit}: \
+                     keep the process running, or increase --dead-man"
+                ));
+            }
+            self.last_stall = Some((now, duration));
+        }
+        now
     }
 
     fn phase(&self) -> RunPhase {
@@ -158,7 +202,7 @@ impl Loop<'_> {
     }
 
     fn phase_end(&self) -> Nanos {
-        let began = self.state.view.phase_start;
+        let began = self.state.view.phase_start + self.phase_extension;
         match self.phase() {
             RunPhase::Setup => began + self.input.limits.setup_timeout,
             RunPhase::Faults => began + self.input.limits.time_limit,
@@ -215,19 +259,10 @@ impl Loop<'_> {
                 );
                 self.input.world.submit_operation(id, host, op);
             }
-            Command::Inject(step) => self.act(step, false),
-            Command::Heal(step) => self.act(step, true),
+            Command::Inject(step) => self.act(step, ActionPurpose::Inject),
+            Command::Heal(step) => self.heal(step),
             Command::RecordInfo(body) => self.record(self.input.world.now(), Process::Nemesis, Kind::Info, body, None),
         }
-    }
-
-    fn act(&mut self, fault_step: FaultStep, is_heal: bool) {
-        let open = PendingAction { fault_step, is_heal };
-        let id = self.state.next_id();
-        let now = self.input.world.now();
-        self.record(now, Process::Nemesis, Kind::Invoke, fault_body(&open), None);
-        self.input.world.start_action(id, &open.fault_step.action);
-        self.state.actions.insert(id, open);
     }
 
     /// Records `info` (unknown outcome) for each operation whose timeout has expired.
@@ -268,7 +303,13 @@ impl Loop<'_> {
             WorldEvent::Completed { id, outcome } => self.answered(time, id, outcome),
             WorldEvent::EventReported { host, what } => {
                 let result = self.checks.check_event(host, &what);
-                self.record(time, Process::Host(host), Kind::Info, candidate_event(host, what), None);
+                self.record(
+                    time,
+                    Process::Host(host),
+                    Kind::Info,
+                    run_state::candidate_event(host, what),
+                    None,
+                );
                 self.require_protocol(result, time, host);
             }
             WorldEvent::Started { host, incarnation } => {
@@ -329,28 +370,6 @@ impl Loop<'_> {
         self.fail(format!("{host} does not speak the candidate protocol: {what}"));
     }
 
-    fn acted(&mut self, time: Nanos, id: u64, result: Result<Vec<splitbrain_core::Proof>, String>) {
-        let Some(mut open) = self.state.actions.remove(&id) else {
-            return;
-        };
-        match result {
-            Ok(proofs) => {
-                open.fault_step.proofs = proofs;
-                self.record(time, Process::Nemesis, Kind::Ok, fault_body(&open), None);
-                if let Action::Kill { hosts, .. } = &open.fault_step.action {
-                    hosts
-                        .iter()
-                        .for_each(|host| self.complete_all(time, *host, "the process was killed"));
-                }
-            }
-            Err(why) => {
-                self.record(time, Process::Nemesis, Kind::Fail, fault_body(&open), Some(why.clone()));
-                let action = if open.is_heal { "heal" } else { "inject" };
-                self.fail(format!("failed to {action} '{}': {why}", open.fault_step.description));
-            }
-        }
-    }
-
     /// Records `info` (unknown outcome) for all pending operations of a host whose process has ended.
     fn complete_all(&mut self, time: Nanos, host: Name, why: &str) {
         for id in self.state.pending_operations(host) {
@@ -379,13 +398,20 @@ impl Loop<'_> {
 
     fn enter(&mut self, phase: RunPhase) {
         let now = self.input.world.now().max(self.last);
+        self.phase_extension = Nanos::ZERO;
         self.state.enter_phase(phase, now);
         self.record(now, Process::Control, Kind::Info, Body::Phase { phase }, None);
     }
 
     /// If the run has already failed, the first reason is kept.
-    fn fail(&mut self, why: String) {
+    fn fail(&mut self, mut why: String) {
+        // A stall can cause other failures, for example a lost connection, so it is detected first.
+        let now = self.detect_stall();
         if self.failure.is_none() {
+            if let Some((_, duration)) = self.last_stall.filter(|(end, _)| now < *end + MIN_STALL) {
+                why += &format!(" (directly before, the control process was stopped for {duration})");
+            }
+
             self.failure = Some(why.clone());
             self.abort(why);
         }
@@ -445,56 +471,5 @@ impl Loop<'_> {
             _ => return false,
         }
         true
-    }
-}
-
-fn fault_body(open: &PendingAction) -> Body {
-    if open.is_heal {
-        Body::Heal(open.fault_step.clone())
-    } else {
-        Body::Fault(open.fault_step.clone())
-    }
-}
-
-fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
-    match what {
-        UnsolicitedEvent::Ready => Body::Ready { host },
-        UnsolicitedEvent::Elected { epoch, token, reign } => Body::Elected {
-            host,
-            epoch,
-            token,
-            reign,
-        },
-        UnsolicitedEvent::Deposed { reign, why } => Body::Deposed { host, reign, why },
-        UnsolicitedEvent::Applied { index, term, digest } => Body::Applied {
-            host,
-            index,
-            term,
-            digest,
-        },
-        UnsolicitedEvent::Stored {
-            seq,
-            token,
-            value,
-            base,
-            by,
-        } => Body::Stored {
-            seq,
-            token,
-            value,
-            base,
-            by,
-        },
-        UnsolicitedEvent::Rejected {
-            token,
-            highest,
-            value,
-            by,
-        } => Body::Rejected {
-            token,
-            highest,
-            value,
-            by,
-        },
     }
 }

@@ -4,6 +4,7 @@
 //! Each client of each host has a process number and invokes one operation at a time. If an operation completes with
 //! `info`, the client receives a new process number, because the old operation can still take effect. Jepsen uses the
 //! same rule.
+use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::agreement::{Agreement, Answers};
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, RunPhase};
@@ -21,7 +22,14 @@ pub(crate) struct PendingOperation {
 
 pub(crate) struct PendingAction {
     pub fault_step: FaultStep,
-    pub is_heal: bool,
+    pub purpose: ActionPurpose,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ActionPurpose {
+    Inject,
+    Verify,
+    Heal,
 }
 
 /// State of a run, which the event loop updates with each event.
@@ -258,4 +266,48 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
                 Answer::Done
             )
     )
+}
+
+/// Creates the event body for an event that `host` has sent.
+pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
+    match what {
+        UnsolicitedEvent::Ready => Body::Ready { host },
+        UnsolicitedEvent::Elected { epoch, token, reign } => Body::Elected {
+            host,
+            epoch,
+            token,
+            reign,
+        },
+        UnsolicitedEvent::Deposed { reign, why } => Body::Deposed { host, reign, why },
+        UnsolicitedEvent::Applied { index, term, digest } => Body::Applied {
+            host,
+            index,
+            term,
+            digest,
+        },
+        UnsolicitedEvent::Stored {
+            seq,
+            token,
+            value,
+            base,
+            by,
+        } => Body::Stored {
+            seq,
+            token,
+            value,
+            base,
+            by,
+        },
+        UnsolicitedEvent::Rejected {
+            token,
+            highest,
+            value,
+            by,
+        } => Body::Rejected {
+            token,
+            highest,
+            value,
+            by,
+        },
+    }
 }

@@ -143,12 +143,18 @@ impl Drop for DiskLayer {
 impl LockedLayer<'_> {
     /// Writes all `bytes` to the file. If a power cut was requested, this call ends the process.
     pub(crate) fn write(&mut self, file: &mut File, bytes: &[u8]) -> io::Result<()> {
+        if self.0.disk.disk_full {
+            self.0.record_effect();
+        }
         self.0.write(file, bytes)
     }
 
     /// Syncs the file to disk.
     pub(crate) fn sync(&mut self, file: &File) -> io::Result<()> {
-        self.0.sync(|| file.sync_data())
+        if self.0.disk.sync_delay > Nanos::ZERO {
+            self.0.record_effect();
+        }
+        self.0.sync(|| file.sync_data()).inspect_err(|_| self.0.record_effect())
     }
 }
 
@@ -279,6 +285,11 @@ impl State {
             )),
             None => Err(format!("none of {MAX_PROBES} test syncs failed")),
         }
+    }
+
+    /// Records that the current fault has affected the process. After an error, the fault counts as ineffective.
+    fn record_effect(&self) {
+        let _ = File::create(self.folder.join(splitbrain_core::disk::effect_file(self.generation)));
     }
 
     fn write_proof(&self, saw: Result<String, String>) {

@@ -4,7 +4,7 @@ use super::Fleet;
 use super::verify::{ExpectedLink, verify};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::proto::AgentCommand;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// State of a link according to the last command that an agent has carried out. The fleet then checks with test packets
 /// that the link really has this state.
@@ -72,6 +72,24 @@ impl Fleet {
         let command = |from| AgentCommand::ShapeTrafficFrom(from, shape);
         proofs.extend(self.apply_to_links(&at_receiver, LinkEnd::Receiver, command, change)?);
         Ok(proofs)
+    }
+
+    /// Checks that the rules on the hosts of these links are unchanged.
+    pub(super) fn verify_rules(&self, links: &[Link]) -> Result<Vec<Proof>, String> {
+        let hosts: BTreeSet<Name> = links.iter().flat_map(|link| [link.src, link.dst]).collect();
+        self.send_all(hosts.iter().map(|host| (*host, AgentCommand::VerifyRules)))?;
+        Ok(hosts
+            .iter()
+            .map(|host| Proof::new(host, "the rules are unchanged"))
+            .collect())
+    }
+
+    /// Checks the rules, and checks with test packets that these links are still blocked.
+    pub(super) fn verify_blocked(&self, links: &[Link]) -> Result<Vec<Proof>, String> {
+        self.verify_rules(links)?;
+        let expected: Vec<_> = links.iter().map(|link| (*link, ExpectedLink::Blocked)).collect();
+        // If the rules have changed during the test, their error names the cause more precisely.
+        verify(self, &expected, self.verify_timeout()).map_err(|why| self.verify_rules(links).err().unwrap_or(why))
     }
 
     /// Selects the host that injects delay, loss and similar faults on a link. The sender is selected if its kernel

@@ -364,6 +364,11 @@ impl HostBackend for Fleet {
             Action::Block { links } => self.block(links),
             Action::Unblock { links } => self.unblock(links),
             Action::Shape { links, shape } => self.shape(links, *shape),
+            Action::Verify { injection } => match &**injection {
+                Action::Block { links } => self.verify_blocked(links),
+                Action::Shape { links, .. } => self.verify_rules(links),
+                other => self.send_same(other.hosts(), &HostCommand::Verify(other.clone())),
+            },
             Action::Start { .. } => unreachable!("processes are started by launch"),
         }
     }

@@ -29,6 +29,8 @@ const PPM: f64 = 65_536.0;
 /// machine.
 const TOLERANCE: i64 = 5_000_000;
 const TRIES: u32 = 20;
+/// Likely cause of a wrong clock, and its remedy.
+const TIME_DAEMON: &str = "stop time synchronisation (NTP) on this host, for example chrony or systemd-timesyncd";
 
 /// State that restores the host's clock after a fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -203,13 +205,14 @@ impl Fault {
         Ok(())
     }
 
-    fn verify(&self) -> Result<String, String> {
+    /// Checks that the clock has the expected time and rate.
+    pub fn verify(&self) -> Result<String, String> {
         let (realtime, raw) = read_both();
         let wrong = realtime - self.expected(raw);
         let is = skew_params::format_difference(realtime - self.undo.truth(raw), 0);
         if wrong.abs() > TOLERANCE {
             return Err(format!(
-                "the host's clock reads {is} instead of {expected}: stop time synchronisation (NTP) on this host",
+                "the host's clock reads {is} instead of {expected}: {TIME_DAEMON}",
                 expected = skew_params::format_difference(self.expected(raw) - self.undo.truth(raw), 0)
             ));
         }
@@ -235,7 +238,7 @@ impl Fault {
             }
         }
         Err(format!(
-            "the host's clock has the rate x{rate:.5} instead of x{want:.5}"
+            "the host's clock has the rate x{rate:.5} instead of x{want:.5}: {TIME_DAEMON}"
         ))
     }
 }

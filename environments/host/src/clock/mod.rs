@@ -215,6 +215,25 @@ impl ClockFaults {
         }
     }
 
+    /// Checks that the host's clock or the clocks of the patched processes are still skewed.
+    pub fn verify_skew(&self) -> Result<String, String> {
+        if let Some(fault) = &self.host {
+            return fault.verify();
+        }
+        let mut observed = Proof::NO_PROCESS;
+        for (pid, known) in &self.known {
+            match known.target.as_ref().map(|target| target.verify_skew(&self.params)) {
+                Some(Ok(())) => observed = "the processes still read the skewed time",
+                Some(Err(TraceError::Gone)) => {}
+                Some(Err(TraceError::Other(why))) => {
+                    return Err(format!("{why}: another program may have changed or traced the process"));
+                }
+                Some(Err(TraceError::Busy)) | None => return Err(format!("failed to read the clocks of pid {pid}")),
+            }
+        }
+        Ok(observed.to_string())
+    }
+
     fn skew_processes(&mut self, processes: &[(String, Pid)]) -> Result<Vec<Proof>, String> {
         let mut seen = Vec::new();
         for (name, pid) in processes {

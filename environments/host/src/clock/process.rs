@@ -297,6 +297,21 @@ impl Target {
         })
     }
 
+    /// Checks that the process still reads the time that `params` defines. The patch is not changed.
+    pub fn verify_skew(&self, params: &SkewParams) -> Result<(), TraceError> {
+        let attempt = || {
+            let missing = || TraceError::Other(format!("the vDSO of pid {} has no clock patch", self.pid));
+            let block = self.block(&self.memory()?)?.ok_or_else(missing)?;
+            let still = self.hold(&[])?;
+            let readings = self.readings(&still, &block);
+            still.resume_process();
+            self.compare(params, &readings?)
+        };
+        retry(PATIENCE, || {
+            attempt().map_err(|why| or_gone(self.pid, &self.identity, why))
+        })
+    }
+
     fn readings(&self, still: &StoppedProcess, block: &Block) -> Result<[Reading; 2], TraceError> {
         let mut last = TraceError::Busy;
         for tid in still.stopped_threads().take(3) {

@@ -13,6 +13,7 @@ use splitbrain_core::{Disk, DiskRequest, DiskResponse, Nanos, UnsyncedWrites};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -100,6 +101,12 @@ impl Orders {
             return;
         }
         self.generation = order.request_number;
+        let probe = File::options().create(true).append(true).open(self.at.join(PROBE));
+        let probe_inode = probe.and_then(|file| file.metadata()).ok().map(|found| found.ino());
+        let effect_file = self
+            .folder
+            .join(splitbrain_core::disk::effect_file(order.request_number));
+        self.volume.watch_effect(effect_file, probe_inode);
         self.volume.set_fault(order.disk, order.power_cut);
         let saw = match order.power_cut {
             UnsyncedWrites::Kept => self.probe(order.disk),

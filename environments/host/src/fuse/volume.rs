@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +48,10 @@ struct State {
     serial: u64,
     /// Processes that opened a file for writing since the last power cut.
     writers: BTreeSet<Process>,
+    /// File that is created when the current fault first affects a process.
+    effect_file: Option<PathBuf>,
+    /// Inode of the file for test writes. Test writes do not count as an effect of the fault.
+    probe_inode: Option<u64>,
     rng: Rng,
 }
 
@@ -65,6 +70,8 @@ impl Volume {
             bytes: 0,
             serial: 0,
             writers: BTreeSet::new(),
+            effect_file: None,
+            probe_inode: None,
             rng: seed::rng_for_label(seed, "disk"),
         };
         Volume {
@@ -85,6 +92,17 @@ impl Volume {
             state.disk = disk;
             state.cut = cut;
         }
+    }
+
+    /// Makes the volume create `file` when a fault next affects a file other than the test file.
+    pub fn watch_effect(&self, file: PathBuf, probe_inode: Option<u64>) {
+        let mut state = self.lock();
+        (state.effect_file, state.probe_inode) = (Some(file), probe_inode);
+    }
+
+    /// Records that the full disk has rejected a new file in the directory `inode`.
+    pub fn record_rejection(&self, inode: u64) {
+        self.lock().record_effect(inode);
     }
 
     /// Whether a requested power cut has not happened yet, or its result was not read yet.
@@ -157,6 +175,7 @@ impl Volume {
             return Ok(WriteResult::PowerCut);
         }
         if state.disk.disk_full {
+            state.record_effect(inode);
             return Ok(WriteResult::Refused(libc::ENOSPC));
         }
         let length = file.metadata()?.len();
@@ -186,6 +205,9 @@ impl Volume {
             let mut state = self.lock();
             let ppm = state.disk.sync_fail_ppm;
             let fails = ppm > 0 && state.rng.random_range(0..1_000_000) < ppm;
+            if fails || state.disk.sync_delay.0 > 0 {
+                state.record_effect(inode);
+            }
             (state.disk.sync_delay, fails, state.serial)
         };
         std::thread::sleep(Duration::from(delay));
@@ -214,6 +236,13 @@ fn writer(thread: i32) -> Option<Process> {
 }
 
 impl State {
+    fn record_effect(&mut self, inode: u64) {
+        if let Some(file) = self.effect_file.take_if(|_| self.probe_inode != Some(inode)) {
+            // After an error, the fault counts as ineffective.
+            let _ = File::create(file);
+        }
+    }
+
     fn remember(&mut self, inode: u64, file: &Arc<File>, offset: u64, old: Vec<u8>, length: u64) {
         self.serial += 1;
         self.bytes += old.len();

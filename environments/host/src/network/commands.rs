@@ -191,6 +191,42 @@ fn table(
     text
 }
 
+/// Returns the command that lists all rules of a table.
+pub fn list_table(family: IpFamily, table: &str) -> Command {
+    Command::new(&[family.firewall_program(), "-w", LOCK_WAIT, "-t", table, "-S"])
+}
+
+/// Checks the output of [`list_table`]. The first rule of `INPUT` must jump to `chain`. This chain must have a rule for
+/// each peer, and no rule of another program. The error describes the first difference.
+pub fn check_table(listing: &str, chain: &str, peers: &BTreeMap<IpAddr, Name>) -> Result<(), String> {
+    let rules_of = |chain: &str| -> Vec<&str> {
+        let prefix = format!("-A {chain} ");
+        listing.lines().filter_map(|line| line.strip_prefix(&prefix)).collect()
+    };
+    let (input, own, jump) = (rules_of("INPUT"), rules_of(chain), format!("-j {chain}"));
+    if !listing.lines().any(|line| line == format!("-N {chain}")) {
+        return Err(format!("the chain {chain} was deleted"));
+    }
+    if !input.contains(&jump.as_str()) {
+        return Err(format!("the jump from INPUT to {chain} was removed"));
+    }
+    if input[0] != jump {
+        return Err(format!(
+            "the rule '{}' was inserted into INPUT before the jump to {chain}",
+            input[0]
+        ));
+    }
+    let is_own = |rule: &str| rule.contains("\"splitbrain ") || rule.contains("--icmpv6-type");
+    if let Some(rule) = own.iter().find(|rule| !is_own(rule)) {
+        return Err(format!("the rule '{rule}' was inserted into {chain}"));
+    }
+    let has_rule = |ip: &IpAddr| own.iter().any(|rule| rule.starts_with(&format!("-s {ip}/")));
+    match peers.iter().find(|(ip, _)| !has_rule(ip)) {
+        Some((ip, peer)) => Err(format!("the rule for {peer} ({ip}) was removed from {chain}")),
+        None => Ok(()),
+    }
+}
+
 /// Returns the command that lists the rules of the chain [`BLOCK_CHAIN`] with their packet counters.
 pub fn list_drop_counters(family: IpFamily) -> Command {
     Command::new(&[family.firewall_program(), "-w", LOCK_WAIT, "-v", "-S", BLOCK_CHAIN])

@@ -48,6 +48,22 @@ impl OutgoingFaults {
         Ok(())
     }
 
+    /// Checks that each interface with link faults still has its netem qdisc.
+    pub fn verify_qdiscs(&self) -> Result<(), String> {
+        for (device, _) in self.devices.iter().filter(|(_, qdiscs)| !qdiscs.has_no_qdisc()) {
+            let listing = run(&netem::list_interface_qdiscs(device))?;
+            if !listing
+                .lines()
+                .any(|line| line.contains("netem") && line.contains(netem::QDISC_HANDLE))
+            {
+                return Err(format!(
+                    "the netem qdisc of {device} was removed by another program, for example NetworkManager"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn set(
         &mut self,
         device: &str,

@@ -203,6 +203,24 @@ impl NetworkFaults {
         Ok(proofs(names, |_| words.clone()))
     }
 
+    /// Checks that no other program has removed or bypassed the firewall rules and qdiscs of the active faults.
+    pub fn verify_rules(&self) -> Result<(), String> {
+        self.ready(&[])?;
+        for (family, rules) in &self.rules {
+            let chains = [
+                ("filter", commands::BLOCK_CHAIN, &rules.blocked_peers),
+                ("mangle", commands::SHAPE_CHAIN, &rules.shaped_peers),
+            ];
+            for (table, chain, peers) in chains.into_iter().filter(|(.., peers)| !peers.is_empty()) {
+                let listing = run::run(&commands::list_table(*family, table))?;
+                commands::check_table(&listing, chain, peers).map_err(|why| {
+                    format!("{why}: stop programs that manage the firewall, for example firewalld or ufw")
+                })?;
+            }
+        }
+        self.egress.verify_qdiscs()
+    }
+
     /// Sends probes. Returns the serial number and the send time ([`monotonic_raw_now`]) of each probe.
     pub fn send_probes(&mut self, bursts: &[ProbeBurst]) -> Result<Vec<(u64, Nanos)>, String> {
         let mut sent = Vec::new();

@@ -61,6 +61,30 @@ pub fn set_disk_fault(
     Ok(proofs)
 }
 
+/// Checks that the disk layers of `host` still exist and still have the fault `disk`. The result states whether the
+/// fault has affected a process.
+pub fn verify_disk_fault(members: &ProcessTable, host: Name, disk: Disk) -> Result<String, String> {
+    let (mut has_layer, mut has_effect) = (false, false);
+    for (_, dir) in members.process_dirs(host) {
+        let Some(request) = read::<DiskRequest>(&disk::disk_layer_file(dir, REQUEST_FILE))? else {
+            continue;
+        };
+        if request.disk != disk {
+            return Err(format!(
+                "another program has changed the disk fault in {}",
+                dir.display()
+            ));
+        }
+        has_layer = true;
+        has_effect |= disk::disk_layer_file(dir, &disk::effect_file(request.request_number)).exists();
+    }
+    match (has_layer, has_effect) {
+        (false, _) => Err("the disk layer is missing: another program has unmounted or deleted it".to_string()),
+        (true, true) => Ok(Proof::DISK_USED.to_string()),
+        (true, false) => Ok(Proof::DISK_UNUSED.to_string()),
+    }
+}
+
 /// Simulates a power cut for all processes on `hosts`. The power cut also kills all processes on these hosts. If
 /// `sabotage` is true, no power cut happens, and the function fails after the time `patience`.
 pub fn cut_power(

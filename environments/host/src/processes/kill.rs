@@ -19,6 +19,16 @@ pub fn kill(
     end_all(members, hosts, patience, Vec::new(), sabotage)
 }
 
+/// Checks that a killed host still has no processes.
+pub fn verify_dead(members: &ProcessTable, host: Name) -> Result<String, String> {
+    match members.processes_on(&[host]).first() {
+        None => Ok("no process runs".to_string()),
+        Some((_, pid)) => Err(format!(
+            "pid {pid} runs on the killed host: another program has started it"
+        )),
+    }
+}
+
 /// Kills the remaining processes on `hosts`, like [`kill`]. `ended` contains the processes that have already ended.
 pub(super) fn end_rest(
     members: &mut ProcessTable,
@@ -80,7 +90,7 @@ fn proof(host: Name, ended: &[KilledProcess], strays: &BTreeSet<(Name, nix::unis
         saw.push(format!("{others} child processes ended too"));
     }
     if saw.is_empty() {
-        saw.push("already dead".into());
+        saw.push(Proof::NO_PROCESS.into());
     }
     Proof {
         host_or_link: host.to_string(),

@@ -8,10 +8,10 @@ mod pause;
 mod scope;
 pub mod tree;
 
-pub use disk::{cut_power, set_disk_fault};
-pub use kill::kill;
+pub use disk::{cut_power, set_disk_fault, verify_disk_fault};
+pub use kill::{kill, verify_dead};
 pub use members::ProcessTable;
-pub use pause::{pause, resume};
+pub use pause::{pause, resume, verify_paused};
 pub use scope::ProcessLookup;
 
 use serde::{Deserialize, Serialize};

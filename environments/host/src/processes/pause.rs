@@ -29,6 +29,29 @@ pub fn resume(members: &mut ProcessTable, hosts: &[Name], patience: Duration) ->
     change(members, hosts, patience, &Change::CONTINUE, false)
 }
 
+/// Checks that the processes of `host` have not run since they were paused.
+pub fn verify_paused(members: &ProcessTable, host: Name) -> Result<String, String> {
+    // A new stop report shows that a process was continued and then stopped again.
+    let changes = WaitPidFlag::WCONTINUED | WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT;
+    let mut processes = members.named_processes(host);
+    // Without access to `/proc`, only the started processes are known.
+    processes.extend(
+        members
+            .started_processes_on(&[host])
+            .map(|child| (child.process.clone(), child.pid)),
+    );
+    match processes
+        .iter()
+        .find(|(_, pid)| threads(*pid).1 > 0 || reported(*pid, changes))
+    {
+        Some((name, pid)) => Err(format!(
+            "{name} (pid {pid}) was continued: another program has sent SIGCONT, for example a process supervisor"
+        )),
+        None if processes.is_empty() => Ok(Proof::NO_PROCESS.to_string()),
+        None => Ok("all processes are still stopped".to_string()),
+    }
+}
+
 struct Change {
     signal: Signal,
     report: WaitPidFlag,
@@ -138,7 +161,7 @@ fn proof(host: Name, members: &ProcessTable, everything: &[(Name, Pid)], before:
         saw.push(format!("{others} child processes {state} too", state = change.word));
     }
     if saw.is_empty() {
-        saw.push("already dead".into());
+        saw.push(Proof::NO_PROCESS.into());
     }
     Proof {
         host_or_link: host.to_string(),

@@ -339,7 +339,10 @@ impl Event {
     /// Appends the event as one history line without the newline. The output is identical to the output of
     /// `Serialize`.
     pub fn write_line(&self, out: &mut Vec<u8>) {
-        if matches!(self.body, Body::Fault(_) | Body::Heal(_) | Body::Aim { .. }) {
+        if matches!(
+            self.body,
+            Body::Fault(_) | Body::Verify(_) | Body::Stalled { .. } | Body::Heal(_) | Body::Aim { .. }
+        ) {
             return serde_json::to_writer(out, self).expect("plain data always becomes JSON");
         }
         let mut line = LineWriter {

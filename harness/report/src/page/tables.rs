@@ -237,6 +237,9 @@ fn fault(timeline: &Timeline, f: &FaultSpan) -> Markup {
             } }
             td.own-line {
                 (proofs(&f.proofs))
+                @if !f.verify_proofs.is_empty() {
+                    details { summary.quiet { "last verification" } (proofs(&f.verify_proofs)) }
+                }
                 @if !f.heal_proofs.is_empty() { details { summary.quiet
                     { "healed: " (plural(f.heal_proofs.len() as u64, "proof", "proofs")) } (proofs(&f.heal_proofs)) } }
                 @for e in &f.errors { div { span.badge.unknown { "! failed" } " " (truncate_text(e, 240)) } }

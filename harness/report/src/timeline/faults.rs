@@ -35,6 +35,8 @@ pub struct FaultSpan {
     pub healed: Option<Nanos>,
     /// Observations which prove that the fault took effect.
     pub proofs: Vec<Proof>,
+    /// Observations of the last check that the fault was still active.
+    pub verify_proofs: Vec<Proof>,
     /// Observations which prove that the fault was healed.
     pub heal_proofs: Vec<Proof>,
     /// Errors that occurred when the fault was injected or healed.
@@ -54,6 +56,7 @@ impl FaultSpan {
             active_since: None,
             healed: None,
             proofs: Vec::new(),
+            verify_proofs: Vec::new(),
             heal_proofs: Vec::new(),
             errors: Vec::new(),
             targeting_result: None,
@@ -104,6 +107,7 @@ pub(super) fn step(faults: &mut Vec<FaultSpan>, event: &Event, step: &FaultStep)
     let fault = at(faults, step.fault).expect("the entry exists or was just added");
     let healing = matches!(event.body, Body::Heal(_));
     match (event.kind, healing) {
+        (Kind::Ok, _) if matches!(event.body, Body::Verify(_)) => fault.verify_proofs.clone_from(&step.proofs),
         (Kind::Ok, false) => {
             fault.active_since.get_or_insert(event.time);
             fault.proofs.extend(step.proofs.iter().cloned());

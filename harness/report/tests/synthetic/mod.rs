@@ -117,12 +117,7 @@ impl Script {
                 Action::Block { links } | Action::Unblock { links } | Action::Shape { links, .. } => {
                     links.iter().map(|l| l.to_string()).collect()
                 }
-                Action::Kill { hosts, .. }
-                | Action::Start { hosts }
-                | Action::Pause { hosts }
-                | Action::Resume { hosts }
-                | Action::Clock { hosts, .. }
-                | Action::Disk { hosts, .. } => hosts.iter().map(|h| h.to_string()).collect(),
+                other => other.hosts().iter().map(|h| h.to_string()).collect(),
             };
             let observed = String::from(saw);
             let proof = |host_or_link| Proof {

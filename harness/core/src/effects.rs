@@ -1,0 +1,42 @@
+//! Determines which injected faults had an effect.
+//!
+//! A fault has an effect only if it had something to act on. For example, a pause of a dead host has no effect. Slow
+//! syncs have no effect on a program that never syncs.
+use crate::{Body, Event, FaultKind, Kind, Proof};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Effects of all injected faults of a run.
+#[derive(Clone, Debug, Default)]
+pub struct FaultEffects {
+    /// Faults whose injection showed an effect.
+    injected: BTreeMap<u32, FaultKind>,
+    /// For each verified fault: whether at least one verification showed an effect.
+    verified: BTreeMap<u32, bool>,
+}
+
+impl FaultEffects {
+    /// Processes the next event of the history.
+    pub fn apply_event(&mut self, event: &Event) {
+        let shows_effect = |proofs: &[Proof]| proofs.is_empty() || proofs.iter().any(Proof::shows_effect);
+        match (&event.body, event.kind) {
+            (Body::Fault(step), Kind::Ok) if shows_effect(&step.proofs) => {
+                self.injected.insert(step.fault, step.kind);
+            }
+            (Body::Verify(step), Kind::Ok) => {
+                *self.verified.entry(step.fault).or_default() |= shows_effect(&step.proofs)
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the number and the kind of each fault that had an effect.
+    pub fn effective(&self) -> impl Iterator<Item = (u32, FaultKind)> {
+        let injected = self.injected.iter().map(|(fault, kind)| (*fault, *kind));
+        injected.filter(|(fault, _)| self.verified.get(fault) != Some(&false))
+    }
+
+    /// Returns the kinds of the faults that had an effect.
+    pub fn effective_kinds(&self) -> BTreeSet<FaultKind> {
+        self.effective().map(|(_, kind)| kind).collect()
+    }
+}

@@ -1,0 +1,102 @@
+//! Injects, verifies and heals faults.
+//!
+//! Other programs on a host can end a fault. For example, a firewall manager can remove a rule. The loop therefore
+//! verifies each active fault periodically, and once more directly before its healing.
+//!
+//! Caveat: if a rule is removed and restored between two verifications, the change is not detected.
+use super::Loop;
+use crate::run_state::{ActionPurpose, PendingAction};
+use splitbrain_core::event::FaultStep;
+use splitbrain_core::{Action, Body, Kind, Nanos, Process, Proof};
+
+/// Time between two verifications of an active fault.
+const VERIFY_INTERVAL: Nanos = Nanos::secs(2);
+
+impl Loop<'_> {
+    pub(super) fn act(&mut self, fault_step: FaultStep, purpose: ActionPurpose) {
+        let pending = PendingAction { fault_step, purpose };
+        let mut action = pending.fault_step.action.clone();
+        match purpose {
+            ActionPurpose::Verify => {
+                action = Action::Verify {
+                    injection: Box::new(action),
+                }
+            }
+            _ => self.record(
+                self.input.world.now(),
+                Process::Nemesis,
+                Kind::Invoke,
+                body(&pending),
+                None,
+            ),
+        }
+        let id = self.state.next_id();
+        self.input.world.start_action(id, &action);
+        self.state.actions.insert(id, pending);
+    }
+
+    pub(super) fn heal(&mut self, step: FaultStep) {
+        if let Some((injection, _)) = self.active_faults.remove(&step.fault)
+            && self.failure.is_none()
+        {
+            self.act(injection, ActionPurpose::Verify);
+        }
+        self.act(step, ActionPurpose::Heal);
+    }
+
+    /// Starts the next periodic verification, unless another action is in progress.
+    pub(super) fn verify_due_faults(&mut self, now: Nanos) {
+        let next = self.active_faults.values_mut().min_by_key(|(_, due)| *due);
+        if let Some((injection, due)) = next
+            && *due <= now
+            && self.state.actions.is_empty()
+            && self.failure.is_none()
+        {
+            *due = now + VERIFY_INTERVAL;
+            let injection = injection.clone();
+            self.act(injection, ActionPurpose::Verify);
+        }
+    }
+
+    pub(super) fn acted(&mut self, time: Nanos, id: u64, result: Result<Vec<Proof>, String>) {
+        let Some(mut pending) = self.state.actions.remove(&id) else {
+            return;
+        };
+        match result {
+            Ok(proofs) => {
+                let fault = pending.fault_step.fault;
+                // The nemesis starts to heal a fault without a confirmation if the injection takes too long.
+                let is_healing = self.state.actions.values().any(|other| other.fault_step.fault == fault);
+                if pending.purpose == ActionPurpose::Inject && !is_healing {
+                    self.active_faults
+                        .insert(fault, (pending.fault_step.clone(), time + VERIFY_INTERVAL));
+                }
+                pending.fault_step.proofs = proofs;
+                self.record(time, Process::Nemesis, Kind::Ok, body(&pending), None);
+                if let Action::Kill { hosts, .. } = &pending.fault_step.action {
+                    hosts
+                        .iter()
+                        .for_each(|host| self.complete_all(time, *host, "the process was killed"));
+                }
+            }
+            Err(why) => {
+                self.record(time, Process::Nemesis, Kind::Fail, body(&pending), Some(why.clone()));
+                let fault = &pending.fault_step.description;
+                self.fail(match pending.purpose {
+                    ActionPurpose::Inject => format!("failed to inject '{fault}': {why}"),
+                    ActionPurpose::Verify => format!("the fault '{fault}' is no longer in effect: {why}"),
+                    ActionPurpose::Heal => format!("failed to heal '{fault}': {why}"),
+                });
+            }
+        }
+    }
+}
+
+fn body(pending: &PendingAction) -> Body {
+    let step = pending.fault_step.clone();
+    match pending.purpose {
+        ActionPurpose::Inject => Body::Fault(step),
+        ActionPurpose::Verify => Body::Verify(step),
+        ActionPurpose::Heal => Body::Heal(step),
+    }
+}
