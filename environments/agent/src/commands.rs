@@ -78,8 +78,13 @@ impl Worker {
             program,
             missing_capabilities: missing,
         };
-        let executor = Executor::new(ProcessLookup::Descendants(hello.host), hello.seed, hello.fault_bypass)
-            .map_err(|e| format!("failed to block SIGCHLD: {e}"))?;
+        let executor = Executor::new(
+            ProcessLookup::Descendants(hello.host),
+            hello.seed,
+            hello.write_back,
+            hello.fault_bypass,
+        )
+        .map_err(|e| format!("failed to block SIGCHLD: {e}"))?;
         let worker = Worker {
             host: hello.host,
             run: hello.run_id.clone(),

@@ -8,7 +8,7 @@ use crate::processes::{self, ProcessLookup, ProcessTable, Spawn};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Action;
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::{ClockTarget, WriteBack};
 use splitbrain_core::{Disk, FaultBypass, FaultKind, Name, Proof, Skew, UnsyncedWrites};
 use std::collections::BTreeMap;
 use std::io;
@@ -49,19 +49,24 @@ pub struct Executor {
 impl Executor {
     /// Creates an executor without processes. This function blocks SIGCHLD, so it must be called before the process
     /// starts other threads.
-    pub fn new(scope: ProcessLookup, seed: u64, bypass: Option<FaultBypass>) -> io::Result<Executor> {
+    pub fn new(
+        scope: ProcessLookup,
+        seed: u64,
+        write_back: WriteBack,
+        bypass: Option<FaultBypass>,
+    ) -> io::Result<Executor> {
         Ok(Executor {
             process_table: ProcessTable::new(scope)?,
             clocks: BTreeMap::new(),
-            disks: Disks::new(seed, bypass),
+            disks: Disks::new(seed, write_back, bypass),
             bypass,
         })
     }
 
     /// Replaces the settings of the executor. The caller must call this method before it starts the first process.
-    pub fn configure(&mut self, scope: ProcessLookup, seed: u64, bypass: Option<FaultBypass>) {
+    pub fn configure(&mut self, scope: ProcessLookup, seed: u64, write_back: WriteBack, bypass: Option<FaultBypass>) {
         self.process_table.set_scope(scope);
-        self.disks = Disks::new(seed, bypass);
+        self.disks = Disks::new(seed, write_back, bypass);
         self.bypass = bypass;
     }
 

@@ -15,6 +15,7 @@ use crate::executor::HostCommand;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultBypass;
+use splitbrain_core::environment::WriteBack;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Name, Nanos, Proof, TrafficShape};
 use std::collections::BTreeMap;
@@ -46,6 +47,8 @@ pub struct Hello {
     pub seed: u64,
     /// For tests of the harness: the agent does not inject faults of this kind.
     pub fault_bypass: Option<FaultBypass>,
+    /// Age at which unsynced writes survive a power cut.
+    pub write_back: WriteBack,
 }
 
 /// First message from the agent, with a description of its machine.

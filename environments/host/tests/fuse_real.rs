@@ -23,7 +23,13 @@ struct Rig {
 impl Rig {
     fn new(sabotage: bool) -> Rig {
         let dir = tempfile::tempdir().unwrap();
-        let disk = fuse::mount(&dir.path().join("backing"), &dir.path().join("disk"), 1, sabotage);
+        let disk = fuse::mount(
+            &dir.path().join("backing"),
+            &dir.path().join("disk"),
+            1,
+            Default::default(),
+            sabotage,
+        );
         Rig {
             disk: Some(disk.unwrap_or_else(|why| panic!("failed to {why}"))),
             dir,

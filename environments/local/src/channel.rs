@@ -9,6 +9,7 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, UnixAddr, 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultBypass;
+use splitbrain_core::environment::WriteBack;
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::processes::{Spawn, UnexpectedExit};
@@ -28,6 +29,8 @@ pub(crate) struct Setup {
     /// detects a missing fault.
     #[serde(rename = "sabotage")]
     pub fault_bypass: Option<FaultBypass>,
+    /// Age at which unsynced writes survive a power cut.
+    pub write_back: WriteBack,
 }
 
 /// Command from the control process to init.

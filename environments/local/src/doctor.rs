@@ -35,6 +35,7 @@ pub fn check_requirements(program: &[String]) -> Vec<Check> {
         seed: 0,
         pcap: false,
         fault_bypass: None,
+        write_back: Default::default(),
     };
     let network = "veth pairs and packet sockets";
     match sandbox.run_command(&SandboxCommand::Setup(setup), &[]) {

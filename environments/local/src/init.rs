@@ -40,19 +40,20 @@ struct Cluster {
 
 /// Handles commands from the control process until the socket closes. Returns the exit code.
 pub(super) fn run(socket: OwnedFd, parent: OwnedFd) -> i32 {
-    let served = Executor::new(ProcessLookup::Namespaces(BTreeMap::new()), 0, None).and_then(|executor| {
-        let mut init = Init {
-            executor,
-            cluster: None,
-            sabotage: None,
-        };
-        let served = init.serve(&socket, &parent);
-        if let Some(Cluster { switch, .. }) = init.cluster.take() {
-            // The capture file is complete only after the switch has stopped.
-            switch.stop()?;
-        }
-        served
-    });
+    let served =
+        Executor::new(ProcessLookup::Namespaces(BTreeMap::new()), 0, Default::default(), None).and_then(|executor| {
+            let mut init = Init {
+                executor,
+                cluster: None,
+                sabotage: None,
+            };
+            let served = init.serve(&socket, &parent);
+            if let Some(Cluster { switch, .. }) = init.cluster.take() {
+                // The capture file is complete only after the switch has stopped.
+                switch.stop()?;
+            }
+            served
+        });
     match served {
         Ok(()) => 0,
         Err(error) => {
@@ -160,8 +161,12 @@ impl Init {
         let (hosts, ports) = net::build(&setup.hosts)?;
         let switch = Switch::start(ports, setup.seed, pcap).map_err(|e| format!("failed to start the switch: {e}"))?;
         let inodes = hosts.iter().map(|(name, host)| (host.netns_inode, *name)).collect();
-        self.executor
-            .configure(ProcessLookup::Namespaces(inodes), setup.seed, setup.fault_bypass);
+        self.executor.configure(
+            ProcessLookup::Namespaces(inodes),
+            setup.seed,
+            setup.write_back,
+            setup.fault_bypass,
+        );
         self.sabotage = setup.fault_bypass;
         if setup.fault_bypass == Some(FaultBypass(FaultKind::Packet)) {
             switch.ignore_shapes().map_err(|e| e.to_string())?;

@@ -5,6 +5,7 @@ use super::net;
 use anyhow::{Context, Result, ensure};
 use splitbrain_core::FaultBypass;
 use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::WriteBack;
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
@@ -42,6 +43,8 @@ pub struct LocalConfig {
     /// Kind of fault that the environment deliberately does not inject. Tests set this field to check that the
     /// verification detects a missing fault.
     pub fault_bypass: Option<FaultBypass>,
+    /// Age at which unsynced writes survive a power cut.
+    pub write_back: WriteBack,
 }
 
 /// The hosts of a running local cluster. New hosts have no processes. Dropping this value ends the hosts.
@@ -88,6 +91,7 @@ impl LocalCluster {
             seed: config.seed,
             pcap: pcap.is_some(),
             fault_bypass: config.fault_bypass,
+            write_back: config.write_back,
         };
         let fds: Vec<_> = pcap.iter().map(AsRawFd::as_raw_fd).collect();
         sandbox

@@ -188,6 +188,12 @@ static HOST_FLAGS: &[Flag] = &[
         values: Values::SingleValue("TIME"),
         help: "A host heals its faults if it receives no message from the control process for this time [default: 10s]",
     },
+    Flag {
+        name: "write-back",
+        key: "hosts.write-back",
+        values: Values::SingleValue("TIME"),
+        help: "Unsynced writes of this age survive a power cut; with 'strict', none survive [default: 30s]",
+    },
 ];
 
 /// Returns the [`Backend`] of an environment.

@@ -4,6 +4,7 @@
 //! [hosts]
 //! dead-man = "10s"       # after this time without contact to the control host, a host reverts all faults
 //! clock = "auto"         # clock that a clock fault changes: "auto", "process" or "host"
+//! write-back = "30s"     # unsynced writes of this age survive a power cut; "strict": only synced writes survive
 //!
 //! [docker]
 //! base-image = "my-debian:12"
@@ -55,6 +56,8 @@ pub struct HostSettings {
     pub dead_man: Nanos,
     /// Clock that a clock fault changes: the clock of the host, or the clock of each process.
     pub clock: ClockTarget,
+    /// Age at which unsynced writes survive a power cut.
+    pub write_back: WriteBack,
 }
 
 impl Default for HostSettings {
@@ -62,6 +65,46 @@ impl Default for HostSettings {
         HostSettings {
             dead_man: Nanos::secs(10),
             clock: ClockTarget::Auto,
+            write_back: WriteBack::default(),
+        }
+    }
+}
+
+/// Defines when a simulated disk persists writes that the program has not synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum WriteBack {
+    /// The disk persists a write after this time. The default is 30 s, as in Linux (`vm.dirty_expire_centisecs`).
+    After(Nanos),
+    /// The disk persists a write only when the program syncs the file.
+    Strict,
+}
+
+impl Default for WriteBack {
+    fn default() -> WriteBack {
+        WriteBack::After(Nanos::secs(30))
+    }
+}
+
+impl TryFrom<String> for WriteBack {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<WriteBack, String> {
+        match text.parse() {
+            Ok(age) => Ok(WriteBack::After(age)),
+            Err(_) if text == "strict" => Ok(WriteBack::Strict),
+            Err(_) => Err(format!(
+                "invalid write-back '{text}': expected a time such as 30s, or strict"
+            )),
+        }
+    }
+}
+
+impl From<WriteBack> for String {
+    fn from(write_back: WriteBack) -> String {
+        match write_back {
+            WriteBack::After(age) => time::format_exact(age),
+            WriteBack::Strict => "strict".to_string(),
         }
     }
 }

@@ -11,7 +11,8 @@
 //!
 //! **Power cut.** The simulated power cut happens at the first write after the harness has requested the power cut. The
 //! power cut undoes all unsynced writes, and kills all processes that have files open for writing. With
-//! `UnsyncedWrites::Torn`, a part of the interrupted write is kept.
+//! `UnsyncedWrites::Torn`, a part of the interrupted write is kept. Writes that are older than the write-back age
+//! ([`WriteBack`]) are also kept.
 //!
 //! Requirements: a kernel with FUSE, an accessible `/dev/fuse`, and the right to mount (root, or a separate user
 //! namespace).
@@ -28,6 +29,7 @@ mod volume;
 
 use files::Files;
 use fuser::{BackgroundSession, MountOption};
+use splitbrain_core::environment::WriteBack;
 use splitbrain_core::{FaultBypass, FaultKind};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,14 +50,16 @@ pub struct MountedDisk {
 pub struct Disks {
     mounted: Vec<MountedDisk>,
     seed: u64,
+    write_back: WriteBack,
     sabotage: bool,
 }
 
 impl Disks {
     /// Creates an empty set of disks.
-    pub fn new(seed: u64, sabotage: Option<FaultBypass>) -> Disks {
+    pub fn new(seed: u64, write_back: WriteBack, sabotage: Option<FaultBypass>) -> Disks {
         Disks {
             mounted: Vec::new(),
+            write_back,
             seed,
             sabotage: sabotage == Some(FaultBypass(FaultKind::Disk)),
         }
@@ -66,8 +70,13 @@ impl Disks {
         if self.mounted.iter().any(|disk| disk.mount_point == dir) {
             return Ok(());
         }
-        self.mounted
-            .push(mount(&backing_dir(dir, true), dir, self.seed, self.sabotage)?);
+        self.mounted.push(mount(
+            &backing_dir(dir, true),
+            dir,
+            self.seed,
+            self.write_back,
+            self.sabotage,
+        )?);
         Ok(())
     }
 
@@ -103,7 +112,13 @@ pub fn unavailable_reason() -> Option<String> {
 /// Mounts a disk at `at`. The disk stores its files in the folder `backing`. The folders `at` and `backing` are created
 /// if they do not exist. `seed` determines which syncs fail. If `sabotage` is true, fault commands have no effect. An
 /// error explains how to fix the problem.
-pub fn mount(backing: &Path, at: &Path, seed: u64, sabotage: bool) -> Result<MountedDisk, String> {
+pub fn mount(
+    backing: &Path,
+    at: &Path,
+    seed: u64,
+    write_back: WriteBack,
+    sabotage: bool,
+) -> Result<MountedDisk, String> {
     if let Some(why) = unavailable_reason() {
         return Err(format!(
             "failed to mount the simulated disk at {dir}: {why}",
@@ -113,7 +128,7 @@ pub fn mount(backing: &Path, at: &Path, seed: u64, sabotage: bool) -> Result<Mou
     let failed = |e: std::io::Error| format!("failed to mount the simulated disk at {dir}: {e}", dir = at.display());
     fs::create_dir_all(backing).map_err(failed)?;
     fs::create_dir_all(at).map_err(failed)?;
-    let volume = Arc::new(Volume::new(seed, sabotage));
+    let volume = Arc::new(Volume::new(seed, write_back, sabotage));
     let files = Files::new(backing, volume.clone()).map_err(failed)?;
     let options = [
         MountOption::FSName("splitbrain".into()),

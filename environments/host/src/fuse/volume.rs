@@ -2,6 +2,7 @@
 use crate::processes::tree::{Process, Stat};
 use nix::sys::signal::Signal;
 use rand::RngExt;
+use splitbrain_core::environment::WriteBack;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Disk, UnsyncedWrites};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -10,7 +11,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Maximum size of all unsynced writes that a power cut can undo, in bytes.
 pub(super) const MOST: usize = 64 << 20;
@@ -26,6 +27,7 @@ struct Undo {
     /// File length before the write.
     length: u64,
     serial: u64,
+    written_at: Instant,
 }
 
 /// Result of a write.
@@ -53,6 +55,7 @@ struct State {
     /// Inode of the file for test writes. Test writes do not count as an effect of the fault.
     probe_inode: Option<u64>,
     rng: Rng,
+    write_back: WriteBack,
 }
 
 pub(super) struct Volume {
@@ -61,7 +64,7 @@ pub(super) struct Volume {
 }
 
 impl Volume {
-    pub fn new(seed: u64, sabotage: bool) -> Volume {
+    pub fn new(seed: u64, write_back: WriteBack, sabotage: bool) -> Volume {
         let state = State {
             disk: Disk::default(),
             cut: UnsyncedWrites::Kept,
@@ -72,6 +75,7 @@ impl Volume {
             writers: BTreeSet::new(),
             effect_file: None,
             probe_inode: None,
+            write_back,
             rng: seed::rng_for_label(seed, "disk"),
         };
         Volume {
@@ -253,6 +257,7 @@ impl State {
             old,
             length,
             serial: self.serial,
+            written_at: Instant::now(),
         });
         while self.bytes > MOST || self.undo.len() > 1 << 20 {
             let oldest = self.undo.pop_front().expect("there is one");
@@ -262,6 +267,10 @@ impl State {
 
     /// Undoes all unsynced writes, newest first. Returns the number of lost bytes.
     fn undo_unsynced(&mut self) -> usize {
+        if let WriteBack::After(age) = self.write_back {
+            let now = Instant::now();
+            self.undo.retain(|write| now - write.written_at < age.into());
+        }
         let mut lost = 0;
         let mut shrunk: BTreeMap<u64, (u64, u64)> = BTreeMap::new();
         while let Some(write) = self.undo.pop_back() {
@@ -302,9 +311,22 @@ mod tests {
     }
 
     #[test]
+    fn old_unsynced_writes_survive_a_power_cut_unless_strict() {
+        for (write_back, kept) in [(WriteBack::default(), &b"old"[..]), (WriteBack::Strict, b"")] {
+            let (volume, file) = (Volume::new(1, write_back, false), file(b""));
+            written(&volume, &file, 0, b"old");
+            volume.lock().undo[0].written_at -= Duration::from_secs(31);
+            written(&volume, &file, 3, b"new");
+            volume.set_fault(Disk::default(), UnsyncedWrites::Lost);
+            volume.cut_power();
+            assert_eq!(content(&file), kept);
+        }
+    }
+
+    #[test]
     fn a_cut_takes_back_what_was_not_synced_and_nothing_else() {
         for (cut, kept) in [(UnsyncedWrites::Lost, 0), (UnsyncedWrites::Torn, 498)] {
-            let volume = Volume::new(1, false);
+            let volume = Volume::new(1, WriteBack::Strict, false);
             let file = file(b"durable");
             written(&volume, &file, 7, b" synced");
             volume.sync(1, &file).unwrap();
@@ -328,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_takes_nothing_and_a_failing_one_syncs_nothing() {
-        let volume = Volume::new(1, false);
+        let volume = Volume::new(1, WriteBack::Strict, false);
         let file = file(b"");
         volume.set_fault(
             Disk {
@@ -359,7 +381,7 @@ mod tests {
 
     #[test]
     fn a_slow_sync_takes_its_time() {
-        let volume = Volume::new(1, false);
+        let volume = Volume::new(1, WriteBack::Strict, false);
         let slow = Disk {
             sync_delay: Nanos::millis(30),
             ..Disk::default()
@@ -372,7 +394,7 @@ mod tests {
 
     #[test]
     fn under_sabotage_orders_do_nothing() {
-        let volume = Volume::new(1, true);
+        let volume = Volume::new(1, WriteBack::Strict, true);
         volume.set_fault(
             Disk {
                 disk_full: true,

@@ -16,6 +16,7 @@ pub fn config(dir: &Path, hosts: usize) -> LocalConfig {
         pcap: false,
         clock: ClockTarget::Auto,
         use_fault_disks: false,
+        write_back: Default::default(),
         fault_bypass: None,
     }
 }

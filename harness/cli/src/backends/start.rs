@@ -95,6 +95,7 @@ pub fn start_local(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
         seed: launch.header.seed,
         pcap: launch.pcap,
         clock: launch.plan.hosts.clock,
+        write_back: launch.plan.hosts.write_back,
         use_fault_disks: launch.needs_fuse_disks(),
         fault_bypass: launch.bypass,
     };
