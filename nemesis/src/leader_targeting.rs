@@ -403,7 +403,7 @@ mod tests {
     fn a_process_exit_caused_by_the_fault_is_a_hit() {
         let exited = || {
             let (host, how) = (name("n1"), "member: exit status 1".to_string());
-            event(Kind::Info, Body::Exited { host, how })
+            event(Kind::Info, Body::Exited { host, how, crash: true })
         };
         let injection = |full| {
             let disk = Disk {

@@ -2,7 +2,7 @@
 //!
 //! The verdict is unknown if no leader was elected, if the run was aborted, or if the end of the history is missing.
 //! The verdict is also unknown if no planned fault took effect, or if every fault was planned for a leader but hit
-//! another host. The verdict is unknown if a fault failed or has no recorded outcome. An unexpected exit of a process,
+//! another host. The verdict is unknown if a fault failed or has no recorded outcome. The exit of a helper process,
 //! or a violation of the candidate protocol, also makes the verdict unknown.
 //!
 //! The summary lists the planned kinds of faults that had no effect. The checker `coverage` never reports a violation.
@@ -149,7 +149,11 @@ impl Checker for Coverage {
                     self.off_target.insert(*fault);
                 }
             }
-            Body::Exited { host, how } if !self.may_end.contains(*host) => {
+            Body::Exited {
+                host,
+                how,
+                crash: false,
+            } if !self.may_end.contains(*host) => {
                 self.problem("a process ended unexpectedly", format!("{host}: {how}"));
             }
             Body::Garbage { host, what } => {

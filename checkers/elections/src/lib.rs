@@ -34,6 +34,7 @@ pub mod native_format;
 mod observers;
 mod real_time;
 mod recovery;
+mod restart;
 mod state;
 mod storage_order;
 mod tokens;
@@ -63,6 +64,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
     lock::CHECKER,
     linearizable::CHECKER,
     applied::CHECKER,
+    restart::CHECKER,
     recovery::CHECKER,
     final_agreement::CHECKER,
 ];

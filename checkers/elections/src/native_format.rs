@@ -141,6 +141,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Started { host, .. } => ("started", name(*host)),
         Body::Ready { host } => ("ready", name(*host)),
         Body::Exited { how, .. } => ("exited", text(how)),
+        Body::Abandoned { host, .. } => ("abandoned", name(*host)),
         Body::Garbage { what, .. } => ("garbage", text(what)),
         Body::Fault(step) => ("fault", text(&step.description)),
         Body::Heal(step) => ("heal", text(&step.description)),

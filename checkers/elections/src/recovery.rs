@@ -109,7 +109,13 @@ impl Recovery {
             None if self.first_claim.is_some() => {
                 unknown("a leader was elected, but the hosts did not agree on one leader in the final phase")
             }
-            None => unknown("no leader is known, but not every host answered that it does not lead"),
+            None => {
+                let silent = "not every host answered that it does not lead".to_string();
+                unknown(&format!(
+                    "no leader is known, but {}",
+                    state.recovery_failure_reason().unwrap_or(silent)
+                ))
+            }
         }
     }
 

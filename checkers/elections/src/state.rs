@@ -8,6 +8,7 @@ use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::fault::FaultKind;
+use splitbrain_core::name;
 use splitbrain_core::promise::{self, Holds};
 use splitbrain_core::{Body, Event, Guarantee, Header, HostRole, Kind, Name, Nanos, Promise, Severity, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,8 @@ pub(crate) struct State {
     pub abort_reason: Option<String>,
     pub last_position: Option<Position>,
     pub pauses: Pauses,
+    /// Hosts that the runner no longer restarts, each with the event of this decision.
+    pub abandoned: BTreeMap<Name, Position>,
     attempted: BTreeSet<FaultKind>,
     unhealed: BTreeSet<u32>,
     storage: Option<Name>,
@@ -46,6 +49,7 @@ impl State {
             abort_reason: None,
             last_position: None,
             pauses: Pauses::default(),
+            abandoned: BTreeMap::new(),
             attempted: BTreeSet::new(),
             unhealed: BTreeSet::new(),
             storage_starts: 0,
@@ -76,6 +80,8 @@ impl State {
             Body::Heal(step) => drop(self.unhealed.insert(step.fault)),
             Body::Exited { .. } => drop(self.attempted.insert(FaultKind::Kill)),
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
+            Body::Started { host, .. } => drop(self.abandoned.remove(host)),
+            Body::Abandoned { host, .. } => drop(self.abandoned.insert(*host, at)),
             _ => {}
         }
         if let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
@@ -90,7 +96,7 @@ impl State {
         self.header
             .hosts
             .iter()
-            .filter(|host| host.accepts_operations)
+            .filter(|host| host.accepts_operations && !self.abandoned.contains_key(&host.name))
             .map(|host| host.name)
     }
 
@@ -132,6 +138,12 @@ impl State {
     pub fn recovery_failure_reason(&self) -> Option<String> {
         if let Some(why) = &self.abort_reason {
             return Some(format!("the run was aborted: {why}"));
+        }
+        if !self.abandoned.is_empty() {
+            return Some(format!(
+                "{} failed to restart",
+                name::format_list(self.abandoned.keys().copied())
+            ));
         }
         if self.stalled_in_recovery {
             return Some("the control process was stopped during the recovery phase".to_string());

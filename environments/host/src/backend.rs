@@ -79,6 +79,8 @@ pub struct ProcessExit {
     /// Description of the exit, for example `exit status 1`, `signal 11 (SIGSEGV)` or
     /// `lost the connection to the host: the agent sent no message for 5s`.
     pub exit_reason: String,
+    /// Whether the connection to the host was lost. The process may then still run.
+    pub is_host_lost: bool,
 }
 
 /// Provides the hosts of a run.

@@ -31,10 +31,10 @@ pub fn log_length(dir: &Path, what: &str) -> u64 {
     fs::metadata(log_path(dir, what)).map_or(0, |found| found.len())
 }
 
-/// Returns the last lines of a log, at most three lines and 600 characters. The first `from` bytes of the log are
-/// ignored. Returns `None` if there are no lines or the log cannot be read.
+/// Returns the last three lines of a log, each with at most 300 characters. Stack traces of Java and Go, and the first
+/// `from` bytes of the log, are ignored. Returns `None` if there are no lines or the log cannot be read.
 pub fn tail(path: &Path, from: u64) -> Option<String> {
-    const LONGEST: u64 = 2048;
+    const LONGEST: u64 = 16 * 1024;
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(LONGEST).max(from)))
@@ -42,10 +42,10 @@ pub fn tail(path: &Path, from: u64) -> Option<String> {
     let mut bytes = Vec::new();
     file.take(LONGEST).read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let last = lines[lines.len().saturating_sub(3)..].join(" | ");
-    let skip = last.chars().count().saturating_sub(600);
-    (!last.is_empty()).then(|| last.chars().skip(skip).collect())
+    let lines = text.lines().take_while(|line| !line.starts_with("goroutine "));
+    let lines = lines.filter(|line| !line.starts_with('\t') && !line.trim().is_empty());
+    let lines: Vec<String> = lines.map(|line| line.trim().chars().take(300).collect()).collect();
+    (!lines.is_empty()).then(|| lines[lines.len().saturating_sub(3)..].join(" | "))
 }
 
 /// Creates a run's directory with its `logs` folder. Returns the absolute path, because the processes of a run have

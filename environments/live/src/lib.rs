@@ -69,7 +69,7 @@ impl LiveWorld {
         let clock = Clock(Instant::now());
         let mailbox = Arc::new(Mailbox::default());
         let inputs = Inputs::default();
-        let shared = Arc::new(Shared::new(backend, clock, mailbox.clone()));
+        let shared = Arc::new(Shared::new(backend, clock, mailbox.clone(), &processes));
         let mut machine = Machine::new(shared.clone(), inputs.clone(), processes);
         // If a start fails, dropping `world` ends all processes.
         let mut world = LiveWorld {

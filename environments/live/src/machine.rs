@@ -6,13 +6,13 @@ use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEve
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::logs;
 use splitbrain_host::threads::{Latch, spawn_named};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Maximum wait for the remaining output of an ended process. The pipe normally closes when the process ends, but
 /// another process may keep the pipe open.
@@ -24,6 +24,8 @@ pub(super) struct Shared {
     clock: Clock,
     mailbox: Arc<Mailbox>,
     ending: AtomicBool,
+    /// Host and name of each process of the tested system.
+    tested_processes: BTreeSet<(Name, String)>,
     running: Mutex<BTreeMap<(Name, String), Running>>,
     /// Threads that report the exits of processes.
     reporting: Mutex<Vec<JoinHandle<()>>>,
@@ -39,8 +41,15 @@ struct Running {
 }
 
 impl Shared {
-    pub fn new(backend: Arc<dyn HostBackend>, clock: Clock, mailbox: Arc<Mailbox>) -> Shared {
+    pub fn new(
+        backend: Arc<dyn HostBackend>,
+        clock: Clock,
+        mailbox: Arc<Mailbox>,
+        processes: &[ProcessSpec],
+    ) -> Shared {
+        let tested = processes.iter().filter(|process| process.is_under_test);
         Shared {
+            tested_processes: tested.map(|process| (process.host, process.name.clone())).collect(),
             backend,
             clock,
             mailbox,
@@ -62,6 +71,21 @@ impl Shared {
             sender: of,
             event: what,
         });
+    }
+
+    /// Returns the last log lines of the helper process on `host`. Some helpers copy the log of their server.
+    fn helper_log_tail(&self, host: Name) -> Option<String> {
+        let running = self.running.lock().expect("the mutex is not poisoned");
+        let mut helpers = running.iter().filter(|(key, _)| !self.tested_processes.contains(key));
+        let ((_, process), helper) = helpers.find(|(key, _)| key.0 == host)?;
+        let (dir, log, from) = (self.backend.dir(), logs::log_name(host, process), helper.log_from);
+        drop(running);
+        // The helper does not report when its copy is complete, so this loop waits until the log stops growing.
+        let (deadline, mut length) = (Instant::now() + LAST_WORDS, None);
+        while Instant::now() < deadline && length.replace(logs::log_length(dir, &log)) != length {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        logs::tail(&logs::log_path(dir, &log), from)
     }
 
     /// Ends all processes at the end of the run. After this call, the end of the backend is not reported as a failure.
@@ -355,6 +379,7 @@ pub(super) fn report_exits(shared: &Arc<Shared>, endings: &Receiver<ProcessExit>
         };
         let owner = shared.clone();
         let thread = spawn_named(&format!("exit {}", exit.host), move || {
+            let crash = !exit.is_host_lost && owner.tested_processes.contains(&(exit.host, exit.process.clone()));
             let mut log_from = 0;
             if let Some(known) = known {
                 known.drained.wait(LAST_WORDS);
@@ -362,12 +387,18 @@ pub(super) fn report_exits(shared: &Arc<Shared>, endings: &Receiver<ProcessExit>
             }
             let path = logs::log_path(owner.backend.dir(), &logs::log_name(exit.host, &exit.process));
             let mut how = format!("{}: {}", exit.process, exit.exit_reason);
-            if let Some(tail) = logs::tail(&path, log_from) {
+            if let Some(tail) =
+                logs::tail(&path, log_from).or_else(|| crash.then(|| owner.helper_log_tail(exit.host))?)
+            {
                 how = format!("{how}: {tail}");
             }
             owner.post_of(
                 Some((exit.host, exit.incarnation)),
-                WorldEvent::Exited { host: exit.host, how },
+                WorldEvent::Exited {
+                    host: exit.host,
+                    how,
+                    crash,
+                },
             );
         });
         if let Ok(thread) = thread {

@@ -159,6 +159,7 @@ fn receive(socket: &OwnedFd, replies: &Sender<Report>, endings: &Sender<ProcessE
         // Sending fails only if the sandbox is being shut down.
         match report {
             Report::Exited(exit) => drop(endings.send(ProcessExit {
+                is_host_lost: false,
                 host: exit.host,
                 process: exit.process,
                 incarnation: exit.incarnation,

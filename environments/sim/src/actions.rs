@@ -144,7 +144,9 @@ impl SimWorld {
         if self.hosts[&name].state() != ProcessState::Dead {
             return Ok("already running");
         }
-        self.start(name).map_err(|why| format!("it ended at once: {why}"))?;
+        if self.start(name).is_err() {
+            return Ok("the process started and exited immediately");
+        }
         self.verify_running(name)
     }
 

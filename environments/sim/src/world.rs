@@ -160,7 +160,14 @@ impl SimWorld {
             }
             Err(why) => {
                 let how = format!("{}: {why}", role.name());
-                self.report(name, WorldEvent::Exited { host: name, how });
+                self.report(
+                    name,
+                    WorldEvent::Exited {
+                        host: name,
+                        how,
+                        crash: true,
+                    },
+                );
                 Err(why)
             }
         }

@@ -74,7 +74,14 @@ impl SimWorld {
         self.end_process(name, kept);
         let role = self.hosts[&name].role.name();
         let how = format!("{role}: fdatasync: input/output error");
-        self.report(name, WorldEvent::Exited { host: name, how });
+        self.report(
+            name,
+            WorldEvent::Exited {
+                host: name,
+                how,
+                crash: true,
+            },
+        );
     }
 
     /// Ends the process of a host. Only the first `kept` records of the current write are stored. Returns the number of

@@ -442,10 +442,10 @@ fn a_failed_start_is_reported_as_an_exit() {
     let exited = WorldEvent::Exited {
         host: name("n9"),
         how: "member: unknown host".to_string(),
+        crash: true,
     };
     assert!(world.log.iter().any(|(_, event)| *event == exited));
-    let error = world.act(Action::Start { hosts: one("n9") }).unwrap_err();
-    assert_eq!(error, "start n9: it ended at once: unknown host");
+    assert!(world.act(Action::Start { hosts: one("n9") }).is_ok());
 }
 
 #[test]

@@ -120,6 +120,7 @@ fn record(
     };
     let ended = execute_run(EventLoopInputs {
         world: world.as_mut(),
+        belief_source: &header.belief_source,
         hosts: &header.hosts,
         nemesis: &mut nemesis,
         workload: &mut workload,

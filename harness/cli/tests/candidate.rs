@@ -160,9 +160,9 @@ fn invalid_line_fails_the_run() {
 }
 
 #[test]
-fn exit_fails_the_run_with_the_last_log_lines() {
+fn exit_during_the_setup_fails_the_run_with_the_last_log_lines() {
     check_failed(
-        r#"observed() { [ "$SPLITBRAIN_HOST-$count" != c2-20 ] || { echo "out of luck" >&2; exit 7; }; }"#,
+        r#"[ "$SPLITBRAIN_HOST" != c2 ] || { echo "out of luck" >&2; exit 7; }"#,
         &["c2 ended by itself", "exit status 7", "out of luck"],
     );
 }

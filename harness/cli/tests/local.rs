@@ -142,22 +142,39 @@ fn pid_of(mark: &Path, word: &str) -> i32 {
     line.split(':').next().unwrap().parse().unwrap()
 }
 
-fn unexpected_exit_fails_the_run() {
+fn exit_of_the_storage_fails_the_run() {
     let bench = Bench::new();
     let child = start_until(&bench, "run --time-limit 60s --faults none --seed 5", 200);
-    let pid = pid_of(bench.dir.path(), r#""name":"n2""#);
+    let pid = pid_of(bench.dir.path(), r#""fenced":"#);
     // SAFETY: the system call `kill` does not access the memory of this process. The pid belongs to a process of this
     // run.
     assert_eq!(unsafe { libc::kill(pid, libc::SIGKILL) }, 0);
     let ran = Ran::of(child.wait_with_output().unwrap()).exits(4);
     assert!(
-        ran.err.contains("n2 ended by itself") && ran.err.contains("logs"),
+        ran.err.contains("storage ended by itself") && ran.err.contains("logs"),
         "{}",
         ran.err
     );
     let history = bench.history("raft");
     assert!(history.is_complete() && history.events.iter().any(|e| matches!(e.body, Body::Exited { .. })));
     nothing_is_left(bench.dir.path());
+}
+
+fn crashed_member_is_restarted_and_reported() {
+    let bench = Bench::new();
+    let child = start_until(&bench, "run --time-limit 6s --faults none --seed 5", 400);
+    let pid = pid_of(bench.dir.path(), r#""name":"n2""#);
+    // SAFETY: the system call `kill` does not access the memory of this process.
+    assert_eq!(unsafe { libc::kill(pid, libc::SIGKILL) }, 0);
+    let ran = Ran::of(child.wait_with_output().unwrap()).exits(0);
+    assert!(ran.out.contains("n2 crashed 1 time"), "{}", ran.out);
+    assert!(
+        bench
+            .history("raft")
+            .events
+            .iter()
+            .any(|e| matches!(e.body, Body::Started { incarnation: 2, .. }))
+    );
 }
 
 fn kill_of_control_leaves_only_a_readable_history() {
@@ -340,7 +357,8 @@ fn main() {
         pcap_records_the_network,
         interrupt_heals_and_exits_with_130,
         hangup_is_an_interrupt,
-        unexpected_exit_fails_the_run,
+        exit_of_the_storage_fails_the_run,
+        crashed_member_is_restarted_and_reported,
         kill_of_control_leaves_only_a_readable_history,
         skipped_fault_fails_the_run,
         clock_and_disk_faults_are_healed,

@@ -51,3 +51,21 @@ fn sequential_nodes_have_one_token_per_reign() {
 fn ephemeral_node_has_one_token_per_reign() {
     check("zk-ephemeral", "-o on-disconnect=stay", "token-per-reign");
 }
+
+#[test]
+fn crash_after_a_power_cut_is_an_anomaly() {
+    let _alone = alone();
+    let bench = Bench::new();
+    let plan = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../nemesis/plans/zookeeper-power-cut.toml"
+    );
+    bench.run(&format!("run {plan}")).exits(0);
+    let verdicts = bench.verdicts("zookeeper");
+    let anomaly = verdict(&verdicts, "restart")["anomalies"][0].to_string();
+    assert!(
+        anomaly.contains("failed to restart") && anomaly.contains("No snapshot found"),
+        "{anomaly}"
+    );
+    assert_eq!(verdict(&verdicts, "final-agreement")["validity"], "valid");
+}

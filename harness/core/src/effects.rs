@@ -2,7 +2,7 @@
 //!
 //! A fault has an effect only if it had something to act on. For example, a pause of a dead host has no effect. Slow
 //! syncs have no effect on a program that never syncs.
-use crate::{Body, Event, FaultKind, Kind, Proof};
+use crate::{Body, Event, FaultKind, Kind, Name, Proof};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Effects of all injected faults of a run.
@@ -12,6 +12,10 @@ pub struct FaultEffects {
     injected: BTreeMap<u32, FaultKind>,
     /// For each verified fault: whether at least one verification showed an effect.
     verified: BTreeMap<u32, bool>,
+    /// Hosts whose tested process has crashed. A fault on such a host affects only helper processes.
+    crashed: BTreeSet<Name>,
+    /// Faults whose hosts had all crashed before the injection.
+    without_target: BTreeSet<u32>,
 }
 
 impl FaultEffects {
@@ -19,6 +23,15 @@ impl FaultEffects {
     pub fn apply_event(&mut self, event: &Event) {
         let shows_effect = |proofs: &[Proof]| proofs.is_empty() || proofs.iter().any(Proof::shows_effect);
         match (&event.body, event.kind) {
+            (Body::Exited { host, .. }, _) => drop(self.crashed.insert(*host)),
+            (Body::Started { host, .. }, _) => drop(self.crashed.remove(host)),
+            (Body::Fault(step), Kind::Invoke) => {
+                let hosts = step.action.hosts();
+                if !hosts.is_empty() && hosts.iter().all(|host| self.crashed.contains(host)) {
+                    self.without_target.insert(step.fault);
+                }
+            }
+            (Body::Fault(step), _) if self.without_target.contains(&step.fault) => {}
             (Body::Fault(step), Kind::Ok) if shows_effect(&step.proofs) => {
                 self.injected.insert(step.fault, step.kind);
             }

@@ -46,11 +46,13 @@ pub enum Guarantee {
     Recovery,
     /// After recovery, all hosts agree on the leader and its epoch.
     FinalAgreement,
+    /// After all faults are healed, a crashed or killed process can be restarted.
+    Restart,
 }
 
 impl Guarantee {
     /// All guarantees.
-    pub const ALL: [Guarantee; 15] = [
+    pub const ALL: [Guarantee; 16] = [
         Guarantee::LeaderPerEpoch,
         Guarantee::EpochsPerObserver,
         Guarantee::EpochsInRealTime,
@@ -66,6 +68,7 @@ impl Guarantee {
         Guarantee::Linearizable,
         Guarantee::Recovery,
         Guarantee::FinalAgreement,
+        Guarantee::Restart,
     ];
 
     /// Name of the guarantee in histories and reports.
@@ -86,6 +89,7 @@ impl Guarantee {
             Guarantee::Linearizable => "linearizable",
             Guarantee::Recovery => "recovery",
             Guarantee::FinalAgreement => "final-agreement",
+            Guarantee::Restart => "restart",
         }
     }
 }

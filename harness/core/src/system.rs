@@ -47,4 +47,6 @@ pub struct ProcessSpec {
     pub env: Vec<(String, String)>,
     /// Purpose of the standard streams. At most one process per host uses [`Stdio::Protocol`].
     pub stdio: Stdio,
+    /// Whether the process belongs to the tested system. If any other process exits, the run fails.
+    pub is_under_test: bool,
 }

@@ -108,6 +108,8 @@ pub enum WorldEvent {
         host: Name,
         /// Name of the process, exit status and last output, for example `member: exit status 1: ...`.
         how: String,
+        /// `true` if a process of the tested system crashed. `false` if a helper process ended or the host was lost.
+        crash: bool,
     },
     /// A host sent a line that is not valid in the candidate protocol.
     InvalidLine {

@@ -11,11 +11,11 @@
 //! - *final*: the loop observes all hosts again, and waits until the storage has reported all acknowledged writes.
 //! - *end*: the history is complete.
 //!
-//! A run fails if a process exits without a fault, or if the effect of a fault cannot be verified. If a run fails or is
-//! interrupted, the loop records an `aborted` event with the reason. After an `aborted` event, only the phases *heal*
-//! and *end* follow.
+//! A run fails if a helper process exits, if a host is lost, or if the effect of a fault cannot be verified. If a run
+//! fails or is interrupted, the loop records an `aborted` event with the reason. After an `aborted` event, only the
+//! phases *heal* and *end* follow.
 //!
-//! If a process exits because of a disk fault, the run continues (see [`splitbrain_core::disk::ExpectedExits`]).
+//! If a process of the tested system crashes after the setup phase, the loop restarts it, and the run continues.
 //!
 //! If the loop itself did not run for some time, it records a `stalled` event and extends the current phase. If the gap
 //! is longer than the dead-man time, the run fails, because remote hosts have then healed their faults.
@@ -23,6 +23,8 @@
 //! Caveat: the time of an event is the time at which the runner received the event. An operation may therefore have
 //! completed before the recorded time. A recorded time that is too late cannot cause a false violation.
 mod actions;
+mod phases;
+mod restarts;
 
 use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
@@ -80,6 +82,8 @@ pub struct EventLoopInputs<'a> {
     pub world: &'a mut dyn World,
     /// All hosts of the run.
     pub hosts: &'a [HostSpec],
+    /// Source of the information about leaders, for error messages.
+    pub belief_source: &'a str,
     /// Generator of faults.
     pub nemesis: &'a mut dyn Generator,
     /// Generator of operations.
@@ -104,6 +108,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         input: setup,
         state,
         checks: ProtocolChecks::default(),
+        restarts: restarts::Restarts::default(),
         index: 0,
         last: Nanos::ZERO,
         failure: None,
@@ -128,6 +133,7 @@ struct Loop<'a> {
     input: EventLoopInputs<'a>,
     state: RunState,
     checks: ProtocolChecks,
+    restarts: restarts::Restarts,
     /// Index of the next event in the history.
     index: u64,
     /// Time of the last event.
@@ -161,6 +167,7 @@ impl Loop<'_> {
         }
         let wake = self.run_generators(now);
         self.verify_due_faults(now);
+        self.restart_crashed_host(now);
         self.time_out(now);
         if self.advance(now, wake) {
             return self.state.view.phase != Some(RunPhase::End);
@@ -199,18 +206,6 @@ impl Loop<'_> {
 
     fn phase(&self) -> RunPhase {
         self.state.view.phase.expect("the loop begins by entering a phase")
-    }
-
-    fn phase_end(&self) -> Nanos {
-        let began = self.state.view.phase_start + self.phase_extension;
-        match self.phase() {
-            RunPhase::Setup => began + self.input.limits.setup_timeout,
-            RunPhase::Faults => began + self.input.limits.time_limit,
-            RunPhase::Heal => began + self.input.limits.heal_timeout,
-            RunPhase::Recovery => began + self.input.limits.recovery_timeout,
-            RunPhase::Final => began + self.input.limits.operation_timeout + self.input.limits.operation_timeout,
-            RunPhase::End => Nanos::MAX,
-        }
     }
 
     /// Executes all current commands of the workload and the nemesis. Returns the time at which this function must be
@@ -323,16 +318,20 @@ impl Loop<'_> {
                     None,
                 );
             }
-            WorldEvent::Exited { host, how } => {
+            WorldEvent::Exited { host, how, crash } => {
                 self.record(
                     time,
                     Process::Host(host),
                     Kind::Info,
-                    Body::Exited { host, how: how.clone() },
+                    Body::Exited {
+                        host,
+                        how: how.clone(),
+                        crash,
+                    },
                     None,
                 );
                 self.complete_all(time, host, "the process ended");
-                if !self.state.expected_exits.contains(host) {
+                if !crash || self.phase() == RunPhase::Setup {
                     self.fail(format!("{host} ended by itself: {how}"));
                 }
             }
@@ -392,6 +391,7 @@ impl Loop<'_> {
             self.failure.get_or_insert(why);
         }
         self.state.apply_event(&event);
+        self.restarts.apply_event(&event);
         self.input.nemesis.notify(&event);
         self.input.workload.notify(&event);
     }
@@ -428,48 +428,5 @@ impl Loop<'_> {
         if self.phase() < RunPhase::Heal {
             self.enter(RunPhase::Heal);
         }
-    }
-
-    /// Starts the next phase if the current phase has ended. `wake` is the time of the next generator call, or `None`
-    /// if workload and nemesis have finished.
-    fn advance(&mut self, now: Nanos, wake: Option<Nanos>) -> bool {
-        let over = now >= self.phase_end();
-        let idle = wake.is_none() && self.state.actions.is_empty();
-        match self.phase() {
-            RunPhase::Setup if self.state.view.has_leader() && self.state.hosts_not_ready().is_empty() => {
-                self.enter(RunPhase::Faults)
-            }
-            RunPhase::Setup if over => {
-                let unready = self.state.hosts_not_ready();
-                let limit = self.input.limits.setup_timeout;
-                self.fail(match unready.is_empty() {
-                    true => format!("no leader was elected within {limit}, although there was no fault"),
-                    false => format!("not ready within {limit} of the start: {unready:?}"),
-                });
-            }
-            RunPhase::Faults if over => self.enter(RunPhase::Heal),
-            RunPhase::Heal if self.nemesis_done && self.state.actions.is_empty() => {
-                let cut_short = self.failure.is_some() || self.interrupted;
-                self.enter(if cut_short { RunPhase::End } else { RunPhase::Recovery });
-            }
-            RunPhase::Heal if over => {
-                self.fail(format!(
-                    "faults still open {timeout} after the healing began",
-                    timeout = self.input.limits.heal_timeout
-                ));
-                self.enter(RunPhase::End);
-            }
-            RunPhase::Recovery if self.failure.is_some() || self.interrupted => self.enter(RunPhase::End),
-            RunPhase::Recovery if over => match self.checks.find_unresponsive(self.state.view.phase_start) {
-                Some(why) => self.fail(why),
-                None => self.enter(RunPhase::Final),
-            },
-            RunPhase::Recovery if self.state.hosts_agree() => self.enter(RunPhase::Final),
-            RunPhase::Final if over || (idle && self.state.is_settled()) => {
-                self.enter(RunPhase::End);
-            }
-            _ => return false,
-        }
-        true
     }
 }

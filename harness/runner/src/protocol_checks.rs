@@ -16,7 +16,7 @@
 //! The run also fails if a candidate does not answer after all faults are healed.
 use splitbrain_core::op::{Answer, Role, Status};
 use splitbrain_core::world::UnsolicitedEvent;
-use splitbrain_core::{Name, Nanos, Reign};
+use splitbrain_core::{Name, Nanos, Reign, RunView};
 use std::collections::BTreeMap;
 
 /// Number of consecutive timeouts after which a host is reported as unresponsive.
@@ -97,10 +97,13 @@ impl ProtocolChecks {
         self.0.entry(host).or_default().timeouts += 1;
     }
 
-    /// Returns an error message if a host has not answered since the time `since`.
-    pub fn find_unresponsive(&self, since: Nanos) -> Option<String> {
-        let unresponsive = |state: &HostState| state.last_answer < since && state.timeouts >= MAX_TIMEOUTS;
-        let (host, state) = self.0.iter().find(|(_, state)| unresponsive(state))?;
+    /// Returns an error message if a host has not answered in the current phase, although it is ready.
+    pub fn find_unresponsive(&self, view: &RunView) -> Option<String> {
+        let unresponsive = |state: &HostState| state.last_answer < view.phase_start && state.timeouts >= MAX_TIMEOUTS;
+        let (host, state) = self
+            .0
+            .iter()
+            .find(|(host, state)| view.ready_hosts.contains(host) && unresponsive(state))?;
         Some(format!(
             "{host} does not answer: all faults are healed, but its last answer was at {time}",
             time = state.last_answer
@@ -197,19 +200,24 @@ mod tests {
     fn a_host_is_unresponsive_after_several_timeouts() {
         let host = Name::with_number("c", 1);
         let mut checks = ProtocolChecks::default();
+        let since = |seconds| RunView {
+            phase_start: Nanos::secs(seconds),
+            ready_hosts: [host].into(),
+            ..RunView::default()
+        };
         checks.check_answer(host, Nanos::secs(3), None).unwrap();
         for _ in 0..MAX_TIMEOUTS {
-            assert_eq!(checks.find_unresponsive(Nanos::secs(5)), None);
+            assert_eq!(checks.find_unresponsive(&since(5)), None);
             checks.record_timeout(host);
         }
         assert!(
             checks
-                .find_unresponsive(Nanos::secs(5))
+                .find_unresponsive(&since(5))
                 .unwrap()
                 .starts_with("c1 does not answer")
         );
-        assert_eq!(checks.find_unresponsive(Nanos::secs(2)), None);
+        assert_eq!(checks.find_unresponsive(&since(2)), None);
         checks.check_answer(host, Nanos::secs(6), None).unwrap();
-        assert_eq!(checks.find_unresponsive(Nanos::secs(7)), None);
+        assert_eq!(checks.find_unresponsive(&since(7)), None);
     }
 }

@@ -39,6 +39,8 @@ pub(crate) struct RunState {
     pub actions: BTreeMap<u64, PendingAction>,
     /// Newest status of each host in the current phase.
     phase_answers: Answers,
+    /// Last error of an `observe` operation on each host.
+    observe_errors: BTreeMap<Name, String>,
     /// Hosts whose processes may exit because of a disk fault.
     pub expected_exits: ExpectedExits,
     /// Highest sequence number of all acknowledged writes.
@@ -60,6 +62,7 @@ impl RunState {
             operations: BTreeMap::new(),
             actions: BTreeMap::new(),
             phase_answers: Answers::default(),
+            observe_errors: BTreeMap::new(),
             expected_exits: ExpectedExits::default(),
             acknowledged: 0,
             stored: 0,
@@ -147,7 +150,9 @@ impl RunState {
             Body::Ready { host } => {
                 self.view.ready_hosts.insert(*host);
             }
-            Body::Observe { .. } => {
+            Body::Observe { host, .. } => {
+                self.observe_errors
+                    .extend(event.error.clone().map(|error| (*host, error)));
                 let began = self.view.phase_start;
                 let answer = belief.filter(|belief| belief.invoked_at.is_some_and(|invoked| invoked.time >= began));
                 answer.iter().for_each(|belief| self.phase_answers.insert(belief));
@@ -172,9 +177,10 @@ impl RunState {
     }
 
     /// Returns `true` if all hosts agree on one leader, according to their answers in the current phase.
-    pub fn hosts_agree(&self) -> bool {
+    pub fn hosts_agree(&self, is_ignored: impl Fn(Name) -> bool) -> bool {
         matches!(
-            self.phase_answers.agreement(self.hosts_accepting_operations()),
+            self.phase_answers
+                .agreement(self.hosts_accepting_operations().filter(|host| !is_ignored(*host))),
             Agreement::Agreed(..)
         )
     }
@@ -183,6 +189,16 @@ impl RunState {
     /// report a write after the client has received the acknowledgement.
     pub fn is_settled(&self) -> bool {
         self.operations.is_empty() && self.acknowledged <= self.stored
+    }
+
+    /// Returns the hosts that have reported no status in the current phase, each with its last error.
+    pub fn silent_hosts(&self) -> Vec<String> {
+        let is_silent = |host: &Name| self.phase_answers.iter().all(|belief| belief.host != *host);
+        let error = |host| self.observe_errors.get(&host).map_or("no answer", String::as_str);
+        self.hosts_accepting_operations()
+            .filter(is_silent)
+            .map(|host| format!("{host} ({})", error(host)))
+            .collect()
     }
 
     /// Returns the hosts that accept operations but are not ready yet.

@@ -3,8 +3,8 @@ use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::world::{UnsolicitedEvent, WorldEvent};
 use splitbrain_core::{
-    Action, Answer, ClientKind, Command, Disk, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand, Op,
-    Outcome, Reign, Role, RunView, Status, Token, World,
+    Action, Answer, ClientKind, Command, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand, Op, Outcome,
+    Reign, Role, RunView, Status, Token, World,
 };
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run};
 use std::collections::BTreeMap;
@@ -24,6 +24,8 @@ struct Toy {
     count: u64,
     /// Second of the run in which the host answers all operations too late.
     deaf: Option<u64>,
+    /// Whether the host never answers in time.
+    is_silent: bool,
     /// Whether all fault actions fail.
     refuses: bool,
     /// Sequence number that the storage assigns to the only write. `None` if the write is not acknowledged.
@@ -77,7 +79,7 @@ impl World for Toy {
             (Op::Write { .. }, Some(seq)) => Answer::Written { token: Token(1), seq },
             _ => Answer::Done,
         };
-        let deaf = self.deaf == Some(self.now.0 / SEC.0);
+        let deaf = self.is_silent || self.deaf == Some(self.now.0 / SEC.0);
         let delay = if deaf { Nanos::millis(2500) } else { Nanos::millis(1) };
         self.push(
             self.now + delay,
@@ -149,14 +151,12 @@ impl Generator for Looks {
     fn notify(&mut self, _event: &Event) {}
 }
 
-/// Nemesis that injects one fault 500 ms after the start of the faults phase. By default, the fault is a pause of the
+/// Nemesis that injects one fault 500 ms after the start of the faults phase. The fault is a pause of the
 /// host n1.
 #[derive(Default)]
 struct OneFault {
     injected: bool,
     healed: bool,
-    /// Disk fault that the nemesis injects instead of the pause.
-    disk: Option<Disk>,
 }
 
 impl Generator for OneFault {
@@ -177,18 +177,12 @@ impl Generator for OneFault {
                 }
                 self.injected = true;
                 let hosts = vec![n1()];
-                NextCommand::Execute(Command::Inject(step(match self.disk {
-                    Some(disk) => Action::Disk { hosts, disk },
-                    None => Action::Pause { hosts },
-                })))
+                NextCommand::Execute(Command::Inject(step(Action::Pause { hosts })))
             }
             Some(phase) if phase >= RunPhase::Heal && self.injected && !self.healed => {
                 self.healed = true;
                 let hosts = vec![n1()];
-                NextCommand::Execute(Command::Heal(step(match self.disk {
-                    Some(_) => Action::Start { hosts },
-                    None => Action::Resume { hosts },
-                })))
+                NextCommand::Execute(Command::Heal(step(Action::Resume { hosts })))
             }
             Some(phase) if phase >= RunPhase::Heal => NextCommand::Done,
             _ => NextCommand::Wait(Nanos::MAX),
@@ -198,11 +192,7 @@ impl Generator for OneFault {
 }
 
 /// Runs the event loop with a faults phase of 5 s.
-fn run(world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Event>) {
-    run_with(world, &mut OneFault::default(), stop_after, full_at)
-}
-
-fn run_with(mut world: Toy, nemesis: &mut OneFault, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Event>) {
+fn run(mut world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Event>) {
     let hosts = [HostSpec {
         name: n1(),
         role: HostRole::Member,
@@ -223,7 +213,8 @@ fn run_with(mut world: Toy, nemesis: &mut OneFault, stop_after: Nanos, full_at: 
     let ended = execute_run(EventLoopInputs {
         world: &mut world,
         hosts: &hosts,
-        nemesis,
+        belief_source: "the toy",
+        nemesis: &mut OneFault::default(),
         workload: &mut Looks {
             writes: acknowledges,
             ..Looks::default()
@@ -307,6 +298,7 @@ fn unexpected_exit_or_invalid_line_fails_the_run() {
     let exited = WorldEvent::Exited {
         host: n1(),
         how: "member: exit status 1".into(),
+        crash: false,
     };
     let garbage = WorldEvent::InvalidLine {
         host: n1(),
@@ -336,31 +328,34 @@ fn unexpected_exit_or_invalid_line_fails_the_run() {
 }
 
 #[test]
-fn process_can_exit_only_during_its_disk_fault() {
-    let check = |at: Nanos, full: bool, want: RunOutcome| {
+fn crash_fails_the_run_only_during_the_setup() {
+    let outcome = |at| {
         let exited = WorldEvent::Exited {
             host: n1(),
-            how: "member: exit status 1".into(),
+            how: "oops".into(),
+            crash: true,
         };
-        let mut nemesis = OneFault {
-            disk: Some(Disk {
-                disk_full: full,
-                sync_delay: Nanos::millis(1),
-                ..Disk::default()
-            }),
-            ..OneFault::default()
-        };
-        let (ended, events) = run_with(Toy::new(vec![(at, exited)]), &mut nemesis, Nanos::MAX, usize::MAX);
-        assert_eq!(ended, want, "an end at {at}");
-        assert!(events.iter().any(|e| matches!(e.body, Body::Exited { .. })));
+        check(Toy::new(vec![(at, exited)])).0
     };
-    let failed = || RunOutcome::Failed("n1 ended by itself: member: exit status 1".into());
-    // The faults phase starts within 10 ms. The disk fault is injected 500 ms after the start of the faults phase.
-    check(Nanos::millis(400), true, failed());
-    check(SEC, true, RunOutcome::Complete);
-    check(SEC, false, failed());
-    // To heal the fault, the host is started again. The healing begins after 5 s and takes 5 ms.
-    check(Nanos::millis(5030), true, failed());
+    assert_eq!(outcome(Nanos(2)), RunOutcome::Failed("n1 ended by itself: oops".into()));
+    assert_eq!(outcome(SEC), RunOutcome::Complete);
+}
+
+#[test]
+fn setup_timeout_names_the_silent_source() {
+    let mut world = Toy {
+        is_silent: true,
+        ..Toy::new(vec![])
+    };
+    // The last event is the election.
+    world.queue.pop_last();
+    let RunOutcome::Failed(why) = check(world).0 else {
+        panic!("the run did not fail")
+    };
+    assert!(
+        why.starts_with("no status was read from n1 (no answer") && why.ends_with("the toy"),
+        "{why}"
+    );
 }
 
 #[test]

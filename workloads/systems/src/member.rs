@@ -93,7 +93,10 @@ impl System for MemberSystem {
                 dir: site.host_locations[&name].dir.clone(),
                 seed,
             };
-            own_process(site, name, role, ["node", role], &config)
+            ProcessSpec {
+                is_under_test: true,
+                ..own_process(site, name, role, ["node", role], &config)
+            }
         };
         let storage = storage_process(plan, site);
         std::iter::once(storage).chain(nodes.into_iter().map(process)).collect()

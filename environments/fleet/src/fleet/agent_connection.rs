@@ -311,6 +311,7 @@ impl AgentConnection {
                 process,
                 incarnation: running.incarnation,
                 exit_reason: format!("lost the connection to the host: {reason}"),
+                is_host_lost: true,
             });
         }
         self.exits.mark_host_lost();
@@ -385,6 +386,7 @@ impl AgentConnection {
                     process,
                     incarnation,
                     exit_reason: how,
+                    is_host_lost: false,
                 };
                 self.process_exited(&mut state, ending);
             }

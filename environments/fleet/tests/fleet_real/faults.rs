@@ -173,6 +173,7 @@ pub fn a_full_pipe_does_not_block_others() {
 pub fn a_missing_program_is_reported() {
     let network = Network::new(1);
     let missing = ProcessSpec {
+        is_under_test: true,
         host: host(1),
         name: "server".into(),
         argv: vec!["/no/such/server".into()],

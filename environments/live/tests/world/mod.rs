@@ -66,6 +66,7 @@ pub fn toys(backend: &dyn HostBackend) -> Vec<ProcessSpec> {
             argv,
             env: Vec::new(),
             stdio: Stdio::Protocol,
+            is_under_test: true,
         }
     };
     site.host_locations.iter().map(toy).collect()
@@ -134,7 +135,7 @@ impl Rig {
 
     pub fn exited(&mut self, n: usize) -> String {
         self.until(&format!("an exit on {}", host(n)), |happening| match happening {
-            WorldEvent::Exited { host: at, how } => (*at == host(n)).then(|| how.clone()),
+            WorldEvent::Exited { host: at, how, .. } => (*at == host(n)).then(|| how.clone()),
             _ => None,
         })
     }

@@ -32,6 +32,7 @@ fn layers(sabotage: Option<FaultBypass>) -> Rig {
         argv: vec![own_program(), "toy-layer".into(), "honest".into()],
         env: Vec::new(),
         stdio: Stdio::Protocol,
+        is_under_test: true,
     };
     let world = LiveWorld::start(Arc::new(site), (1..=3).map(layer).collect()).expect("start the layers");
     Rig::of(world, dir)

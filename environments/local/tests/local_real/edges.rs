@@ -36,6 +36,7 @@ fn log_only(n: usize, name: &str, argv: &[&str]) -> ProcessSpec {
         argv: argv.iter().map(|arg| (*arg).to_string()).collect(),
         env: vec![("COLOUR".into(), "blue".into())],
         stdio: splitbrain_core::system::Stdio::Log,
+        is_under_test: true,
     }
 }
 
@@ -297,6 +298,7 @@ fn what_cannot_start_is_named() {
         argv: vec!["/no/such/server".into()],
         env: Vec::new(),
         stdio: splitbrain_core::system::Stdio::Log,
+        is_under_test: true,
     };
     let error = LiveWorld::start(Arc::new(site), vec![missing])
         .err()

@@ -1,6 +1,7 @@
 //! Tests of the JSON form of events.
 use super::*;
 use crate::op::Role;
+use crate::{Epoch, Reign, Status, Token};
 
 fn check(event: Event, json: &str) {
     assert_eq!(serde_json::to_string(&event).unwrap(), json);

@@ -247,10 +247,6 @@ impl Cursor<'_> {
         if self.literal(b"ready\",\"value\":{\"host\":\"").is_some() {
             return self.name().map(|host| Body::Ready { host });
         }
-        if self.literal(b"exited\",\"value\":{\"host\":\"").is_some() {
-            let (host, how) = (self.name()?, self.string_field(b",\"how\":")?);
-            return Some(Body::Exited { host, how });
-        }
         if self.literal(b"garbage\",\"value\":{\"host\":\"").is_some() {
             let (host, what) = (self.name()?, self.string_field(b",\"what\":")?);
             return Some(Body::Garbage { host, what });

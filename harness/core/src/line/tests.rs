@@ -18,7 +18,10 @@ fn the_fast_reader_accepts_our_key_order() {
     for _ in 0..50_000 {
         let event = dice.event();
         let mut line = serde_json::to_vec(&event).unwrap();
-        let fault = matches!(event.body, Body::Fault(_) | Body::Heal(_) | Body::Aim { .. });
+        let fault = matches!(
+            event.body,
+            Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Exited { .. }
+        );
         let expected = (!line.contains(&b'\\') && !fault).then_some(line.len());
         for ending in ["", "\n", "\n{\"index\":"] {
             line.extend_from_slice(ending.as_bytes());

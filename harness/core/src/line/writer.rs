@@ -303,11 +303,6 @@ impl LineWriter<'_> {
                 self.literal(b",\"why\":");
                 self.string(why);
             }
-            Body::Exited { host, how } => {
-                self.host_field(b",\"f\":\"exited\",\"value\":{\"host\":\"", *host);
-                self.literal(b",\"how\":");
-                self.string(how);
-            }
             Body::Garbage { host, what } => {
                 self.host_field(b",\"f\":\"garbage\",\"value\":{\"host\":\"", *host);
                 self.literal(b",\"what\":");
@@ -341,7 +336,13 @@ impl Event {
     pub fn write_line(&self, out: &mut Vec<u8>) {
         if matches!(
             self.body,
-            Body::Fault(_) | Body::Verify(_) | Body::Stalled { .. } | Body::Heal(_) | Body::Aim { .. }
+            Body::Fault(_)
+                | Body::Verify(_)
+                | Body::Exited { .. }
+                | Body::Abandoned { .. }
+                | Body::Stalled { .. }
+                | Body::Heal(_)
+                | Body::Aim { .. }
         ) {
             return serde_json::to_writer(out, self).expect("plain data always becomes JSON");
         }

@@ -210,7 +210,11 @@ impl Dice {
                 incarnation: self.0.random(),
             },
             18 => Body::Ready { host },
-            19 => Body::Exited { host, how: self.text() },
+            19 => Body::Exited {
+                host,
+                how: self.text(),
+                crash: true,
+            },
             20 => Body::Garbage {
                 host,
                 what: self.text(),

@@ -181,6 +181,7 @@ fn unexpected_exit_is_a_state() {
     let body = Body::Exited {
         host: host(1),
         how: "member: exit status 1".into(),
+        crash: false,
     };
     lines
         .elected(10, 5, 1)
@@ -194,6 +195,7 @@ fn exit_during_a_disk_fault_is_not_a_problem() {
     let exited = Body::Exited {
         host: host(1),
         how: "member: fdatasync: input/output error".into(),
+        crash: false,
     };
     let troubles = |disk| {
         let (mut lines, hosts) = (Lines::default(), vec![host(1)]);

@@ -59,6 +59,9 @@ impl Loop<'_> {
     }
 
     pub(super) fn acted(&mut self, time: Nanos, id: u64, result: Result<Vec<Proof>, String>) {
+        if let (Some(host), Err(why)) = (self.restarts.pending.remove(&id), &result) {
+            self.fail(format!("failed to restart {host}: {why}"));
+        }
         let Some(mut pending) = self.state.actions.remove(&id) else {
             return;
         };

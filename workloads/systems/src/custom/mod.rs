@@ -12,7 +12,7 @@
 //! guarantee it.
 //!
 //! **Start.** Before the first start of a candidate, the host waits until all servers accept connections
-//! ([`wait_for_servers`]). If a candidate exits because a server is not available, the run ends with an error. A
+//! ([`wait_for_servers`]). If a candidate exits during the setup phase, the run ends with an error. A
 //! restarted candidate does not wait for the servers, because it must tolerate unavailable servers.
 mod servers;
 mod wait_for_servers;
@@ -237,11 +237,15 @@ impl<'a> Deployment<'a> {
             argv: shell.into_iter().chain(arguments).collect(),
             env: self.env(part, host),
             stdio,
+            is_under_test: true,
         }];
         let follow = |log: &String| {
             // After a kill, `tail` copies the whole log file again, because some lines may not have been copied before.
             let argv = ["tail", "-n", "+1", "-F", "--", log].map(str::to_string);
-            installed_process(host, &log_name(log), argv.to_vec())
+            ProcessSpec {
+                is_under_test: false,
+                ..installed_process(host, &log_name(log), argv.to_vec())
+            }
         };
         processes.extend(part.logs.iter().map(follow));
         processes
@@ -283,6 +287,7 @@ fn promises(plan: &Plan) -> Vec<Promise> {
         ),
         promise(FinalAgreement, Always, DEFAULT),
         recovery(bound, DEFAULT),
+        promise(Restart, Never, UNKNOWN),
     ];
     promises.extend(storage_promises(plan, plan.deploy.uses_fencing_tokens));
     for (guarantee, holds) in &plan.deploy.promises {

@@ -68,6 +68,7 @@ pub(crate) fn own_process(
         argv: vec![path_text(&site.program), command.to_string(), kind.to_string(), config],
         env: Vec::new(),
         stdio: Stdio::Protocol,
+        is_under_test: false,
     }
 }
 
@@ -80,6 +81,7 @@ pub(crate) fn installed_process(host: Name, name: &str, argv: Vec<String>) -> Pr
         argv,
         env: Vec::new(),
         stdio: Stdio::Log,
+        is_under_test: true,
     }
 }
 

@@ -1,0 +1,290 @@
+//! Content of the events in a history.
+use super::{FaultStep, RunPhase, TargetMatch};
+use crate::fault::Target;
+use crate::name::Name;
+use crate::op::Status;
+use crate::time::Nanos;
+use crate::{Epoch, Reign, Token};
+use serde::{Deserialize, Serialize};
+
+/// Content of an event: the fields `f` and `value` in the history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "f", content = "value", rename_all = "kebab-case")]
+pub enum Body {
+    /// Invocation or completion of [`crate::Op::Observe`].
+    Observe {
+        /// Host that received the operation.
+        host: Name,
+        /// Status that the host reported. Only `ok` events contain a status.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        answer: Option<Status>,
+    },
+    /// Invocation or completion of [`crate::Op::Write`].
+    Write {
+        /// Host that received the operation.
+        host: Name,
+        /// Value that the operation writes. Each value is unique in a run.
+        value: u64,
+        /// Fencing token of the write. Only `ok` events contain the fencing token.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<Token>,
+        /// Sequence number that the storage assigned to the write. Only `ok` events contain the sequence number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seq: Option<u64>,
+    },
+    /// Invocation or completion of [`crate::Op::Read`].
+    Read {
+        /// Host that received the operation.
+        host: Name,
+        /// Value that was read. In an `ok` event, `None` means that no value was written yet.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        value: Option<u64>,
+    },
+    /// Invocation or completion of [`crate::Op::Campaign`].
+    Campaign {
+        /// Host that received the operation.
+        host: Name,
+    },
+    /// Invocation or completion of [`crate::Op::Resign`].
+    Resign {
+        /// Host that received the operation.
+        host: Name,
+    },
+    /// Invocation or completion of [`crate::Op::Get`].
+    Get {
+        /// Host that received the operation.
+        host: Name,
+        /// Value that was read. In an `ok` event, `None` means that no value was written yet.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        value: Option<u64>,
+    },
+    /// Invocation or completion of [`crate::Op::Set`].
+    Set {
+        /// Host that received the operation.
+        host: Name,
+        /// Value that the operation writes. Each value is unique in a run.
+        value: u64,
+    },
+    /// Invocation or completion of [`crate::Op::Cas`]. The operation fails with the error `mismatch` if the register
+    /// does not contain the expected value.
+    Cas {
+        /// Host that received the operation.
+        host: Name,
+        /// Expected value of the register. `None` means that the register was never written.
+        from: Option<u64>,
+        /// New value of the register.
+        to: u64,
+    },
+    /// Invocation or completion of [`crate::Op::Next`].
+    Next {
+        /// Host that received the operation.
+        host: Name,
+        /// Id that the leader issued. Only `ok` events contain the id.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        id: Option<u64>,
+    },
+    /// Invocation or completion of [`crate::Op::Run`]. The operation fails with the error `already-ran` if the job has
+    /// already run.
+    Run {
+        /// Host that received the operation.
+        host: Name,
+        /// Number of the job, counted from 1.
+        job: u64,
+        /// Fencing token of the write. Only `ok` events contain the fencing token.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<Token>,
+        /// Sequence number that the storage assigned to the write. Only `ok` events contain the sequence number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        seq: Option<u64>,
+    },
+    /// Invocation or completion of [`crate::Op::Acquire`].
+    Acquire {
+        /// Host that received the operation.
+        host: Name,
+        /// Number of the reign in which the candidate holds the lock. Only `ok` events contain the reign number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reign: Option<Reign>,
+        /// Fencing token of the lock, if the system has fencing tokens. Only `ok` events contain the fencing token.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<Token>,
+    },
+    /// Invocation or completion of [`crate::Op::Release`].
+    Release {
+        /// Host that received the operation.
+        host: Name,
+    },
+    /// A host started to believe that it is the leader.
+    Elected {
+        /// Host that is the new leader.
+        host: Name,
+        /// Epoch of the leadership, or [`Epoch::NONE`] if the system has no epochs.
+        #[serde(default, skip_serializing_if = "Epoch::is_none")]
+        epoch: Epoch,
+        /// Fencing token that the leader sends with its writes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<Token>,
+        /// Number of the reign: 1 for the first reign of the host.
+        reign: Reign,
+    },
+    /// A host stopped believing that it is the leader.
+    Deposed {
+        /// Host that was the leader.
+        host: Name,
+        /// Number of the reign that ended.
+        reign: Reign,
+        /// Short reason for the end of the reign.
+        why: String,
+    },
+    /// A member applied a committed log entry.
+    Applied {
+        /// Host of the member.
+        host: Name,
+        /// Index of the entry in the log, counted from 1.
+        index: u64,
+        /// Raft term of the log entry.
+        term: u64,
+        /// Digest of all log entries from index 1 to `index`.
+        digest: u64,
+    },
+    /// The storage accepted a write.
+    Stored {
+        /// Sequence number that the storage assigned, counted from 1.
+        seq: u64,
+        /// Fencing token of the write.
+        token: Token,
+        /// Value that was written.
+        value: u64,
+        /// Highest sequence number that the writer had received before it sent the write.
+        base: u64,
+        /// Host that sent the write.
+        by: Name,
+    },
+    /// The storage rejected a write because the fencing token of the write was too low.
+    Rejected {
+        /// Fencing token of the write.
+        token: Token,
+        /// Highest fencing token that the storage had received.
+        highest: Token,
+        /// Value of the rejected write.
+        value: u64,
+        /// Host that sent the rejected write.
+        by: Name,
+    },
+    /// The environment started the processes of a host.
+    Started {
+        /// Host of the processes.
+        host: Name,
+        /// Incarnation of the host's processes: 1 after the first start, 2 after the first restart.
+        incarnation: u32,
+    },
+    /// A host can accept operations from now on.
+    Ready {
+        /// Host that accepts operations.
+        host: Name,
+    },
+    /// A process ended although no fault killed it.
+    Exited {
+        /// Host of the process.
+        host: Name,
+        /// Name of the process and its exit status.
+        how: String,
+        /// `true` if a process of the tested system crashed. `false` if a helper process ended or the host was lost.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        crash: bool,
+    },
+    /// The runner stopped restarting a host, because its process crashed after each restart.
+    Abandoned {
+        /// Host of the process.
+        host: Name,
+        /// Number of failed restarts.
+        restarts: u32,
+    },
+    /// A host sent a line that is not valid in the candidate protocol.
+    Garbage {
+        /// Host that sent the line.
+        host: Name,
+        /// Error message with the first characters of the line.
+        what: String,
+    },
+    /// An action that injects a fault.
+    Fault(FaultStep),
+    /// An action that heals a fault.
+    Heal(FaultStep),
+    /// Result of a check that an injected fault is still active. The event has the type `ok` or `fail`.
+    Verify(FaultStep),
+    /// The control process did not run for some time, for example because it was stopped by a signal.
+    Stalled {
+        /// Length of the gap, which ended at the time of this event.
+        duration: Nanos,
+    },
+    /// Reports whether the target of a fault had the intended role (`leader` or `non-leader`).
+    Aim {
+        /// Number of the fault.
+        fault: u32,
+        /// Selected target of the fault.
+        target: Target,
+        /// Whether the target had the intended role when the fault took effect.
+        hit: TargetMatch,
+        /// Reason for the value of `hit`, with the answers of the candidates.
+        why: String,
+    },
+    /// The runner starts a new phase of the run.
+    Phase {
+        /// Phase that the runner starts.
+        phase: RunPhase,
+    },
+    /// The run was interrupted or failed. After this event, the runner may still heal faults.
+    Aborted {
+        /// Reason for the abort.
+        why: String,
+    },
+}
+
+impl Body {
+    /// Returns the host that received the operation or reported the event, or `None` for events without a host.
+    pub fn host(&self) -> Option<Name> {
+        match *self {
+            Body::Observe { host, .. }
+            | Body::Write { host, .. }
+            | Body::Read { host, .. }
+            | Body::Campaign { host }
+            | Body::Resign { host }
+            | Body::Get { host, .. }
+            | Body::Set { host, .. }
+            | Body::Cas { host, .. }
+            | Body::Next { host, .. }
+            | Body::Run { host, .. }
+            | Body::Acquire { host, .. }
+            | Body::Release { host }
+            | Body::Elected { host, .. }
+            | Body::Deposed { host, .. }
+            | Body::Applied { host, .. }
+            | Body::Started { host, .. }
+            | Body::Ready { host }
+            | Body::Exited { host, .. }
+            | Body::Abandoned { host, .. }
+            | Body::Garbage { host, .. } => Some(host),
+            Body::Stored { .. } | Body::Rejected { .. } | Body::Verify(_) | Body::Stalled { .. } => None,
+            Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Phase { .. } | Body::Aborted { .. } => None,
+        }
+    }
+
+    /// Returns `true` if the event belongs to a client operation.
+    pub fn is_operation(&self) -> bool {
+        matches!(
+            self,
+            Body::Observe { .. }
+                | Body::Write { .. }
+                | Body::Read { .. }
+                | Body::Campaign { .. }
+                | Body::Resign { .. }
+                | Body::Get { .. }
+                | Body::Set { .. }
+                | Body::Cas { .. }
+                | Body::Next { .. }
+                | Body::Run { .. }
+                | Body::Acquire { .. }
+                | Body::Release { .. }
+        )
+    }
+}

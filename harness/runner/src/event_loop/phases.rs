@@ -1,0 +1,74 @@
+//! Decides when each phase of a run ends.
+use super::Loop;
+use splitbrain_core::Nanos;
+use splitbrain_core::event::RunPhase;
+
+impl Loop<'_> {
+    pub(super) fn phase_end(&self) -> Nanos {
+        let began = self.state.view.phase_start + self.phase_extension;
+        match self.phase() {
+            RunPhase::Setup => began + self.input.limits.setup_timeout,
+            RunPhase::Faults => began + self.input.limits.time_limit,
+            RunPhase::Heal => began + self.input.limits.heal_timeout,
+            RunPhase::Recovery => began + self.input.limits.recovery_timeout,
+            RunPhase::Final => began + self.input.limits.operation_timeout + self.input.limits.operation_timeout,
+            RunPhase::End => Nanos::MAX,
+        }
+    }
+
+    /// Explains why the setup phase has timed out.
+    fn setup_failure(&self) -> String {
+        let (unready, limit) = (self.state.hosts_not_ready(), self.input.limits.setup_timeout);
+        if !unready.is_empty() {
+            return format!("not ready within {limit} of the start: {unready:?}");
+        }
+        match self.state.silent_hosts().join(", ").as_str() {
+            "" => format!("no leader was elected within {limit}, although there was no fault"),
+            silent => format!(
+                "no status was read from {silent} within {limit}; the source of the status is {}",
+                self.input.belief_source
+            ),
+        }
+    }
+
+    /// Starts the next phase if the current phase has ended. `wake` is the time of the next generator call, or `None`
+    /// if workload and nemesis have finished.
+    pub(super) fn advance(&mut self, now: Nanos, wake: Option<Nanos>) -> bool {
+        let over = now >= self.phase_end();
+        let idle = wake.is_none() && self.state.actions.is_empty();
+        match self.phase() {
+            RunPhase::Setup if self.state.view.has_leader() && self.state.hosts_not_ready().is_empty() => {
+                self.enter(RunPhase::Faults)
+            }
+            RunPhase::Setup if over => self.fail(self.setup_failure()),
+            RunPhase::Faults if over => self.enter(RunPhase::Heal),
+            RunPhase::Heal if self.nemesis_done && self.state.actions.is_empty() => {
+                let cut_short = self.failure.is_some() || self.interrupted;
+                self.enter(if cut_short { RunPhase::End } else { RunPhase::Recovery });
+            }
+            RunPhase::Heal if over => {
+                self.fail(format!(
+                    "faults still open {timeout} after the healing began",
+                    timeout = self.input.limits.heal_timeout
+                ));
+                self.enter(RunPhase::End);
+            }
+            RunPhase::Recovery if self.failure.is_some() || self.interrupted => self.enter(RunPhase::End),
+            RunPhase::Recovery if over => match self.checks.find_unresponsive(&self.state.view) {
+                Some(why) => self.fail(why),
+                None => self.enter(RunPhase::Final),
+            },
+            RunPhase::Recovery
+                if self.restarts.are_finished(now)
+                    && self.state.hosts_agree(|host| self.restarts.is_abandoned(host)) =>
+            {
+                self.enter(RunPhase::Final)
+            }
+            RunPhase::Final if over || (idle && self.state.is_settled()) => {
+                self.enter(RunPhase::End);
+            }
+            _ => return false,
+        }
+        true
+    }
+}

@@ -1,0 +1,106 @@
+//! Restarts crashed processes of the tested system, like a process supervisor.
+//!
+//! The delay doubles after each restart. After [`MAX_RESTARTS`] restarts, the runner records an `abandoned` event. A
+//! fault may have caused the crashes, so the count starts again after each healing and in the recovery phase.
+use super::Loop;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::{Action, Body, Event, Kind, Name, Nanos, Process};
+use std::collections::BTreeMap;
+
+const MAX_RESTARTS: u32 = 3;
+const FIRST_DELAY: Nanos = Nanos::millis(250);
+/// Time for which a restarted process must run before the recovery phase can end.
+const MIN_UPTIME: Nanos = Nanos::secs(5);
+
+#[derive(Default)]
+pub(super) struct Restarts {
+    /// State and number of restarts of each host that has crashed.
+    hosts: BTreeMap<Name, (HostState, u32)>,
+    /// Action id and host of each restart that is in progress.
+    pub pending: BTreeMap<u64, Name>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum HostState {
+    CrashedAt(Nanos),
+    RunningSince(Nanos),
+    Abandoned,
+}
+
+impl Restarts {
+    pub fn apply_event(&mut self, event: &Event) {
+        let crashed = HostState::CrashedAt(event.time);
+        match (&event.body, event.kind) {
+            (Body::Exited { host, crash: true, .. }, _) => self.hosts.entry(*host).or_insert((crashed, 0)).0 = crashed,
+            (Body::Started { host, .. }, _) => {
+                self.hosts
+                    .entry(*host)
+                    .and_modify(|(state, _)| *state = HostState::RunningSince(event.time));
+            }
+            (Body::Heal(_), Kind::Ok)
+            | (
+                Body::Phase {
+                    phase: RunPhase::Recovery,
+                },
+                _,
+            ) => {
+                for (state, restarts) in self.hosts.values_mut() {
+                    *restarts = 0;
+                    if *state == HostState::Abandoned {
+                        *state = crashed;
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn is_abandoned(&self, host: Name) -> bool {
+        matches!(self.hosts.get(&host), Some((HostState::Abandoned, _)))
+    }
+
+    /// Returns `true` if each crashed host runs again or is abandoned.
+    pub fn are_finished(&self, now: Nanos) -> bool {
+        self.hosts.values().all(|(state, _)| match *state {
+            HostState::CrashedAt(_) => false,
+            HostState::RunningSince(start) => now >= start + MIN_UPTIME,
+            HostState::Abandoned => true,
+        })
+    }
+}
+
+impl Loop<'_> {
+    /// Restarts or abandons one crashed host whose delay has passed.
+    pub(super) fn restart_crashed_host(&mut self, now: Nanos) {
+        if !self.state.actions.is_empty() || !self.restarts.pending.is_empty() || self.failure.is_some() {
+            return;
+        }
+        // A restart would end a kill or a pause, and would fail on a broken disk.
+        let must_wait = |host: Name| {
+            let mut actions = self.active_faults.values().map(|(step, _)| &step.action);
+            self.state.expected_exits.contains(host)
+                || actions.any(|a| matches!(a, Action::Kill { .. } | Action::Pause { .. }) && a.hosts().contains(&host))
+        };
+        let due = self.restarts.hosts.iter_mut().find(|(host, (state, restarts))| {
+            let delay = if *restarts < MAX_RESTARTS {
+                FIRST_DELAY.0 << restarts
+            } else {
+                0
+            };
+            matches!(state, HostState::CrashedAt(at) if *at + Nanos(delay) <= now) && !must_wait(**host)
+        });
+        let Some((&host, (state, restarts))) = due else { return };
+        if *restarts == MAX_RESTARTS {
+            *state = HostState::Abandoned;
+            let body = Body::Abandoned {
+                host,
+                restarts: MAX_RESTARTS,
+            };
+            return self.record(now, Process::Control, Kind::Info, body, None);
+        }
+        (*state, *restarts) = (HostState::RunningSince(now), *restarts + 1);
+        let id = self.state.next_id();
+        self.restarts.pending.insert(id, host);
+        self.input.world.start_action(id, &Action::Start { hosts: vec![host] });
+    }
+}
