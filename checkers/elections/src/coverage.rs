@@ -14,7 +14,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Nanos, Plan, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -92,6 +92,7 @@ impl Coverage {
                 "{faults} targeted the leader but hit other hosts, and no other fault took effect"
             ));
         }
+        why.extend(missing_election(state));
         if let Some((fault, what)) = self.pending.first_key_value() {
             why.push(format!("the history contains no outcome of fault {fault} ({what})"));
         }
@@ -101,6 +102,24 @@ impl Coverage {
         }));
         why
     }
+}
+
+/// Describes a fault that disabled the last leader for longer than the failover bound, if there is such a fault.
+fn missing_election(state: &State) -> Option<String> {
+    let bound = state
+        .header
+        .time_bound(Guarantee::Progress)
+        .or_else(|| state.max_recovery_time())?;
+    state.faults.leader_faults.values().find_map(|fault| {
+        let duration = fault.healed?.time - fault.injected.time;
+        let is_missing = duration > bound && fault.reign + 1 == state.beliefs.reigns().len();
+        is_missing.then(|| {
+            format!(
+                "no election followed '{}', which lasted {duration} (failover bound: {bound})",
+                fault.description
+            )
+        })
+    })
 }
 
 fn planned(plan: &Plan) -> BTreeSet<FaultKind> {

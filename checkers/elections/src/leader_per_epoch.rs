@@ -4,8 +4,8 @@
 //! `leader`.
 //!
 //! The checker compares only claims of the same epoch, so the order and the time of the claims do not matter. An old
-//! leader may still claim to lead in an older epoch. A host may lead twice in the same epoch, for example after a
-//! restart.
+//! leader may still claim to lead in an older epoch. The checker `reign-per-epoch` checks whether a restarted host
+//! leads in the same epoch again.
 use crate::checker::{Checker, CheckerInfo};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;

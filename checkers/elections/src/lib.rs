@@ -16,10 +16,12 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
+mod active_faults;
 mod applied;
 mod checker;
 mod coverage;
 mod damage;
+mod durability;
 mod exactly_once;
 mod exclusion;
 mod figures;
@@ -27,15 +29,20 @@ mod final_agreement;
 mod findings;
 mod ids;
 mod leader_per_epoch;
+mod leases;
 mod linearizable;
 mod lock;
 mod lock_out;
 pub mod native_format;
 mod observers;
+mod progress;
 mod real_time;
 mod recovery;
+mod replicas;
 mod restart;
+mod stability;
 mod state;
+mod step_down;
 mod storage_order;
 mod tokens;
 
@@ -51,7 +58,12 @@ pub const CHECKERS: &[CheckerInfo] = &[
     coverage::CHECKER,
     leader_per_epoch::CHECKER,
     observers::CHECKER,
+    durability::REIGNS,
+    durability::EPOCHS,
     exclusion::CHECKER,
+    step_down::CHECKER,
+    leases::DURATION,
+    leases::KEY,
     real_time::EPOCHS,
     tokens::CHECKER,
     real_time::TOKENS,
@@ -64,6 +76,9 @@ pub const CHECKERS: &[CheckerInfo] = &[
     lock::CHECKER,
     linearizable::CHECKER,
     applied::CHECKER,
+    replicas::CHECKER,
+    progress::CHECKER,
+    stability::CHECKER,
     restart::CHECKER,
     recovery::CHECKER,
     final_agreement::CHECKER,
@@ -72,6 +87,11 @@ pub const CHECKERS: &[CheckerInfo] = &[
 fn is_promised(header: &Header, guarantee: Guarantee) -> bool {
     let mut promises = header.promises.iter();
     promises.any(|p| p.guarantee == guarantee && p.holds != Holds::Never)
+}
+
+/// Returns `true` if the system states whether it promises `guarantee`.
+fn is_declared(header: &Header, guarantee: Guarantee) -> bool {
+    header.promises.iter().any(|promise| promise.guarantee == guarantee)
 }
 
 fn writes_to_storage(header: &Header) -> bool {

@@ -108,6 +108,7 @@ fn operation_value(body: &Body) -> Option<(&'static str, Value)> {
         Body::Run { job, .. } => ("run", number(*job)),
         Body::Acquire { token, .. } => ("acquire", optional(token.map(|token| token.0))),
         Body::Release { .. } => ("release", Value::Nil),
+        Body::Digest { .. } => ("digest", Value::Nil),
         _ => return None,
     })
 }
@@ -142,6 +143,10 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Ready { host } => ("ready", name(*host)),
         Body::Exited { how, .. } => ("exited", text(how)),
         Body::Abandoned { host, .. } => ("abandoned", name(*host)),
+        Body::Renewed { ttl_ms, .. } => ("renewed", number(*ttl_ms)),
+        Body::Expired { age_ms, .. } => ("expired", number(*age_ms)),
+        Body::KeyMissing { host, .. } => ("key-missing", name(*host)),
+        Body::Replica { server, revision, .. } => ("replica", Value::List(vec![name(*server), number(*revision)])),
         Body::Garbage { what, .. } => ("garbage", text(what)),
         Body::Fault(step) => ("fault", text(&step.description)),
         Body::Heal(step) => ("heal", text(&step.description)),

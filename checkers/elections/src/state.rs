@@ -3,6 +3,7 @@
 //! Some systems promise a guarantee only if certain kinds of faults do not occur (`Unless`). When the harness tries to
 //! inject a fault that the promise excludes, the promise no longer holds. A failed injection also cancels the promise,
 //! because the fault may still have had an effect. A process that exits by itself counts as a killed process.
+use crate::active_faults::ActiveFaults;
 use splitbrain_core::agreement::{Agreement, Answers};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
@@ -26,6 +27,7 @@ pub(crate) struct State {
     pub abort_reason: Option<String>,
     pub last_position: Option<Position>,
     pub pauses: Pauses,
+    pub faults: ActiveFaults,
     /// Hosts that the runner no longer restarts, each with the event of this decision.
     pub abandoned: BTreeMap<Name, Position>,
     attempted: BTreeSet<FaultKind>,
@@ -33,7 +35,8 @@ pub(crate) struct State {
     storage: Option<Name>,
     storage_starts: u32,
     storage_died: bool,
-    stalled_in_recovery: bool,
+    /// Description of an event that disturbed the recovery phase.
+    recovery_disturbance: Option<&'static str>,
 }
 
 impl State {
@@ -49,26 +52,34 @@ impl State {
             abort_reason: None,
             last_position: None,
             pauses: Pauses::default(),
+            faults: ActiveFaults::default(),
             abandoned: BTreeMap::new(),
             attempted: BTreeSet::new(),
             unhealed: BTreeSet::new(),
             storage_starts: 0,
             storage_died: false,
-            stalled_in_recovery: false,
+            recovery_disturbance: None,
         }
     }
 
     pub fn apply_event(&mut self, event: &Event) {
         let at = event.position();
         self.last_position = Some(at);
+        self.faults.apply_event(event, &self.beliefs, &self.header.hosts);
         self.belief_from_event = self.beliefs.apply_event(event);
         self.pauses.apply_event(event);
         self.storage_died |= event.dead_hosts().iter().any(|dead| Some(*dead) == self.storage);
+        if self.phases.contains_key(&RunPhase::Recovery) {
+            match event.body {
+                Body::Stalled { .. } => self.recovery_disturbance = Some("the control process was stopped"),
+                Body::Exited { .. } => self.recovery_disturbance = Some("a process crashed"),
+                _ => {}
+            }
+        }
         match &event.body {
             Body::Phase { phase } => {
                 self.phases.entry(*phase).or_insert(at);
             }
-            Body::Stalled { .. } => self.stalled_in_recovery |= self.phases.contains_key(&RunPhase::Recovery),
             Body::Aborted { why } => self.abort_reason = Some(why.clone()),
             Body::Fault(step) => {
                 self.attempted.insert(step.kind);
@@ -113,10 +124,12 @@ impl State {
     /// promise a recovery time.
     pub fn max_recovery_time(&self) -> Option<Nanos> {
         let guarantees = [Guarantee::Recovery, Guarantee::FinalAgreement];
-        guarantees
-            .into_iter()
-            .filter_map(|g| self.promise(g)?.max_recovery_time)
-            .max()
+        guarantees.into_iter().filter_map(|g| self.promise(g)?.time_bound).max()
+    }
+
+    /// Returns `true` during the faults phase.
+    pub fn is_faults_phase(&self) -> bool {
+        self.phases.keys().next_back() == Some(&RunPhase::Faults)
     }
 
     /// Returns the severity of an anomaly that breaks `guarantee`. The severity depends on the promises and on the
@@ -145,8 +158,8 @@ impl State {
                 name::format_list(self.abandoned.keys().copied())
             ));
         }
-        if self.stalled_in_recovery {
-            return Some("the control process was stopped during the recovery phase".to_string());
+        if let Some(what) = self.recovery_disturbance {
+            return Some(format!("{what} after all faults were healed"));
         }
         let first = self.unhealed.first()?;
         Some(format!("the history does not show that fault {first} was healed"))

@@ -126,7 +126,10 @@ fn record(
         workload: &mut workload,
         limits: Limits {
             dead_man: plan.hosts.dead_man,
-            ..Limits::new(plan.time_limit, recovery_bound(header))
+            ..Limits::new(
+                plan.time_limit,
+                header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY),
+            )
         },
         record_event: &mut sink,
         stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
@@ -140,11 +143,6 @@ fn record(
         (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
         (ended, Ok(())) => ended,
     }
-}
-
-fn recovery_bound(header: &Header) -> Nanos {
-    let recovery = header.promises.iter().find(|p| p.guarantee == Guarantee::Recovery);
-    recovery.and_then(|p| p.max_recovery_time).unwrap_or(DEFAULT_RECOVERY)
 }
 
 /// Counts interrupts. After the first interrupt, the run heals all faults and ends. After the second interrupt, the

@@ -91,7 +91,7 @@ fn election_recipe_runs_in_containers() {
     let _alone = alone();
     let bench = Bench::new();
     let line = format!(
-        "run --system etcd-election --env docker --base-image {} --faults partition,kill,pause --every 3s --lasting 2s \
+        "run --system etcd-election --env docker --base-image {} --targets leader --ttl 2s --every 3s --lasting 2s \
          --time-limit 15s --seed 7",
         base_image()
     );

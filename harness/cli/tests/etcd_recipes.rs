@@ -66,3 +66,26 @@ fn guarded_storage_prevents_stale_writes() {
     assert_eq!(figure(&verdicts, "no-damage", "stale writes accepted"), 0.0);
     assert_eq!(figure(&verdicts, "no-damage", "lost updates"), 0.0);
 }
+
+/// Runs etcd-election while `sabotage` sends requests to etcd. Returns the result of `checker`.
+fn sabotaged(sabotage: &str, checker: &str) -> Value {
+    let bench = Bench::new();
+    let etcd = bench.sabotaged("etcd", &format!("sleep 3; v3=http://$ip:2379/v3; {sabotage}"));
+    bench.run(&format!(
+        "run --system etcd-election --nodes 1 --faults none --time-limit 8s -o etcd-bin={etcd}"
+    ));
+    verdict(&bench.verdicts("etcd-election"), checker)["validity"].clone()
+}
+
+#[test]
+fn lease_that_ends_early_is_a_violation() {
+    let list = r#"curl -s $v3/lease/leases -d {} | grep -o '{"ID":"[0-9]*"}'"#;
+    let revoke = format!("for lease in $({list}); do curl -s $v3/lease/revoke -d $lease; done");
+    assert_eq!(sabotaged(&revoke, "lease-duration"), "invalid");
+}
+
+#[test]
+fn election_without_the_own_key_is_a_hazard() {
+    let delete_all = r#"curl -s $v3/kv/deleterange -d '{"key":"AA==","range_end":"AA=="}'"#;
+    assert_eq!(sabotaged(delete_all, "election-key"), "valid with hazards");
+}

@@ -8,7 +8,15 @@ use splitbrain_core::event::Body;
 /// verdict `valid`.
 fn etcd(system: &str, workload: &str, judged: &[&str]) -> History {
     let bench = Bench::new();
-    let line = format!("run --system {system} --workload {workload} --time-limit 15s --every 3s --lasting 2s --seed 7");
+    // With these targets, no server of a recipe is paused. Such a pause can trigger etcd issue 15247.
+    let targets = if system == "etcd" {
+        ""
+    } else {
+        "--targets leader --ttl 2s"
+    };
+    let line = format!(
+        "run --system {system} --workload {workload} {targets} --time-limit 15s --every 3s --lasting 2s --seed 7"
+    );
     bench.run(&line).exits(0);
     let history = bench.history(system);
     assert!(faults(&history) >= 2 && elections(&history) >= 1);

@@ -238,7 +238,7 @@ fn follow_to_violation(bench: &Bench) -> Option<Nanos> {
         .map(Result::unwrap);
     let delay = lines.filter_map(|line| {
         let (at, _) = line
-            .strip_prefix("violation of applied-agreement at ")?
+            .strip_prefix("violation of reign-per-epoch at ")?
             .split_once(": ")?;
         let newest = splitbrain_runner::run_store::read_history(&run)
             .unwrap()
@@ -252,20 +252,14 @@ fn follow_to_violation(bench: &Bench) -> Option<Nanos> {
     delays.first().copied()
 }
 
-/// This test tries several seeds, because runs in the local environment are not deterministic.
 fn violation_is_reported_at_once_and_ends_the_run() {
-    let caught = (1..=8).find_map(|seed| {
-        let bench = Bench::new();
-        let faults = "--faults partition,kill --every 2s --lasting 2s --time-limit 60s";
-        let line = format!("run --mutant ignore-log {faults} --stop-on violation --seed {seed}");
-        let run = start_until(&bench, &line, 1);
-        let delay = follow_to_violation(&bench);
-        let ran = Ran::of(run.wait_with_output().unwrap()).exits(if delay.is_some() { 1 } else { 0 });
-        nothing_is_left(bench.dir.path());
-        Some((seed, delay?, ran))
-    });
-    let (seed, delay, _) = caught.expect("one of eight runs applies different entries");
-    println!("seed {seed}: reported after {delay}");
+    let bench = Bench::new();
+    let line = "run --mutant resume-term --faults kill --every 2s --lasting 1s --stop-on violation --seed 1";
+    let run = start_until(&bench, line, 1);
+    let delay = follow_to_violation(&bench).expect("the restarted leader resumes its term");
+    Ran::of(run.wait_with_output().unwrap()).exits(1);
+    nothing_is_left(bench.dir.path());
+    println!("reported after {delay}");
 }
 
 fn run_needs_no_root() {

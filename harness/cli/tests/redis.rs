@@ -36,3 +36,18 @@ fn sentinel_failovers_have_unique_epochs() {
     let verdicts = bench.verdicts("redis-sentinel");
     assert_eq!(verdict(&verdicts, "leader-per-epoch")["validity"], "valid");
 }
+
+#[test]
+fn lock_that_ends_early_is_a_violation() {
+    let bench = Bench::new();
+    let redis = bench.sabotaged("redis-server", "redis-cli -h $ip del splitbrain/lock");
+    bench
+        .run(&format!(
+            "run --system redis-lock --faults none --time-limit 3s -o redis-bin={redis}"
+        ))
+        .exits(1);
+    assert_eq!(
+        verdict(&bench.verdicts("redis-lock"), "lease-duration")["validity"],
+        "invalid"
+    );
+}

@@ -40,7 +40,7 @@ fn correct_raft_has_no_violation() {
     let mut runs = 0;
     each_seed(
         0..40,
-        "run --env sim --time-limit 60s --faults partition,kill,pause,packet",
+        "run --env sim --time-limit 60s --faults partition,kill,pause,packet,clock,disk",
         |seed, bench, code| {
             let history = bench.history("raft");
             assert_eq!(code, 0, "seed {seed}: {:#}", bench.verdicts("raft"));
@@ -113,6 +113,40 @@ fn stale_leader_is_caught() {
         "raft",
         "final-agreement",
     );
+}
+
+#[test]
+fn mutants_break_the_promises_about_restarts_time_and_state() {
+    for (mutant, checker) in [
+        ("resume-term", "reign-per-epoch"),
+        ("forget-term", "durable-epochs"),
+        ("stale-leader", "step-down"),
+        ("skip-writes", "replica-agreement"),
+        ("fail-restart", "restart"),
+        ("no-failover", "progress"),
+    ] {
+        caught(
+            mutant,
+            &format!("run --env sim --time-limit 60s --mutant {mutant}"),
+            "raft",
+            checker,
+        );
+    }
+    let ran = Bench::new()
+        .run("run --env sim --faults none --mutant early-step-down --seed 1")
+        .exits(0);
+    assert!(ran.out.contains("hazard of stability"), "{}", ran.out);
+}
+
+#[test]
+fn disk_fault_without_a_write_has_no_effect() {
+    let bench = Bench::new();
+    let plan = "system = 'raft'\nenvironment = 'sim'\n[[script]]\nat = '2s'\nlasting = '1s'\nfault = 'disk'\n\
+                disk = { full = true }";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    bench.run("run plan.toml --seed 1").exits(0);
+    // The workload `sequence` does not append to the Raft log.
+    bench.run("run plan.toml --seed 1 --workload sequence").exits(3);
 }
 
 #[test]

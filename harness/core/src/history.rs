@@ -249,6 +249,16 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
+impl Header {
+    /// Returns the time bound that the system states for `guarantee`, even if the guarantee is not promised.
+    pub fn time_bound(&self, guarantee: crate::Guarantee) -> Option<crate::Nanos> {
+        self.promises
+            .iter()
+            .find(|promise| promise.guarantee == guarantee)?
+            .time_bound
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -29,3 +29,10 @@ pub struct HostSpec {
     #[serde(rename = "asked")]
     pub accepts_operations: bool,
 }
+
+impl HostSpec {
+    /// Returns `true` if the host is a server or a member. These hosts form quorums and store replicated state.
+    pub fn is_replica(&self) -> bool {
+        matches!(self.role, HostRole::Member | HostRole::Server)
+    }
+}

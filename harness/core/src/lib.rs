@@ -44,6 +44,7 @@ mod named;
 pub mod op;
 pub mod plan;
 pub mod promise;
+pub mod replicas;
 pub mod seed;
 pub mod system;
 pub mod time;

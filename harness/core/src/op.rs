@@ -53,6 +53,8 @@ pub enum Op {
     Acquire,
     /// Releases the system's own lock.
     Release,
+    /// Reads a hash of the state of one or more servers. The host reports each hash in a `replica` event.
+    Digest,
 }
 
 impl Op {
@@ -71,6 +73,7 @@ impl Op {
             Op::Run { .. } => "run",
             Op::Acquire => "acquire",
             Op::Release => "release",
+            Op::Digest => "digest",
         }
     }
 }

@@ -48,11 +48,27 @@ pub enum Guarantee {
     FinalAgreement,
     /// After all faults are healed, a crashed or killed process can be restarted.
     Restart,
+    /// A restarted host never leads again in an epoch in which it has already led.
+    ReignPerEpoch,
+    /// The epoch of a host does not decrease across a restart.
+    DurableEpochs,
+    /// An old leader steps down within the promised time after the election of its successor.
+    StepDown,
+    /// While a majority of the servers is healthy and connected, a leader is elected within the promised time.
+    Progress,
+    /// While no fault is active, the leader and the epoch rarely change.
+    Stability,
+    /// After an acknowledged renewal, a lease or session lasts for its full time to live.
+    LeaseDuration,
+    /// The key or node of a candidate exists when the candidate is elected.
+    ElectionKey,
+    /// At the end of the run, all servers have the same state at the same revision.
+    ReplicaAgreement,
 }
 
 impl Guarantee {
     /// All guarantees.
-    pub const ALL: [Guarantee; 16] = [
+    pub const ALL: [Guarantee; 24] = [
         Guarantee::LeaderPerEpoch,
         Guarantee::EpochsPerObserver,
         Guarantee::EpochsInRealTime,
@@ -69,6 +85,14 @@ impl Guarantee {
         Guarantee::Recovery,
         Guarantee::FinalAgreement,
         Guarantee::Restart,
+        Guarantee::ReignPerEpoch,
+        Guarantee::DurableEpochs,
+        Guarantee::StepDown,
+        Guarantee::Progress,
+        Guarantee::Stability,
+        Guarantee::LeaseDuration,
+        Guarantee::ElectionKey,
+        Guarantee::ReplicaAgreement,
     ];
 
     /// Name of the guarantee in histories and reports.
@@ -90,6 +114,14 @@ impl Guarantee {
             Guarantee::Recovery => "recovery",
             Guarantee::FinalAgreement => "final-agreement",
             Guarantee::Restart => "restart",
+            Guarantee::ReignPerEpoch => "reign-per-epoch",
+            Guarantee::DurableEpochs => "durable-epochs",
+            Guarantee::StepDown => "step-down",
+            Guarantee::Progress => "progress",
+            Guarantee::Stability => "stability",
+            Guarantee::LeaseDuration => "lease-duration",
+            Guarantee::ElectionKey => "election-key",
+            Guarantee::ReplicaAgreement => "replica-agreement",
         }
     }
 }
@@ -123,10 +155,13 @@ pub struct Promise {
     pub guarantee: Guarantee,
     /// Conditions under which the promise holds.
     pub holds: Holds,
-    /// Maximum time until a new leader is elected. Only [`Guarantee::Recovery`] has this limit.
+    /// Promised maximum time of [`Guarantee::Recovery`], [`Guarantee::StepDown`] or [`Guarantee::Progress`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "within")]
-    pub max_recovery_time: Option<Nanos>,
+    pub time_bound: Option<Nanos>,
+    /// Time to live or election timeout of the system. Only [`Guarantee::Progress`] has this value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_timeout: Option<Nanos>,
     /// Reason for the promise in one sentence, with a reference to the system's documentation.
     pub source: String,
 }
@@ -137,16 +172,41 @@ impl Promise {
         Promise {
             guarantee,
             holds,
-            max_recovery_time: None,
+            time_bound: None,
+            failure_timeout: None,
             source: source.to_string(),
         }
+    }
+
+    /// Creates the promise that an old leader steps down at most `within` after the election of its successor.
+    pub fn for_step_down(within: Nanos, source: &str) -> Promise {
+        Promise {
+            time_bound: Some(within),
+            ..Promise::new(Guarantee::StepDown, Holds::Always, source)
+        }
+    }
+
+    /// Creates the promise that a connected majority elects a leader in the time `within`. `failure_timeout` is the
+    /// time to live or the election timeout of the system.
+    pub fn for_progress(holds: Holds, within: Nanos, failure_timeout: Nanos, source: &str) -> Promise {
+        Promise {
+            time_bound: Some(within),
+            failure_timeout: Some(failure_timeout),
+            ..Promise::new(Guarantee::Progress, holds, source)
+        }
+    }
+
+    /// Creates the statement that a system which detects failures with timeouts does not promise a stable leader.
+    pub fn for_stability() -> Promise {
+        let source = "a timeout cannot distinguish a slow leader from a dead leader (Chandra and Toueg, 1996)";
+        Promise::new(Guarantee::Stability, Holds::Never, source)
     }
 
     /// Creates the promise that a leader is elected after all faults are healed. `within` is the maximum time until
     /// the election.
     pub fn for_recovery(within: Nanos, source: &str) -> Promise {
         Promise {
-            max_recovery_time: Some(within),
+            time_bound: Some(within),
             ..Promise::new(Guarantee::Recovery, Holds::Always, source)
         }
     }
@@ -177,7 +237,8 @@ mod tests {
         let lease = Promise {
             guarantee: Guarantee::Exclusion,
             holds: Holds::Unless(vec![FaultKind::Pause]),
-            max_recovery_time: None,
+            time_bound: None,
+            failure_timeout: None,
             source: "a lease".into(),
         };
         let promises = [lease];

@@ -48,6 +48,14 @@ impl Add for Nanos {
     }
 }
 
+impl std::ops::Mul<u64> for Nanos {
+    type Output = Nanos;
+
+    fn mul(self, factor: u64) -> Nanos {
+        Nanos(self.0.saturating_mul(factor))
+    }
+}
+
 impl AddAssign for Nanos {
     fn add_assign(&mut self, other: Nanos) {
         *self = *self + other;

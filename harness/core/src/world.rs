@@ -51,6 +51,30 @@ pub enum UnsolicitedEvent {
         /// Digest of all log entries up to `index`.
         digest: u64,
     },
+    /// A server acknowledged that the lease or session of the candidate was renewed.
+    Renewed {
+        /// Time to live of the lease in milliseconds.
+        ttl_ms: u64,
+    },
+    /// A server reported that the lease or session of the candidate no longer exists.
+    Expired {
+        /// Milliseconds since the candidate sent the last acknowledged renewal, measured by the candidate.
+        age_ms: u64,
+    },
+    /// The key or node of the candidate did not exist when the candidate was elected.
+    KeyMissing {
+        /// Epoch of the leadership.
+        epoch: Epoch,
+    },
+    /// State of one server, reported during a `digest` operation.
+    Replica {
+        /// Host of the server.
+        server: Name,
+        /// Log index, revision or zxid of the state.
+        revision: u64,
+        /// Hash of the state.
+        digest: u64,
+    },
     /// The storage accepted a write.
     Stored {
         /// Sequence number that the storage assigned, counted from 1.

@@ -114,6 +114,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         failure: None,
         interrupted: false,
         nemesis_done: false,
+        generators_done: false,
     };
     run.enter(RunPhase::Setup);
     while run.step() {}
@@ -142,6 +143,8 @@ struct Loop<'a> {
     interrupted: bool,
     /// Whether the nemesis has returned its last command.
     nemesis_done: bool,
+    /// Whether the nemesis and the workload have returned their last commands.
+    generators_done: bool,
     /// Injected faults whose healing has not started, each with the time of its next verification.
     active_faults: BTreeMap<u32, (FaultStep, Nanos)>,
     /// Time at which the loop last read the clock to detect a stall.
@@ -166,10 +169,11 @@ impl Loop<'_> {
             self.enter(RunPhase::Heal);
         }
         let wake = self.run_generators(now);
+        self.generators_done = wake.is_none();
         self.verify_due_faults(now);
         self.restart_crashed_host(now);
         self.time_out(now);
-        if self.advance(now, wake) {
+        if self.advance(now) {
             return self.state.view.phase != Some(RunPhase::End);
         }
         let deadline = self.state.deadline(self.input.limits.operation_timeout);

@@ -265,6 +265,7 @@ pub(crate) fn body(host: Name, op: Op, outcome: Option<&Outcome>) -> Body {
             Body::Acquire { host, reign, token }
         }
         Op::Release => Body::Release { host },
+        Op::Digest => Body::Digest { host },
     }
 }
 
@@ -278,7 +279,7 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
             | (Op::Acquire, Answer::LockAcquired { .. })
             | (Op::Read | Op::Get, Answer::Value(_))
             | (
-                Op::Campaign | Op::Resign | Op::Release | Op::Set { .. } | Op::Cas { .. },
+                Op::Campaign | Op::Resign | Op::Release | Op::Digest | Op::Set { .. } | Op::Cas { .. },
                 Answer::Done
             )
     )
@@ -288,6 +289,19 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
 pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
     match what {
         UnsolicitedEvent::Ready => Body::Ready { host },
+        UnsolicitedEvent::Renewed { ttl_ms } => Body::Renewed { host, ttl_ms },
+        UnsolicitedEvent::Expired { age_ms } => Body::Expired { host, age_ms },
+        UnsolicitedEvent::KeyMissing { epoch } => Body::KeyMissing { host, epoch },
+        UnsolicitedEvent::Replica {
+            server,
+            revision,
+            digest,
+        } => Body::Replica {
+            host,
+            server,
+            revision,
+            digest,
+        },
         UnsolicitedEvent::Elected { epoch, token, reign } => Body::Elected {
             host,
             epoch,

@@ -9,6 +9,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
+mod digests;
 mod jobs;
 mod leadership;
 mod lock;
@@ -28,6 +29,8 @@ use splitbrain_core::{ClientKind, Command, Event, Generator, HostSpec, Nanos, Ne
 pub struct Workload {
     schedule: PollSchedule,
     source: Box<dyn OperationSource>,
+    /// `None` if the system cannot report the state of its servers.
+    digests: Option<digests::Digests>,
 }
 
 impl Workload {
@@ -43,6 +46,7 @@ impl Workload {
         };
         Workload {
             schedule: PollSchedule::new(seed, hosts),
+            digests: operations.contains(&Op::Digest.name()).then(Default::default),
             source,
         }
     }
@@ -54,7 +58,10 @@ impl Generator for Workload {
             return NextCommand::Wait(Nanos::MAX);
         };
         if phase == RunPhase::Final {
-            return self.schedule.final_observation(view);
+            return match (self.schedule.final_observation(view), &mut self.digests) {
+                (NextCommand::Done, Some(digests)) => digests.next(now, view),
+                (next, _) => next,
+            };
         }
         let mut wake = Nanos::MAX;
         for i in 0..self.schedule.hosts.len() {
@@ -94,5 +101,8 @@ impl Generator for Workload {
 
     fn notify(&mut self, event: &Event) {
         self.source.notify(event);
+        if let Some(digests) = &mut self.digests {
+            digests.revisions.apply_event(event);
+        }
     }
 }

@@ -142,8 +142,8 @@ pub struct ProtocolDefinition {
     pub writes_to_disk: bool,
     /// Whether `list systems` shows the protocol.
     pub is_listed: bool,
-    /// Returns the guarantees of the protocol. The storage has its own guarantees.
-    pub promises: fn() -> Vec<Promise>,
+    /// Returns the guarantees of the protocol with these options. The storage has its own guarantees.
+    pub promises: fn(&BTreeMap<String, String>) -> Vec<Promise>,
     /// Function that creates the state machine of a node.
     pub build: ProtocolFactory,
 }

@@ -69,7 +69,7 @@ impl System for MemberSystem {
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
-        let mut promises = (self.0.definition().promises)();
+        let mut promises = (self.0.definition().promises)(&plan.options);
         promises.extend(storage_promises(plan, true));
         promises
     }

@@ -29,7 +29,7 @@ use crate::frame::log_observer::{self, LogSource};
 use crate::frame::observed::{ObservedSystem, ObserverSettings};
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{promise, raft_promises, recovery};
+use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::reign_tracker::ReignTracker;
 use crate::frame::{Helper, Manifest, RequiredProgram, log_pipe};
 use anyhow::{Context, Result};
@@ -81,20 +81,37 @@ impl ObservedSystem for NatsSystem {
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
-        raft_promises([
-            promise(
-                Guarantee::Exclusion,
-                Holds::Never,
-                "a leader that is cut off or paused believes that it leads until it receives a higher term, or until \
-                 its check every 10 s finds no majority (nats-server, server/raft.go, lostQuorumInterval)",
-            ),
-            recovery(
+        let unsynced = "a server writes its term asynchronously (nats-server 2.9, server/raft.go, writeTermVote)";
+        let timing = Timing {
+            failure_timeout: Nanos::secs(4),
+            failover: (
                 Nanos::secs(60),
-                "time for six elections: a follower campaigns 4 to 9 s after the last heartbeat (nats-server, \
+                "time for six elections of at most 9 s (nats-server, server/raft.go)",
+            ),
+            step_down: (
+                Nanos::secs(21),
+                "a leader checks every 10 s for replies in the last 10 s (server/raft.go)",
+            ),
+        };
+        raft_promises(
+            timing,
+            [
+                promise(Guarantee::ReignPerEpoch, Holds::Never, unsynced),
+                promise(Guarantee::DurableEpochs, Holds::Never, unsynced),
+                promise(
+                    Guarantee::Exclusion,
+                    Holds::Never,
+                    "a leader that is cut off or paused believes that it leads until it receives a higher term, \
+                 or until its check every 10 s finds no majority (nats-server, server/raft.go, lostQuorumInterval)",
+                ),
+                recovery(
+                    Nanos::secs(60),
+                    "time for six elections: a follower campaigns 4 to 9 s after the last heartbeat (nats-server, \
                  server/raft.go, minElectionTimeoutDefault and maxElectionTimeoutDefault; the documentation gives no \
                  bound)",
-            ),
-        ])
+                ),
+            ],
+        )
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {

@@ -14,12 +14,15 @@
 //! 20..30 fault 1 kill n1        20..30 heal 1 fail           20..30 heal 1 resume n1
 //! 20 aim 1 hit                  20 aim 1 hit non-leader
 //! 20 n1 exited text             20 n1 garbage text           20 phase recovery     20 aborted text
+//! 20 n1 crashed text            20 n1 abandoned              20 n1 replica 7 99
+//! 20 n1 renewed 3000            20 n1 expired 1000           20 n1 key-missing 5
 //! ```
 mod availability;
 mod crashes;
 mod elections;
 mod liveness;
 pub(crate) mod model;
+mod promises;
 mod registry;
 mod sound;
 mod storage;
@@ -66,7 +69,12 @@ fn promise(guarantee: Guarantee) -> Promise {
     Promise {
         guarantee,
         holds: Holds::Always,
-        max_recovery_time: (guarantee == Guarantee::Recovery).then_some(Nanos::secs(1)),
+        time_bound: matches!(
+            guarantee,
+            Guarantee::Recovery | Guarantee::StepDown | Guarantee::Progress
+        )
+        .then_some(Nanos::secs(1)),
+        failure_timeout: (guarantee == Guarantee::Progress).then_some(Nanos::millis(100)),
         source: "for the test".into(),
     }
 }
@@ -218,10 +226,7 @@ fn fault_step(
 }
 
 fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
-    let asked = Process::Client(client);
     let note = |body| (Process::Host(host), body, None);
-    let observe = |answer| Body::Observe { host, answer };
-    let answered = |status| (asked, observe(None), Some((Kind::Ok, observe(Some(status)))));
     match w.next() {
         "elected" => {
             let (epoch, reign, token) = w.claim();
@@ -247,6 +252,24 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             crash: word == "crashed",
         }),
         "abandoned" => note(Body::Abandoned { host, restarts: 3 }),
+        "renewed" => note(Body::Renewed {
+            host,
+            ttl_ms: w.number(),
+        }),
+        "expired" => note(Body::Expired {
+            host,
+            age_ms: w.number(),
+        }),
+        "key-missing" => note(Body::KeyMissing {
+            host,
+            epoch: Epoch(w.number()),
+        }),
+        "replica" => note(Body::Replica {
+            host,
+            server: host,
+            revision: w.number(),
+            digest: w.number(),
+        }),
         "garbage" => note(Body::Garbage { host, what: w.rest() }),
         "applied" => note(Body::Applied {
             host,
@@ -254,6 +277,14 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             term: w.number(),
             digest: w.number(),
         }),
+        word => parse_operation(Process::Client(client), host, word, w),
+    }
+}
+
+fn parse_operation(asked: Process, host: Name, word: &str, w: &mut Words) -> Parsed {
+    let observe = |answer| Body::Observe { host, answer };
+    let answered = |status| (asked, observe(None), Some((Kind::Ok, observe(Some(status)))));
+    match word {
         "leads" => {
             let (epoch, reign, token) = w.claim();
             answered(Status {

@@ -32,7 +32,14 @@ fn history(sort: Sort, storage: Storage, seed: u64, steps: u64) -> (Header, Vec<
     };
     for promise in &mut promised.promises {
         let damage = storage == Storage::Unfenced && promise.guarantee == Guarantee::NoDamage;
-        if unpromised.contains(&promise.guarantee) || damage {
+        // The model has no timers, and its restarted hosts forget their epochs.
+        let unmodelled = [
+            Guarantee::DurableEpochs,
+            Guarantee::StepDown,
+            Guarantee::Progress,
+            Guarantee::Stability,
+        ];
+        if unpromised.contains(&promise.guarantee) || unmodelled.contains(&promise.guarantee) || damage {
             promise.holds = Holds::Never;
         }
     }

@@ -8,6 +8,7 @@ use crate::plan_check::find_system;
 use serde_json::{Value, json};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::promise::Holds;
+use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan, Promise};
 use splitbrain_host::program_versions::{self, InstalledProgram};
 use splitbrain_systems::{Manifest, RequiredProgram, System};
@@ -248,7 +249,12 @@ fn details(system: &dyn System) -> String {
         workloads = workloads(system).join(", "),
         storages = storages.join(", "),
     );
-    let row = |p: Promise| vec![p.guarantee.name().to_string(), condition(&p.holds), p.source];
+    let row = |p: Promise| {
+        let bound = p
+            .time_bound
+            .map_or(String::new(), |bound| format!(" within {}", format_exact(bound)));
+        vec![format!("{}{bound}", p.guarantee.name()), condition(&p.holds), p.source]
+    };
     text += &table(
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(row),

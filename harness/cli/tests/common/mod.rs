@@ -64,6 +64,19 @@ impl Bench {
         Ran::of(self.command(line).output().unwrap())
     }
 
+    /// Creates a program that runs `program`, and also runs the shell command `sabotage` on the same host five times
+    /// per second. In `sabotage`, `$ip` is the address of the host. Returns the path of the new program.
+    pub fn sabotaged(&self, program: &str, sabotage: &str) -> String {
+        let path = self.dir.path().join(program);
+        let script = format!(
+            "#!/bin/sh\nip=$(hostname -I | cut -d' ' -f1)\n\
+             [ \"$1\" = --version ] || while sleep 0.2; do {sabotage}; done >/dev/null &\nexec {program} \"$@\"\n"
+        );
+        std::fs::write(&path, script).unwrap();
+        std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+        path.display().to_string()
+    }
+
     /// Returns the folder of the latest run with this name.
     pub fn latest(&self, name: &str) -> PathBuf {
         self.store().join(name).join("latest").canonicalize().unwrap()

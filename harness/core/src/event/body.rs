@@ -113,6 +113,11 @@ pub enum Body {
         /// Host that received the operation.
         host: Name,
     },
+    /// Invocation or completion of [`crate::Op::Digest`].
+    Digest {
+        /// Host that received the operation.
+        host: Name,
+    },
     /// A host started to believe that it is the leader.
     Elected {
         /// Host that is the new leader.
@@ -144,6 +149,38 @@ pub enum Body {
         /// Raft term of the log entry.
         term: u64,
         /// Digest of all log entries from index 1 to `index`.
+        digest: u64,
+    },
+    /// A server acknowledged that the lease or session of the candidate was renewed.
+    Renewed {
+        /// Host that sent the event.
+        host: Name,
+        /// Time to live of the lease in milliseconds.
+        ttl_ms: u64,
+    },
+    /// A server reported that the lease or session of the candidate no longer exists.
+    Expired {
+        /// Host that sent the event.
+        host: Name,
+        /// Milliseconds since the candidate sent the last acknowledged renewal, measured by the candidate.
+        age_ms: u64,
+    },
+    /// The key or node of the candidate did not exist when the candidate was elected.
+    KeyMissing {
+        /// Host that sent the event.
+        host: Name,
+        /// Epoch of the leadership.
+        epoch: Epoch,
+    },
+    /// State of one server, reported during a `digest` operation.
+    Replica {
+        /// Host that sent the event.
+        host: Name,
+        /// Host of the server.
+        server: Name,
+        /// Log index, revision or zxid of the state.
+        revision: u64,
+        /// Hash of the state.
         digest: u64,
     },
     /// The storage accepted a write.
@@ -256,6 +293,11 @@ impl Body {
             | Body::Run { host, .. }
             | Body::Acquire { host, .. }
             | Body::Release { host }
+            | Body::Digest { host }
+            | Body::Renewed { host, .. }
+            | Body::Expired { host, .. }
+            | Body::KeyMissing { host, .. }
+            | Body::Replica { host, .. }
             | Body::Elected { host, .. }
             | Body::Deposed { host, .. }
             | Body::Applied { host, .. }
@@ -285,6 +327,7 @@ impl Body {
                 | Body::Run { .. }
                 | Body::Acquire { .. }
                 | Body::Release { .. }
+                | Body::Digest { .. }
         )
     }
 }

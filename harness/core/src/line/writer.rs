@@ -340,6 +340,11 @@ impl Event {
                 | Body::Verify(_)
                 | Body::Exited { .. }
                 | Body::Abandoned { .. }
+                | Body::Digest { .. }
+                | Body::Renewed { .. }
+                | Body::Expired { .. }
+                | Body::KeyMissing { .. }
+                | Body::Replica { .. }
                 | Body::Stalled { .. }
                 | Body::Heal(_)
                 | Body::Aim { .. }

@@ -110,7 +110,7 @@ pub fn promises_section(run: &Run) -> Markup {
                     tbody {
                         @for p in promised {
                             tr {
-                                td { code { (p.guarantee.name()) } @if let Some(w) = p.max_recovery_time { br;
+                                td { code { (p.guarantee.name()) } @if let Some(w) = p.time_bound { br;
                                     span.quiet { "within " (format_duration(w)) } } }
                                 td.own-line data-label="promised " { (holds(p, &tried)) }
                                 td { (found_cell(&found(run.verdicts, p.guarantee, p.holds != Holds::Never))) }

@@ -8,7 +8,8 @@ pub fn promises() -> Vec<Promise> {
     let promise = |guarantee, holds, within, source: &str| Promise {
         guarantee,
         holds,
-        max_recovery_time: within,
+        time_bound: within,
+        failure_timeout: None,
         source: source.into(),
     };
     vec![

@@ -2,6 +2,7 @@
 use super::Loop;
 use splitbrain_core::Nanos;
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::replicas::COMPARISON_TIMEOUT;
 
 impl Loop<'_> {
     pub(super) fn phase_end(&self) -> Nanos {
@@ -11,9 +12,14 @@ impl Loop<'_> {
             RunPhase::Faults => began + self.input.limits.time_limit,
             RunPhase::Heal => began + self.input.limits.heal_timeout,
             RunPhase::Recovery => began + self.input.limits.recovery_timeout,
-            RunPhase::Final => began + self.input.limits.operation_timeout + self.input.limits.operation_timeout,
+            RunPhase::Final if self.is_finished() => began + self.input.limits.operation_timeout * 2,
+            RunPhase::Final => began + COMPARISON_TIMEOUT,
             RunPhase::End => Nanos::MAX,
         }
+    }
+
+    fn is_finished(&self) -> bool {
+        self.generators_done && self.restarts.are_finished(self.last_tick)
     }
 
     /// Explains why the setup phase has timed out.
@@ -31,11 +37,10 @@ impl Loop<'_> {
         }
     }
 
-    /// Starts the next phase if the current phase has ended. `wake` is the time of the next generator call, or `None`
-    /// if workload and nemesis have finished.
-    pub(super) fn advance(&mut self, now: Nanos, wake: Option<Nanos>) -> bool {
+    /// Starts the next phase if the current phase has ended.
+    pub(super) fn advance(&mut self, now: Nanos) -> bool {
         let over = now >= self.phase_end();
-        let idle = wake.is_none() && self.state.actions.is_empty();
+        let idle = self.is_finished() && self.state.actions.is_empty();
         match self.phase() {
             RunPhase::Setup if self.state.view.has_leader() && self.state.hosts_not_ready().is_empty() => {
                 self.enter(RunPhase::Faults)
@@ -53,15 +58,14 @@ impl Loop<'_> {
                 ));
                 self.enter(RunPhase::End);
             }
-            RunPhase::Recovery if self.failure.is_some() || self.interrupted => self.enter(RunPhase::End),
+            RunPhase::Recovery | RunPhase::Final if self.failure.is_some() || self.interrupted => {
+                self.enter(RunPhase::End)
+            }
             RunPhase::Recovery if over => match self.checks.find_unresponsive(&self.state.view) {
                 Some(why) => self.fail(why),
                 None => self.enter(RunPhase::Final),
             },
-            RunPhase::Recovery
-                if self.restarts.are_finished(now)
-                    && self.state.hosts_agree(|host| self.restarts.is_abandoned(host)) =>
-            {
+            RunPhase::Recovery if self.state.hosts_agree(|host| self.restarts.is_abandoned(host)) => {
                 self.enter(RunPhase::Final)
             }
             RunPhase::Final if over || (idle && self.state.is_settled()) => {

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 
 const MAX_RESTARTS: u32 = 3;
 const FIRST_DELAY: Nanos = Nanos::millis(250);
-/// Time for which a restarted process must run before the recovery phase can end.
-const MIN_UPTIME: Nanos = Nanos::secs(5);
+/// Time for which a restarted process must run before the run can end.
+const MIN_UPTIME: Nanos = Nanos::secs(3);
 
 #[derive(Default)]
 pub(super) struct Restarts {
-    /// State and number of restarts of each host that has crashed.
+    /// State and number of restarts of each host that has crashed or was restarted.
     hosts: BTreeMap<Name, (HostState, u32)>,
     /// Action id and host of each restart that is in progress.
     pub pending: BTreeMap<u64, Name>,
@@ -32,10 +32,8 @@ impl Restarts {
         let crashed = HostState::CrashedAt(event.time);
         match (&event.body, event.kind) {
             (Body::Exited { host, crash: true, .. }, _) => self.hosts.entry(*host).or_insert((crashed, 0)).0 = crashed,
-            (Body::Started { host, .. }, _) => {
-                self.hosts
-                    .entry(*host)
-                    .and_modify(|(state, _)| *state = HostState::RunningSince(event.time));
+            (Body::Started { host, incarnation: 2.. }, _) => {
+                self.hosts.entry(*host).or_insert((crashed, 0)).0 = HostState::RunningSince(event.time)
             }
             (Body::Heal(_), Kind::Ok)
             | (
@@ -59,7 +57,7 @@ impl Restarts {
         matches!(self.hosts.get(&host), Some((HostState::Abandoned, _)))
     }
 
-    /// Returns `true` if each crashed host runs again or is abandoned.
+    /// Returns `true` if each restarted host keeps running or is abandoned.
     pub fn are_finished(&self, now: Nanos) -> bool {
         self.hosts.values().all(|(state, _)| match *state {
             HostState::CrashedAt(_) => false,

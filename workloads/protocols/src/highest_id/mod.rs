@@ -36,7 +36,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     mutants: &[],
     writes_to_disk: false,
     is_listed: false,
-    promises: || {
+    promises: |_| {
         let unique = "each node uses only epochs that belong to it";
         let concurrent = "each side of a partition has a leader";
         vec![

@@ -84,7 +84,7 @@ pub(super) const OPTIONS: &[(&str, &str)] = &[
 ];
 
 impl Tuning {
-    fn new(options: &BTreeMap<String, String>) -> Result<Tuning, String> {
+    pub(super) fn new(options: &BTreeMap<String, String>) -> Result<Tuning, String> {
         let default = Tuning::default();
         let tuning = Tuning {
             election_timeout: options::parse_duration(options, "election-timeout", default.election_timeout)?,
@@ -114,6 +114,18 @@ pub enum Mutant {
     /// A leader ignores higher terms and never steps down. An old leader and a new leader can therefore write at the
     /// same time.
     StaleLeader,
+    /// A restarted leader leads again in its old term.
+    ResumeTerm,
+    /// A restarted member has a lower term than before.
+    ForgetTerm,
+    /// Followers do not apply writes to their register.
+    SkipWrites,
+    /// A member fails to start if its disk contains data.
+    FailRestart,
+    /// Members start no election after the first leader has failed.
+    NoFailover,
+    /// A leader steps down after 40 heartbeats.
+    EarlyStepDown,
 }
 
 /// Names and descriptions of the mutants.
@@ -121,10 +133,26 @@ pub(super) const MUTANTS: &[(&str, &str)] = &[
     Mutant::ForgetVote.name_and_description(),
     Mutant::IgnoreLog.name_and_description(),
     Mutant::StaleLeader.name_and_description(),
+    Mutant::ResumeTerm.name_and_description(),
+    Mutant::ForgetTerm.name_and_description(),
+    Mutant::SkipWrites.name_and_description(),
+    Mutant::FailRestart.name_and_description(),
+    Mutant::NoFailover.name_and_description(),
+    Mutant::EarlyStepDown.name_and_description(),
 ];
 
 impl Mutant {
-    const ALL: [Mutant; 3] = [Mutant::ForgetVote, Mutant::IgnoreLog, Mutant::StaleLeader];
+    const ALL: [Mutant; 9] = [
+        Mutant::ForgetVote,
+        Mutant::IgnoreLog,
+        Mutant::StaleLeader,
+        Mutant::ResumeTerm,
+        Mutant::ForgetTerm,
+        Mutant::SkipWrites,
+        Mutant::FailRestart,
+        Mutant::NoFailover,
+        Mutant::EarlyStepDown,
+    ];
 
     /// Returns the name of the mutant in plans, and a description of its bug.
     pub const fn name_and_description(self) -> (&'static str, &'static str) {
@@ -141,6 +169,15 @@ impl Mutant {
                 "stale-leader",
                 "a leader ignores higher terms, counts every message as support, and never steps down",
             ),
+            Mutant::ResumeTerm => ("resume-term", "a restarted leader leads again in its old term"),
+            Mutant::ForgetTerm => ("forget-term", "a restarted member has a lower term than before"),
+            Mutant::SkipWrites => ("skip-writes", "followers do not apply writes to their register"),
+            Mutant::FailRestart => ("fail-restart", "a member fails to start if its disk contains data"),
+            Mutant::NoFailover => (
+                "no-failover",
+                "members start no election after the first leader has failed",
+            ),
+            Mutant::EarlyStepDown => ("early-step-down", "a leader steps down after 40 heartbeats"),
         }
     }
 }

@@ -118,7 +118,7 @@ impl Raft {
             tuning: config.tuning,
             mutant: config.mutant,
             rng,
-            term,
+            term: term.saturating_sub(u64::from(config.mutant == Some(Mutant::ForgetTerm))),
             vote: if forgets { None } else { vote },
             is_vote_unsaved: false,
             commit: log.snapshot().index,
@@ -135,6 +135,9 @@ impl Raft {
     /// Handles one event. Returns a list of effects that the caller must execute in the given order.
     pub fn step(&mut self, now: Nanos, event: Event) -> Vec<Effect> {
         match event {
+            Event::Start if self.mutant == Some(Mutant::ResumeTerm) && self.vote == Some(self.name) => {
+                self.become_leader(now)
+            }
             Event::Start => self.reset_election_timer(now),
             Event::Tick => self.tick(now),
             Event::Message { from, message } => self.receive(now, from, message),
@@ -205,7 +208,11 @@ impl Raft {
 
     fn tick(&mut self, now: Nanos) {
         match &self.role {
+            Role::Leader(leader) if self.mutant == Some(Mutant::EarlyStepDown) && leader.heartbeat_round >= 40 => {
+                self.step_down(now, "planted bug")
+            }
             Role::Leader(_) => self.tick_leader(now),
+            _ if self.mutant == Some(Mutant::NoFailover) && self.log.last_index() > 0 => self.reset_election_timer(now),
             _ if self.election_at <= now => self.campaign(now),
             Role::PreCandidate(votes) | Role::Candidate(votes) if votes.vote_resend_time <= now => {
                 self.request_votes(now)
@@ -352,6 +359,9 @@ impl Raft {
             let index = self.state.index + 1;
             let entry = *self.log.get(index).expect("the log contains all committed entries");
             let matched = self.state.apply_entry(&entry);
+            if self.mutant == Some(Mutant::SkipWrites) && !self.is_leader() {
+                self.state.value = None;
+            }
             let (term, digest) = (entry.term, self.state.digest);
             self.emit(Effect::Applied { index, term, digest });
             if let Role::Leader(leader_state) = &mut self.role

@@ -8,37 +8,41 @@
 //! The guarantees of Raft do not depend on clocks or disks. A wrong clock may cause early or late elections, but
 //! violates no guarantee. A member writes its vote and new entries to disk before it replies (thesis 3.8). A member
 //! does not reply while its disk is full, and exits if a sync fails.
-use crate::raft::{Config, Member, config};
+use crate::raft::{Config, Member, Tuning, config};
 use crate::{Protocol, ProtocolDefinition};
-use splitbrain_core::{Guarantee, Holds, HostRole, Nanos, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Promise};
 
 /// Description of Raft for the registry.
 pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "Raft members elect a leader, which writes to the storage with its term as the token",
     nodes: &[(HostRole::Member, 5)],
     token_source: "the term",
-    // Recorded histories contain this text, so the text must not change.
-    status_source: "each member's own answer, which is of one instant of its state",
+    status_source: "each member's own answer, which contains its role and its term",
     operations: &[
-        "observe", "write", "read", "next", "run", "get", "set", "cas", "campaign", "resign",
+        "observe", "write", "read", "next", "run", "get", "set", "cas", "campaign", "resign", "digest",
     ],
     options: config::OPTIONS,
     mutants: config::MUTANTS,
     writes_to_disk: true,
     is_listed: true,
-    promises,
+    promises: |options| {
+        [
+            safety_promises(),
+            timing_promises(Tuning::new(options).unwrap_or_default()),
+        ]
+        .concat()
+    },
     build: |spec, records, rng| {
         let member = Member::new(Config::new(spec)?, records, rng)?;
         Ok(Box::new(member) as Box<dyn Protocol>)
     },
 };
 
-fn promises() -> Vec<Promise> {
+fn safety_promises() -> Vec<Promise> {
     use Guarantee::*;
     use Holds::{Always, Never};
     let promise = |(guarantee, holds, source)| Promise::new(guarantee, holds, source);
-    // Recorded histories contain the texts of these promises, so the texts must not change.
-    let mut promises: Vec<Promise> = [
+    [
         (
             LeaderPerEpoch,
             Always,
@@ -52,7 +56,7 @@ fn promises() -> Vec<Promise> {
         (
             EpochsInRealTime,
             Never,
-            "votes may reach a candidate of term 5 after term 6 was won elsewhere: it learns late that it won",
+            "the votes that elect the leader of term 5 may arrive after another member has won term 6",
         ),
         (
             TokenPerReign,
@@ -62,12 +66,12 @@ fn promises() -> Vec<Promise> {
         (
             TokensInRealTime,
             Never,
-            "the token is the term, and a term's reign may begin late",
+            "the token is the term, and a candidate may learn late that it was elected",
         ),
         (
             Exclusion,
             Never,
-            "a leader that was cut off or paused believes until it hears of a higher term, or until check-quorum",
+            "an isolated or paused leader continues until it receives a higher term or misses its quorum",
         ),
         (
             AppliedAgreement,
@@ -85,13 +89,39 @@ fn promises() -> Vec<Promise> {
             Always,
             "followers adopt the leader and term of its heartbeats (Raft paper, 5.1)",
         ),
+        (ReignPerEpoch, Always, "servers start as followers (Raft paper, 5.2)"),
+        (DurableEpochs, Always, "the term is persistent (Raft thesis, 3.8)"),
+        (Restart, Always, "servers recover from their disks (Raft paper, 2)"),
+        (
+            ReplicaAgreement,
+            Always,
+            "equal logs produce equal states (Raft paper, 2)",
+        ),
     ]
     .map(promise)
-    .into();
-    promises.push(Promise::for_recovery(
-        Nanos::secs(10),
-        "election timeouts are a fraction of a second and randomised: an election takes a few of them (Raft \
-         paper, 9.3)",
-    ));
-    promises
+    .into()
+}
+
+fn timing_promises(tuning: Tuning) -> Vec<Promise> {
+    let timeout = tuning.election_timeout;
+    let elections = "election timeouts are random, so an election needs only a few of them (Raft paper, 9.3)";
+    // A clock that was set back delays the timers of a member even after the healing.
+    let holds = Holds::Unless(vec![FaultKind::Clock]);
+    let step_down = match tuning.check_quorum {
+        true => Promise {
+            holds: holds.clone(),
+            ..Promise::for_step_down(
+                timeout,
+                "a leader steps down after an election timeout without a quorum (Raft thesis, 6.2)",
+            )
+        },
+        false => Promise::new(Guarantee::StepDown, Holds::Never, "check-quorum is disabled"),
+    };
+    let failover = timeout * 10 + Nanos::secs(2);
+    vec![
+        step_down,
+        Promise::for_progress(holds, failover, timeout, elections),
+        Promise::for_stability(),
+        Promise::for_recovery(Nanos::secs(10).max(failover), elections),
+    ]
 }

@@ -29,7 +29,9 @@ use crate::zookeeper::server as zookeeper;
 use servers::BuiltIn;
 use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::system::Stdio;
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_core::{
+    ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
+};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
@@ -38,6 +40,15 @@ pub const SYSTEM_NAME: &str = "candidate";
 /// Default number of servers.
 const SERVERS: usize = 3;
 const RECOVERY_OPTION: (&str, Nanos) = ("recovery", Nanos::secs(15));
+const STEP_DOWN_OPTION: (&str, &str) = (
+    "step-down",
+    "maximum time for which an old leader continues after the election of its successor (default: no bound; with the \
+     built-in ZooKeeper servers, 38 ticks)",
+);
+const FAILOVER_OPTION: (&str, &str) = (
+    "failover",
+    "maximum time in which a connected majority elects a leader during a fault (default: no bound)",
+);
 
 /// The system `candidate`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +67,8 @@ impl System for CustomSystem {
                     RECOVERY_OPTION.0,
                     "maximum time from the end of the last fault to the election of a leader (default: 15s)",
                 ),
+                STEP_DOWN_OPTION,
+                FAILOVER_OPTION,
                 etcd::BINARY_OPTION,
                 zookeeper::TICK_OPTION,
                 zookeeper::JAVA_OPTION,
@@ -82,6 +95,7 @@ impl System for CustomSystem {
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &self.manifest())?;
         recovery_bound(plan)?;
+        timing_promises(plan)?;
         let deploy = &plan.deploy;
         check_part("candidate", &deploy.candidate)?;
         if !deploy.candidate.ports.is_empty() {
@@ -263,6 +277,50 @@ fn recovery_bound(plan: &Plan) -> Result<Nanos, String> {
     options::time(plan, RECOVERY_OPTION.0, RECOVERY_OPTION.1)
 }
 
+/// Returns the promises that need a time bound from the options of the plan.
+fn timing_promises(plan: &Plan) -> Result<Vec<Promise>, String> {
+    let mut promises = Vec::new();
+    if plan.deploy.server_system.as_deref() == Some("zookeeper") {
+        let bound = zookeeper::client_step_down_bound(plan, zookeeper::tick(plan)? * 20);
+        let source = "a session lasts at most 20 ticks (maxSessionTimeout); the option step-down changes the bound";
+        promises.push(Promise {
+            holds: Holds::Unless(vec![FaultKind::Clock]),
+            ..Promise::for_step_down(bound, source)
+        });
+    }
+    for (guarantee, (option, _)) in [
+        (Guarantee::StepDown, STEP_DOWN_OPTION),
+        (Guarantee::Progress, FAILOVER_OPTION),
+    ] {
+        let is_promised = plan
+            .deploy
+            .promises
+            .get(&guarantee)
+            .is_some_and(|holds| holds.0 != Holds::Never);
+        if plan.options.contains_key(option) {
+            let time_bound = Some(options::time(plan, option, Nanos::ZERO)?);
+            let source = format!("the option {option} in the plan");
+            set_promise(
+                &mut promises,
+                Promise {
+                    time_bound,
+                    ..promise(
+                        guarantee,
+                        Holds::Unless(vec![FaultKind::Clock, FaultKind::Disk]),
+                        &source,
+                    )
+                },
+            );
+        } else if is_promised && promises.iter().all(|known| known.guarantee != guarantee) {
+            return Err(format!(
+                "the promise {} needs a time: set the option {option}",
+                guarantee.name()
+            ));
+        }
+    }
+    Ok(promises)
+}
+
 fn promises(plan: &Plan) -> Vec<Promise> {
     use Guarantee::*;
     use Holds::{Always, Never};
@@ -288,11 +346,16 @@ fn promises(plan: &Plan) -> Vec<Promise> {
         promise(FinalAgreement, Always, DEFAULT),
         recovery(bound, DEFAULT),
         promise(Restart, Never, UNKNOWN),
+        Promise::for_stability(),
     ];
+    promises.extend(timing_promises(plan).unwrap_or_default());
     promises.extend(storage_promises(plan, plan.deploy.uses_fencing_tokens));
     for (guarantee, holds) in &plan.deploy.promises {
         let planned = Promise {
-            max_recovery_time: (*guarantee == Recovery).then_some(bound),
+            time_bound: promises
+                .iter()
+                .find(|known| known.guarantee == *guarantee)
+                .and_then(|known| known.time_bound),
             ..promise(*guarantee, holds.0.clone(), "[deploy.promises] in the plan")
         };
         set_promise(&mut promises, planned);

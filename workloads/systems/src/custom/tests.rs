@@ -148,7 +148,7 @@ fn the_plan_can_change_the_promises() {
     assert_eq!(promised(&default, Guarantee::Exclusion).holds, Holds::Never);
     assert_eq!(promised(&default, Guarantee::NoDamage).holds, Holds::Always);
     assert_eq!(
-        promised(&default, Guarantee::Recovery).max_recovery_time,
+        promised(&default, Guarantee::Recovery).time_bound,
         Some(Nanos::secs(15))
     );
     let mut own =
@@ -161,7 +161,7 @@ fn the_plan_can_change_the_promises() {
     );
     let recovery = promised(&own, Guarantee::Recovery);
     assert_eq!(
-        (recovery.holds, recovery.max_recovery_time),
+        (recovery.holds, recovery.time_bound),
         (Holds::Never, Some(Nanos::secs(20)))
     );
     assert_eq!(promised(&own, Guarantee::Linearizable).holds, Holds::Always);

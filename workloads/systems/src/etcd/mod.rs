@@ -20,8 +20,9 @@ use crate::frame::helper::unsupported;
 use crate::frame::log_observer::{self, LogSource};
 use crate::frame::observed::{ObservedSystem, ObserverSettings};
 use crate::frame::options;
-use crate::frame::promises::{promise, raft_promises, recovery};
+use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::reign_tracker::ReignTracker;
+use crate::frame::replicas::ServerStates;
 use crate::frame::{Helper, Manifest};
 use anyhow::Result;
 use serde::Deserialize;
@@ -47,7 +48,7 @@ impl ObservedSystem for EtcdSystem {
         description: "the Raft election of an etcd cluster, observed at every member",
         belief_source: "each member's log line 'became ROLE at term N', confirmed by its status",
         required_programs: server::NEEDS,
-        operations: &["observe", "get", "set", "cas"],
+        operations: &["observe", "get", "set", "cas", "digest"],
         options: &[server::BINARY_OPTION],
         helpers: &[EtcdSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
@@ -63,19 +64,34 @@ impl ObservedSystem for EtcdSystem {
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
-        raft_promises([
-            promise(
-                Guarantee::Linearizable,
-                Holds::Always,
-                "all operations except watches are linearizable, reads by default (etcd documentation, KV API \
-                 guarantees)",
-            ),
-            recovery(
+        let timing = Timing {
+            failure_timeout: Nanos::secs(1),
+            failover: (
                 Nanos::secs(15),
-                "a follower campaigns 1 to 2 s after the last heartbeat (default election timeout 1000 ms); a \
-                 restarted member replays its log first (etcd documentation, Tuning)",
+                "time for seven elections of at most 2 s (etcd documentation, Tuning)",
             ),
-        ])
+            step_down: (
+                Nanos::secs(2),
+                "a leader checks each second whether a quorum has replied (etcd raft, CheckQuorum)",
+            ),
+        };
+        raft_promises(
+            timing,
+            [
+                server::replica_promise(),
+                promise(
+                    Guarantee::Linearizable,
+                    Holds::Always,
+                    "all operations except watches are linearizable, reads by default (etcd documentation, KV API \
+                 guarantees)",
+                ),
+                recovery(
+                    Nanos::secs(15),
+                    "a follower campaigns 1 to 2 s after the last heartbeat (default election timeout 1000 ms); a \
+                 restarted member replays its log first (etcd documentation, Tuning)",
+                ),
+            ],
+        )
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
@@ -150,6 +166,11 @@ impl LogSource for EtcdMember {
 
     fn logged_leader(&self) -> Option<Name> {
         self.names.borrow().get(&self.leader.get()?).copied()
+    }
+
+    async fn server_states(&self) -> ServerStates {
+        let servers = self.settings.addresses.iter();
+        server::read_states(servers.map(|(name, ip)| (*name, server::client_url(*ip)))).await
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {

@@ -2,12 +2,16 @@
 //!
 //! The heartbeat interval and the election timeout have the default values of etcd. The flag `--logger` selects the
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
+use crate::etcd_json::parse_u64;
 use crate::frame::RequiredProgram;
 use crate::frame::log_pipe;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use splitbrain_core::{ClusterLayout, Name, Plan, ProcessSpec};
+use crate::frame::replicas::ServerStates;
+use anyhow::{Context, Result};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Plan, ProcessSpec, Promise};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 pub(crate) const BINARY_OPTION: (&str, &str) = (
     "etcd-bin",
@@ -33,6 +37,36 @@ pub(crate) fn client_url(ip: IpAddr) -> String {
 /// Returns the URL that the other servers of the cluster use for the server at `ip`.
 pub(crate) fn peer_url(ip: IpAddr) -> String {
     format!("http://{}", SocketAddr::new(ip, PEER_PORT))
+}
+
+/// Reads the revision and the hash of the key-value store (HashKV) from each server. `servers` contains client URLs.
+pub(crate) async fn read_states(servers: impl Iterator<Item = (Name, impl AsRef<str>)>) -> ServerStates {
+    let mut states = Vec::new();
+    for (name, url) in servers {
+        states.push((name, hash_kv(url.as_ref()).await));
+    }
+    states
+}
+
+/// The JSON gateway of etcd 3.4 does not provide HashKV, so the request uses the peer API.
+async fn hash_kv(client_url: &str) -> Result<(u64, u64)> {
+    let (host, _) = client_url.rsplit_once(':').context("the URL has no port")?;
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .timeout(Duration::from_millis(500))
+        .build()?;
+    let request = client.get(format!("{host}:{PEER_PORT}/members/hashkv")).body("{}");
+    let reply: serde_json::Value = request.send().await?.error_for_status()?.json().await?;
+    let revision = parse_u64(&reply["header"]["revision"]).filter(|revision| *revision > 0);
+    revision
+        .zip(parse_u64(&reply["hash"]))
+        .with_context(|| format!("invalid reply {reply}"))
+}
+
+/// Returns the promise that all etcd servers have the same data.
+pub(crate) fn replica_promise() -> Promise {
+    let source = "members with the same revision have the same hash (etcd documentation, Data Corruption)";
+    Promise::new(Guarantee::ReplicaAgreement, Holds::Always, source)
 }
 
 /// Returns the specification of the process that runs the etcd server `name` in the cluster `servers`. The server

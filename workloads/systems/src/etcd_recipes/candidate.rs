@@ -14,14 +14,19 @@ use super::calls::{self, Held};
 use super::guarded::{Guarded, Keys};
 use super::lease::{CHECK_INTERVAL, Lease};
 use super::{LostCall, Recipe, Settings, election, lease_key, lock};
+use crate::etcd::server::read_states;
 use crate::etcd_json::{CallError, EtcdClient, RequestEffect, outcome_from_error};
 use crate::frame::candidate_runtime::{CandidateRuntime, StorageClient};
+use crate::frame::client_system::server_names;
+use crate::frame::lease_reporter::LeaseReporter;
 use crate::frame::protocol_writer::ProtocolWriter;
+use crate::frame::replicas::answer_digests;
 use crate::frame::storage_client::StorageServer;
 use crate::frame::{Helper, helper};
 use anyhow::Result;
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Token};
+use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Token, UnsolicitedEvent};
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
@@ -39,7 +44,11 @@ pub(super) const HELPER: Helper = Helper {
 };
 
 async fn serve(settings: Settings, requests: Receiver<Request>, writer: ProtocolWriter) -> Result<()> {
-    let client = Rc::new(EtcdClient::new(settings.servers)?.with_first_endpoint(settings.first_server));
+    let client = Rc::new(EtcdClient::new(settings.servers.clone())?.with_first_endpoint(settings.first_server));
+    let servers = settings.servers;
+    let requests = answer_digests(requests, writer.clone(), async move || {
+        read_states(server_names().zip(&servers)).await
+    });
     let keys = Keys::default();
     let host = settings.common.host;
     let storage: Box<dyn StorageClient> = match settings.storage {
@@ -47,7 +56,9 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
         None => Box::new(Guarded::new(host, client.clone(), keys.clone())),
     };
     let candidate = Candidate {
-        runtime: CandidateRuntime::new(settings.common, storage, writer),
+        runtime: CandidateRuntime::new(settings.common, storage, writer.clone()),
+        writer,
+        revoked: Cell::new(None),
         client,
         recipe: settings.recipe,
         ttl: settings.ttl,
@@ -65,12 +76,16 @@ struct Candidate {
     ttl: u64,
     lost_call: LostCall,
     keys: Keys,
+    writer: ProtocolWriter,
+    /// Last lease that the candidate has tried to revoke.
+    revoked: Cell<Option<u64>>,
 }
 
 impl Candidate {
     async fn run(&self) -> Infallible {
         loop {
             self.runtime.wait_to_campaign().await;
+            let sent = Instant::now();
             let lease = match calls::grant(&self.client, self.ttl).await {
                 Ok(lease) => lease,
                 Err(error) => {
@@ -80,9 +95,11 @@ impl Candidate {
                 }
             };
             self.runtime.connected();
+            let reporter = LeaseReporter::new(self.writer.clone());
+            reporter.report_renewal(sent, Duration::from_secs(self.ttl));
             let reason = tokio::select! {
                 biased;
-                reason = keep_alive(self.client.clone(), lease) => reason,
+                reason = keep_alive(self, lease, &reporter) => reason,
                 reason = self.campaign_and_lead(lease) => reason,
             };
             self.runtime.disconnected(&reason);
@@ -133,13 +150,25 @@ impl Candidate {
     async fn campaign(&self, lease: u64) -> Result<Option<Held>, CallError> {
         let host = self.runtime.host();
         match self.recipe {
-            Recipe::Election => election::campaign(&self.client, lease, host.as_str()).await.map(Some),
+            Recipe::Election => {
+                let (held, elected_at) = election::campaign(&self.client, lease, host.as_str()).await?;
+                let (client, writer, own) = (self.client.clone(), self.writer.clone(), held.clone());
+                tokio::task::spawn_local(async move {
+                    if election::was_missing(&client, &own.key, elected_at).await {
+                        writer.event(UnsolicitedEvent::KeyMissing {
+                            epoch: Epoch(own.revision),
+                        });
+                    }
+                });
+                Ok(Some(held))
+            }
             Recipe::Lease => lease_key::campaign(&self.client, lease, host.as_str()).await.map(Some),
             Recipe::Lock => lock::lock(&self.client, lease).await,
         }
     }
 
     async fn revoke(&self, lease: u64) {
+        self.revoked.set(Some(lease));
         if let Err(error) = calls::revoke(&self.client, lease).await {
             log_failure("revoke the lease", &error);
         }
@@ -154,7 +183,7 @@ impl Candidate {
 }
 
 /// Sends keepalives for a lease until the session ends. Returns the reason for the end of the session.
-async fn keep_alive(client: Rc<EtcdClient>, lease_id: u64) -> String {
+async fn keep_alive(candidate: &Candidate, lease_id: u64, reporter: &LeaseReporter) -> String {
     let start = Instant::now();
     let now = move || Nanos::from(start.elapsed());
     let interval = Duration::from(CHECK_INTERVAL);
@@ -166,8 +195,8 @@ async fn keep_alive(client: Rc<EtcdClient>, lease_id: u64) -> String {
             () = sleep_until(send) => {
                 // Like the Go client, this client does not wait for the reply to the previous keepalive.
                 if lease.is_due(now()) {
-                    let client = client.clone();
-                    replies.spawn_local(async move { calls::keep_alive(&client, lease_id).await });
+                    let client = candidate.client.clone();
+                    replies.spawn_local(async move { (Instant::now(), calls::keep_alive(&client, lease_id).await) });
                 }
                 send = Instant::now() + interval;
             }
@@ -178,13 +207,17 @@ async fn keep_alive(client: Rc<EtcdClient>, lease_id: u64) -> String {
                 check = Instant::now() + interval;
             }
             Some(reply) = replies.join_next() => match reply.expect("a keepalive task does not panic") {
-                Ok(ttl) => {
+                (sent, Ok(ttl)) => {
                     lease.answered(now(), ttl);
                     if lease.is_gone() {
+                        if candidate.revoked.get() != Some(lease_id) {
+                            reporter.report_expiry();
+                        }
                         return "the lease is gone".to_string();
                     }
+                    reporter.report_renewal(sent, Duration::from_secs(ttl));
                 }
-                Err(error) => log_failure("keep the lease alive", &error),
+                (_, Err(error)) => log_failure("keep the lease alive", &error),
             },
         }
     }

@@ -13,23 +13,33 @@ use serde_json::json;
 
 const PREFIX: &str = "splitbrain/election/";
 
-/// Campaigns with `lease` until the candidate is elected. `name` is stored as the value of the key.
-pub(super) async fn campaign(client: &EtcdClient, lease: u64, name: &str) -> Result<Held, CallError> {
+/// Campaigns with `lease` until the candidate is elected. `name` is stored as the value of the key. Also returns the
+/// revision of the etcd store at which the candidate was elected.
+pub(super) async fn campaign(client: &EtcdClient, lease: u64, name: &str) -> Result<(Held, u64), CallError> {
     let key = format!("{PREFIX}{lease:x}");
     // If the key already exists, an earlier request of this session has created it, because its name contains the lease
     // id.
     let revision = calls::create(client, &key, name, lease).await?.revision;
     loop {
-        let Some((before, seen)) = newest_before(client, revision).await? else {
-            return Ok(Held { key, revision });
-        };
-        calls::wait_for_delete(client, &before, seen).await?;
+        match newest_before(client, revision).await? {
+            (Some(before), seen) => calls::wait_for_delete(client, &before, seen).await?,
+            (None, seen) => return Ok((Held { key, revision }, seen)),
+        }
     }
+}
+
+/// Returns `true` if etcd confirms that `key` did not exist at `revision`. The result does not affect the election.
+pub(super) async fn was_missing(client: &EtcdClient, key: &str, revision: u64) -> bool {
+    let body = json!({"key": encode_base64(key), "revision": revision});
+    client
+        .call("/v3/kv/range", &body, TIMEOUT)
+        .await
+        .is_ok_and(|reply| reply["kvs"].get(0).is_none())
 }
 
 /// Searches for the newest key that was created before `revision`. Also returns the revision of the etcd store at the
 /// time of the search.
-async fn newest_before(client: &EtcdClient, revision: u64) -> Result<Option<(String, u64)>, CallError> {
+async fn newest_before(client: &EtcdClient, revision: u64) -> Result<(Option<String>, u64), CallError> {
     let mut end = PREFIX.to_string();
     // All keys of the election are between `splitbrain/election/` and `splitbrain/election0`, because '0' follows '/'
     // in ASCII.
@@ -43,10 +53,10 @@ async fn newest_before(client: &EtcdClient, revision: u64) -> Result<Option<(Str
         "max_create_revision": revision - 1,
     });
     let reply = client.call("/v3/kv/range", &body, TIMEOUT).await?;
+    let seen = parse_u64(&reply["header"]["revision"]).ok_or_else(|| missing("a revision", &reply))?;
     let Some(found) = reply["kvs"].get(0) else {
-        return Ok(None);
+        return Ok((None, seen));
     };
     let key = decode_base64(&found["key"]).ok_or_else(|| missing("a key", &reply))?;
-    let seen = parse_u64(&reply["header"]["revision"]).ok_or_else(|| missing("a revision", &reply))?;
-    Ok(Some((key, seen)))
+    Ok((Some(key), seen))
 }

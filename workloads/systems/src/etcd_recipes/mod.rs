@@ -113,6 +113,7 @@ impl System for Recipe {
             storages: &[Storage::Fenced, Storage::Unfenced, Storage::Guarded],
             options: &[TTL_OPTION, WORK_OPTION, server::BINARY_OPTION],
             helpers: &[candidate::HELPER, mirror::HELPER],
+            operations: client_system::OPERATIONS_WITH_DIGEST,
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
         match self {

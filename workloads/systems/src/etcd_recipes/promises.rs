@@ -1,7 +1,7 @@
 //! Promises of the etcd recipes.
 use super::Recipe;
-use crate::frame::promises::{promise, recovery, storage_promises};
-use splitbrain_core::{Guarantee, Holds, Nanos, Plan, Promise};
+use crate::frame::promises::{Timing, promise, recovery, storage_promises};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
 
 /// `ttl` is the time to live of the leases.
 pub(super) fn promises(recipe: Recipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> {
@@ -60,6 +60,40 @@ pub(super) fn promises(recipe: Recipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> 
              servers; then another candidate is elected",
         ),
     ];
+    promises.extend(lease_promises(recipe, ttl));
     promises.extend(storage_promises(plan, true));
+    promises
+}
+
+fn lease_promises(recipe: Recipe, ttl: Nanos) -> Vec<Promise> {
+    let timing = Timing {
+        failure_timeout: ttl,
+        failover: (
+            ttl * 2 + Nanos::secs(15),
+            "the lease of a dead leader expires; a new etcd leader renews all leases once (etcd, lease/lessor.go)",
+        ),
+        step_down: (
+            ttl.max(Nanos::secs(5)) + Nanos::secs(3),
+            "a session ends one time to live (at first 5 s) after the last keepalive reply (clientv3/lease.go); an \
+             isolated server still replies for 2 s",
+        ),
+    };
+    let revisions = "each campaign creates a key with a higher revision (etcd documentation, KV API guarantees)";
+    let mut promises = vec![
+        promise(Guarantee::ReignPerEpoch, Holds::Always, revisions),
+        promise(Guarantee::DurableEpochs, Holds::Always, revisions),
+        promise(
+            Guarantee::LeaseDuration,
+            Holds::Unless(vec![FaultKind::Clock]),
+            "a lease expires if the cluster receives no keepalive within its TTL (etcd documentation, Lease API)",
+        ),
+        crate::etcd::server::replica_promise(),
+    ];
+    promises.extend(timing.promises());
+    // The other recipes read or create their key in the request that elects the candidate.
+    if recipe == Recipe::Election {
+        let source = "a waiting candidate does not check its own key (clientv3/concurrency/election.go)";
+        promises.push(promise(Guarantee::ElectionKey, Holds::Never, source));
+    }
     promises
 }

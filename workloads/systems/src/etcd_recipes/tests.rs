@@ -116,7 +116,7 @@ fn promised(recipe: Recipe, plan: &Plan, guarantee: Guarantee) -> Promise {
 fn the_recovery_bound_includes_the_lease() {
     for recipe in ALL {
         let recovery = promised(recipe, &plan(&[("ttl", "20s")]), Guarantee::Recovery);
-        assert_eq!(recovery.max_recovery_time, Some(Nanos::secs(30)));
+        assert_eq!(recovery.time_bound, Some(Nanos::secs(30)));
     }
 }
 

@@ -310,7 +310,7 @@ impl CandidateRuntime {
             Op::Resign => self.resign("resigned").await,
             // The operation `campaign` does nothing, because these candidates campaign automatically.
             Op::Campaign => Outcome::Ok(Answer::Done),
-            Op::Get | Op::Set { .. } | Op::Cas { .. } => unsupported(op),
+            Op::Get | Op::Set { .. } | Op::Cas { .. } | Op::Digest => unsupported(op),
         }
     }
 

@@ -20,13 +20,16 @@ pub(crate) const WORK_OPTION: (&str, &str) = (
     "duration of the leader's work before each write (default: 20ms)",
 );
 
+/// Operations of candidates that can also read the state hashes of the servers.
+pub(crate) const OPERATIONS_WITH_DIGEST: &[&str] = &[
+    "observe", "write", "read", "next", "run", "acquire", "release", "campaign", "resign", "digest",
+];
+
 impl Manifest {
     /// Default manifest for systems whose candidates are clients of installed servers.
     pub const CLIENT_SYSTEM_DEFAULTS: Manifest = Manifest {
         participant_kind: ParticipantKind::Client,
-        operations: &[
-            "observe", "write", "read", "next", "run", "acquire", "release", "campaign", "resign",
-        ],
+        operations: OPERATIONS_WITH_DIGEST.split_last().expect("the list is not empty").1,
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };
 }
@@ -37,6 +40,11 @@ pub(crate) fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
     hosts.extend(candidate_hosts(plan));
     hosts.push(storage_host());
     hosts
+}
+
+/// Returns the names of the servers in their order: `s1`, `s2` and so on.
+pub(crate) fn server_names() -> impl Iterator<Item = Name> {
+    (1..).map(|n| Name::with_number("s", n))
 }
 
 pub(crate) fn candidate_hosts(plan: &Plan) -> Vec<HostSpec> {

@@ -21,6 +21,7 @@ use super::log_pipe::{LogEvent, LogPipe};
 use super::observed::{Observer, ObserverSettings, serve};
 use super::protocol_writer::ProtocolWriter;
 use super::reign_tracker::{ReignTracker, ServerState};
+use super::replicas::{ServerStates, report_states};
 use anyhow::Result;
 use splitbrain_core::{Name, Op, Outcome, Role, Status, UnsolicitedEvent};
 use splitbrain_node::stdio::Stdio;
@@ -37,6 +38,11 @@ pub(crate) trait LogSource: Sized + 'static {
     fn logged_leader(&self) -> Option<Name> {
         None
     }
+    /// Returns the state hashes of all servers, for the operation `digest`.
+    async fn server_states(&self) -> ServerStates {
+        Vec::new()
+    }
+
     /// Executes an operation other than `observe`.
     async fn execute_op(&self, op: Op) -> Outcome {
         unsupported(op)
@@ -99,7 +105,10 @@ impl<S: LogSource> Observer for LogObserver<S> {
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {
-        self.source.execute_op(op).await
+        match op {
+            Op::Digest => report_states(&self.writer, self.source.server_states().await),
+            _ => self.source.execute_op(op).await,
+        }
     }
 }
 

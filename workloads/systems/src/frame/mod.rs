@@ -13,6 +13,7 @@
 pub(crate) mod candidate_runtime;
 pub(crate) mod client_system;
 pub(crate) mod helper;
+pub(crate) mod lease_reporter;
 pub(crate) mod log_observer;
 pub(crate) mod log_pipe;
 pub(crate) mod manifest;
@@ -22,6 +23,7 @@ pub(crate) mod processes;
 pub(crate) mod promises;
 pub(crate) mod protocol_writer;
 pub(crate) mod reign_tracker;
+pub(crate) mod replicas;
 pub(crate) mod status_observer;
 pub(crate) mod storage_client;
 #[cfg(test)]

@@ -1,12 +1,10 @@
 //! Promises that several systems share, and functions that create promises. A promise is a guarantee that a system
 //! declares and the checkers verify.
-//!
-//! If a text in [`storage_promises`] changes, the simulated histories change too, because they contain this text.
 use splitbrain_core::plan::{Storage, Workload};
-use splitbrain_core::{Guarantee, Holds, Nanos, Plan, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
 
 /// Promises of every installed system that uses Raft.
-const RAFT: [(Guarantee, Holds, &str); 5] = [
+const RAFT: [(Guarantee, Holds, &str); 7] = [
     (
         Guarantee::LeaderPerEpoch,
         Holds::Always,
@@ -33,13 +31,23 @@ const RAFT: [(Guarantee, Holds, &str); 5] = [
         Holds::Always,
         "followers adopt the leader and the term of the heartbeats that they receive (Raft paper, 5.1)",
     ),
+    (
+        Guarantee::ReignPerEpoch,
+        Holds::Always,
+        "servers start as followers (Raft paper, 5.2)",
+    ),
+    (
+        Guarantee::DurableEpochs,
+        Holds::Always,
+        "the term is persistent (Raft thesis, 3.8)",
+    ),
 ];
 
 /// Returns the promises of an installed system that uses Raft. `others` contains the additional promises of the system.
 /// If a promise in `others` has the same guarantee as a common promise, it replaces the common promise.
-pub(crate) fn raft_promises(others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
+pub(crate) fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
     let common = RAFT.map(|(guarantee, holds, source)| promise(guarantee, holds, source));
-    let mut promises = common.to_vec();
+    let mut promises = [&common[..], &timing.promises()].concat();
     others.into_iter().for_each(|other| set_promise(&mut promises, other));
     promises
 }
@@ -55,21 +63,50 @@ pub(crate) fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
 
 /// Creates a promise without a time limit.
 pub(crate) fn promise(guarantee: Guarantee, holds: Holds, source: &str) -> Promise {
-    Promise {
-        guarantee,
-        holds,
-        max_recovery_time: None,
-        source: source.to_string(),
-    }
+    Promise::new(guarantee, holds, source)
 }
 
 /// Creates the promise that a leader is elected after the end of the last fault. `within` is the maximum time until
 /// the election.
 pub(crate) fn recovery(within: Nanos, source: &str) -> Promise {
     Promise {
-        max_recovery_time: Some(within),
+        time_bound: Some(within),
         ..promise(Guarantee::Recovery, Holds::Always, source)
     }
+}
+
+/// Time bounds of an installed system, each with its source.
+pub(crate) struct Timing<'a> {
+    /// Time to live of a lease, or election timeout.
+    pub failure_timeout: Nanos,
+    /// Maximum time in which a connected majority elects a leader.
+    pub failover: (Nanos, &'a str),
+    /// Maximum time for which an old leader continues after the election of its successor.
+    pub step_down: (Nanos, &'a str),
+}
+
+impl Timing<'_> {
+    /// Returns the promises about step-down, progress, stability and restarts.
+    pub(crate) fn promises(self) -> [Promise; 4] {
+        // A clock that was set back delays timers even after the healing. A disk fault can damage a server permanently.
+        let holds = Holds::Unless(vec![FaultKind::Clock, FaultKind::Disk]);
+        [
+            Promise {
+                holds: Holds::Unless(vec![FaultKind::Clock]),
+                ..Promise::for_step_down(self.step_down.0, self.step_down.1)
+            },
+            Promise::for_progress(holds, self.failover.0, self.failure_timeout, self.failover.1),
+            Promise::for_stability(),
+            restart(),
+        ]
+    }
+}
+
+/// Creates the promise that an installed server can be restarted.
+pub(crate) fn restart() -> Promise {
+    let source = "a server restarts from the files that it wrote (crash-recovery model); after a disk fault, an \
+                  operator may have to restore these files";
+    promise(Guarantee::Restart, Holds::Unless(vec![FaultKind::Disk]), source)
 }
 
 /// Returns the promises that depend on the storage and the workload in `plan`. `has_token` must be true if the system
@@ -81,22 +118,20 @@ pub(crate) fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
             "the fenced storage refuses a token lower than the highest it has seen (Kleppmann, How to do distributed \
              locking)",
             Always,
-            "a leader looks under its token before it writes, and from then on the fenced storage refuses lower ones",
+            "a new leader first reads with its token; after this read, the fenced storage rejects lower tokens",
         ),
         Storage::Guarded => (
             "an accepted write raises the version of one key, within a transaction of the service itself",
             Always,
-            "a write is a transaction that holds only while the leader's own key is there, and it looked after its key \
-             was made",
+            "each write is a transaction that succeeds only while the key of the leader exists",
         ),
         Storage::Fenced | Storage::Unfenced => (
-            "every accepted write has the place in the storage's order that its writer was told; tokens are not \
-             compared",
+            "the storage numbers all writes in order, and does not compare tokens",
             Never,
             if has_token {
                 "an old leader's write may arrive after a new leader's, and this storage compares no tokens"
             } else {
-                "an old leader's write may arrive after a new leader's, and there is no token by which to tell"
+                "an old leader's write may arrive after a new leader's, and the writes have no tokens"
             },
         ),
     };
@@ -107,11 +142,11 @@ pub(crate) fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
     match plan.workload {
         Workload::Leadership | Workload::Lock | Workload::Register => {}
         Workload::Sequence => promises.extend([Guarantee::UniqueIds, Guarantee::RisingIds].map(|guarantee| {
-            let why = "a leader hands out what it wrote above the newest id, if nobody else can write in between";
+            let why = "a leader increments the newest id in the storage; this is safe only with fencing";
             promise(guarantee, damage.clone(), why)
         })),
         Workload::Jobs => {
-            let why = "a leader runs a job only if it saw that it had not run, if nobody else can write in between";
+            let why = "a leader checks in the storage that a job has not run; this is safe only with fencing";
             promises.push(promise(Guarantee::ExactlyOnce, damage, why));
         }
     }

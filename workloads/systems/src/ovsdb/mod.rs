@@ -21,7 +21,7 @@ mod control;
 use crate::frame::observed::{ObservedSystem, ObserverSettings};
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{promise, raft_promises, recovery};
+use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
 use crate::frame::{Helper, Manifest, RequiredProgram};
 use control::{Control, ControlError};
@@ -105,20 +105,34 @@ impl ObservedSystem for OvsdbSystem {
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
-        raft_promises([
-            promise(
-                Guarantee::Exclusion,
-                Holds::Never,
-                "a leader that is cut off or paused believes that it leads until it receives a higher term, or until \
-                 an election timeout passes without replies from a majority (Raft thesis, 6.2)",
-            ),
-            recovery(
+        let timing = Timing {
+            failure_timeout: Nanos::secs(1),
+            failover: (
                 Nanos::secs(30),
-                "a follower campaigns 1 to 2 s after the last heartbeat (ovsdb-server(1), \
+                "time to reconnect (18 s, lib/reconnect.h), and for six elections (ovsdb-server(1))",
+            ),
+            step_down: (
+                Nanos::secs(4),
+                "a leader checks every 1 to 2 s whether a majority has replied (ovsdb/raft.c, raft_run)",
+            ),
+        };
+        raft_promises(
+            timing,
+            [
+                promise(
+                    Guarantee::Exclusion,
+                    Holds::Never,
+                    "a leader that is cut off or paused believes that it leads until it receives a higher term, \
+                 or until an election timeout passes without replies from a majority (Raft thesis, 6.2)",
+                ),
+                recovery(
+                    Nanos::secs(30),
+                    "a follower campaigns 1 to 2 s after the last heartbeat (ovsdb-server(1), \
                  cluster/change-election-timer); servers detect a broken connection within 10 s and reconnect within 8 \
                  s (Open vSwitch, lib/reconnect.h, RECONNECT_DEFAULT_PROBE_INTERVAL and RECONNECT_DEFAULT_MAX_BACKOFF)",
-            ),
-        ])
+                ),
+            ],
+        )
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {

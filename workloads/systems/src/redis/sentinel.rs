@@ -31,7 +31,7 @@ use super::server;
 use crate::frame::observed::{ObservedSystem, ObserverSettings};
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{promise, recovery};
+use crate::frame::promises::{promise, recovery, restart};
 use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
 use crate::frame::{Helper, Manifest};
 use redis::Value;
@@ -124,6 +124,19 @@ impl ObservedSystem for RedisSentinelSystem {
                 "sentinels that are able to communicate will all converge to the same configuration, and always try to \
                  impose it (redis documentation, Sentinel, Configuration propagation)",
             ),
+            promise(
+                Guarantee::StepDown,
+                Never,
+                "an isolated master remains a master (Sentinel, Consistency under partitions)",
+            ),
+            Promise::for_progress(
+                Never,
+                Nanos::secs(30) + time(DOWN_AFTER) + failover_timeout * 4,
+                time(DOWN_AFTER),
+                "a failover needs a replica that was recently connected (Sentinel, Replica selection and priority)",
+            ),
+            Promise::for_stability(),
+            restart(),
             recovery(
                 Nanos::secs(60) + time(DOWN_AFTER) + failover_timeout + failover_timeout,
                 "a sentinel in TILT mode acts again after 30 s, an old master becomes a replica after 8 s of steady \

@@ -31,12 +31,15 @@
 //! Before a write, the candidate checks neither its node nor a clock. If a timer expires during a pause of the process,
 //! it fires immediately after the pause.
 use crate::frame::candidate_runtime::{CandidateRuntime, CommonSettings};
+use crate::frame::client_system::server_names;
+use crate::frame::lease_reporter::LeaseReporter;
 use crate::frame::protocol_writer::ProtocolWriter;
+use crate::frame::replicas::answer_digests;
 use crate::frame::storage_client::StorageServer;
 use crate::frame::{Helper, helper};
 use crate::zookeeper::errors::outcome;
 use crate::zookeeper::node::{RETRY, log_failure};
-use crate::zookeeper::{ephemeral, sequential};
+use crate::zookeeper::{ephemeral, sequential, status};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
@@ -45,7 +48,7 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use tokio::sync::mpsc::Receiver;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use zookeeper_client::{Client, SessionState};
 
 /// Helper process that runs a candidate.
@@ -89,11 +92,15 @@ pub(super) enum OnDisconnect {
 
 async fn serve(settings: Settings, requests: Receiver<Request>, writer: ProtocolWriter) -> Result<()> {
     let storage = StorageServer::new(settings.common.host, settings.storage);
-    let runtime = CandidateRuntime::new(settings.common.clone(), Box::new(storage), writer);
-    runtime.serve(requests, run(&runtime, &settings)).await
+    let runtime = CandidateRuntime::new(settings.common.clone(), Box::new(storage), writer.clone());
+    let servers: Vec<_> = server_names().zip(settings.servers.clone()).collect();
+    let requests = answer_digests(requests, writer.clone(), async move || {
+        status::read_states(servers.clone()).await
+    });
+    runtime.serve(requests, run(&runtime, &settings, &writer)).await
 }
 
-async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings) -> Infallible {
+async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings, writer: &ProtocolWriter) -> Infallible {
     let servers: Vec<_> = settings.servers.iter().map(SocketAddr::to_string).collect();
     loop {
         runtime.wait_to_campaign().await;
@@ -107,13 +114,36 @@ async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings) -> Infallible 
             }
         };
         runtime.connected();
+        let reporter = LeaseReporter::new(writer.clone());
         let reason = tokio::select! {
             biased;
             reason = session_end(&client) => reason,
             reason = campaign_and_lead(runtime, settings, &client) => reason,
+            never = report_renewals(&client, &reporter) => match never {},
         };
+        if client.state() == SessionState::Expired {
+            reporter.report_expiry();
+        }
         // After this call, `client` is dropped, so the session ends and the servers delete the candidate's node.
         runtime.disconnected(&reason);
+    }
+}
+
+/// Reports the renewals of a session. A reply to a ping is no proof of a renewal, because an isolated server also
+/// replies. This function therefore commits empty transactions.
+///
+/// A follower forwards renewals to its leader twice per tick, and a session lasts at least two ticks. A transaction
+/// therefore counts only if the next transaction also succeeds quickly.
+async fn report_renewals(client: &Client, reporter: &LeaseReporter) -> Infallible {
+    let (ttl, mut previous) = (client.session_timeout(), None::<Instant>);
+    loop {
+        let sent = Instant::now();
+        let is_committed = status::commit_empty(client.clone()).await.is_ok();
+        if let Some(previous) = previous.filter(|previous| is_committed && previous.elapsed() < ttl / 2) {
+            reporter.report_renewal(previous, ttl);
+        }
+        previous = is_committed.then_some(sent);
+        sleep(ttl / 4).await;
     }
 }
 

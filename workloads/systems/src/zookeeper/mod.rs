@@ -32,31 +32,29 @@ pub mod recipes;
 mod register;
 mod sequential;
 pub(crate) mod server;
+mod status;
 
 use crate::frame::helper::unsupported;
 use crate::frame::log_observer::{self, LogSource};
 use crate::frame::observed::{ObservedSystem, ObserverSettings};
 use crate::frame::options;
 use crate::frame::processes::count;
-use crate::frame::promises::{promise, recovery};
+use crate::frame::promises::{Timing, promise, recovery};
 use crate::frame::reign_tracker::ReignTracker;
+use crate::frame::replicas::ServerStates;
 use crate::frame::{Helper, Manifest};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use register::Register;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
 use std::cell::Cell;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Timeout of the status command `srvr`.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum length of a status reply in bytes.
-const MAX_STATUS: u64 = 64 * 1024;
 
 /// The system `zookeeper`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -70,7 +68,7 @@ impl ObservedSystem for ZookeeperSystem {
         belief_source: "each server's log line 'Have quorum of supporters ... zxid: 0xEPOCH00000000', confirmed by its \
                         srvr command",
         required_programs: server::NEEDS,
-        operations: &["observe", "get", "set", "cas"],
+        operations: &["observe", "get", "set", "cas", "digest"],
         options: &[server::TICK_OPTION, server::JAVA_OPTION, server::CLASSPATH_OPTION],
         helpers: &[ZookeeperSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
@@ -91,7 +89,7 @@ impl ObservedSystem for ZookeeperSystem {
     fn promises(plan: &Plan) -> Vec<Promise> {
         use Guarantee::{EpochsInRealTime, EpochsPerObserver, Exclusion, FinalAgreement, LeaderPerEpoch, Linearizable};
         use Holds::{Always, Never};
-        vec![
+        let promises = [
             promise(
                 LeaderPerEpoch,
                 Always,
@@ -133,12 +131,36 @@ impl ObservedSystem for ZookeeperSystem {
                 "80 ticks and 10 s: servers exchange votes at most 30 ticks apart \
                  (fastleader.maxNotificationInterval), and a leader has initLimit, 10 ticks, to gather its quorum",
             ),
-        ]
+        ];
+        let tick = server::tick(plan).unwrap_or(Nanos::ZERO);
+        let timing = Timing {
+            failure_timeout: tick * server::SYNC_LIMIT,
+            failover: (
+                recovery_bound(plan),
+                "the service is available while a majority is up (Administrator's Guide); the time is as for recovery",
+            ),
+            step_down: (
+                tick * 16,
+                "a leader waits initLimit plus syncLimit ticks for its followers (Administrator's Guide)",
+            ),
+        };
+        [&promises[..], &durability_promises(), &timing.promises()].concat()
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         vec![server::observed_process(plan, site, servers, host)]
     }
+}
+
+/// Returns the promises that follow from the replicated and durable state of the servers.
+fn durability_promises() -> [Promise; 3] {
+    let durable = "servers store epochs and transactions before they acknowledge them (ZooKeeper Internals)";
+    let equal = "servers with the same zxid have the same digest (Administrator's Guide, digest.enabled)";
+    [
+        promise(Guarantee::ReignPerEpoch, Holds::Always, durable),
+        promise(Guarantee::DurableEpochs, Holds::Always, durable),
+        promise(Guarantee::ReplicaAgreement, Holds::Always, equal),
+    ]
 }
 
 /// Returns the maximum time that the servers need to elect a leader after all faults have ended.
@@ -207,7 +229,7 @@ impl LogSource for ZabServer {
 
     async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
         let server = server::client_address(self.settings.ip());
-        match timeout(TIMEOUT, mode(server)).await {
+        match timeout(TIMEOUT, status::mode(server)).await {
             Ok(Ok(mode)) => Ok((mode.as_deref() == Some("leader")).then_some(self.settings.host)),
             Ok(Err(error)) => Err(Outcome::Fail(format!("{error:#}"))),
             Err(_) => Err(Outcome::Info(format!("no status within {TIMEOUT:?}"))),
@@ -217,6 +239,11 @@ impl LogSource for ZabServer {
     fn logged_leader(&self) -> Option<Name> {
         let leader = self.connected.get().filter(|_| self.synchronized.get())?;
         self.settings.host_at_ip(leader)
+    }
+
+    async fn server_states(&self) -> ServerStates {
+        let servers = self.settings.addresses.iter();
+        status::read_states(servers.map(|(name, ip)| (*name, server::client_address(*ip))).collect()).await
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {
@@ -240,25 +267,6 @@ fn first_epoch(message: &str) -> Option<Epoch> {
 fn java_ip(address: &str) -> Option<IpAddr> {
     let (ip, _) = address.rsplit_once('/')?.1.rsplit_once(':')?;
     ip.trim_start_matches('[').trim_end_matches(']').parse().ok()
-}
-
-/// Returns the mode of the server, for example `leader`. Returns `None` if the server does not accept clients.
-async fn mode(server: SocketAddr) -> Result<Option<String>> {
-    let reply = async {
-        let mut stream = TcpStream::connect(server).await?;
-        stream.write_all(b"srvr").await?;
-        let mut reply = Vec::new();
-        stream.take(MAX_STATUS).read_to_end(&mut reply).await?;
-        std::io::Result::Ok(reply)
-    };
-    let reply = reply
-        .await
-        .with_context(|| format!("failed to request the status of {server}"))?;
-    let reply = String::from_utf8_lossy(&reply);
-    Ok(reply
-        .lines()
-        .find_map(|line| line.strip_prefix("Mode: "))
-        .map(str::to_string))
 }
 
 #[cfg(test)]

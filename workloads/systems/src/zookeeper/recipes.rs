@@ -26,11 +26,11 @@ use crate::frame::client_system::{self, WORK_OPTION};
 use crate::frame::observed::ObservedSystem;
 use crate::frame::options;
 use crate::frame::processes::{storage_address, storage_process};
-use crate::frame::promises::{promise, recovery, storage_promises};
+use crate::frame::promises::{Timing, promise, recovery, storage_promises};
 use crate::frame::{Manifest, System};
 pub use crate::zookeeper::candidate::ZookeeperRecipe;
 use crate::zookeeper::candidate::{self, OnDisconnect, Settings};
-use crate::zookeeper::{ZookeeperSystem, recovery_bound, server};
+use crate::zookeeper::{ZookeeperSystem, durability_promises, recovery_bound, server};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 
@@ -59,6 +59,7 @@ impl System for ZookeeperRecipe {
             belief_source: "each candidate's own answer, which depends on its recipe and the state of its session",
             required_programs: server::NEEDS,
             options: OPTIONS,
+            operations: client_system::OPERATIONS_WITH_DIGEST,
             helpers: &[candidate::HELPER],
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
@@ -213,6 +214,28 @@ fn promises(recipe: ZookeeperRecipe, plan: &Plan) -> Vec<Promise> {
              then another candidate is elected",
         ),
     ];
+    promises.extend(session_promises(plan));
     promises.extend(storage_promises(plan, true));
     promises
+}
+
+fn session_promises(plan: &Plan) -> Vec<Promise> {
+    let timeout = session_timeout(plan).unwrap_or(SESSION_TIMEOUT);
+    let timing = Timing {
+        failure_timeout: timeout,
+        failover: (
+            recovery_bound(plan) + timeout,
+            "the servers elect a leader, and then end the session of a dead candidate (Programmer's Guide, Sessions)",
+        ),
+        step_down: (
+            server::client_step_down_bound(plan, timeout),
+            "the client ends its session after 1.4 timeouts without a reply (zookeeper-client, session/mod.rs)",
+        ),
+    };
+    let session = promise(
+        Guarantee::LeaseDuration,
+        Holds::Unless(vec![FaultKind::Clock]),
+        "a session expires if the cluster receives no request within its timeout (Programmer's Guide, Sessions)",
+    );
+    [&durability_promises()[..], &timing.promises(), &[session]].concat()
 }

@@ -25,7 +25,7 @@ pub(crate) const JAVA_OPTION: (&str, &str) = (
 );
 pub(crate) const CLASSPATH_OPTION: (&str, &str) = (
     "zookeeper-classpath",
-    "class path of ZooKeeper 3.5 or later and slf4j-simple on every host (default: the jars of Debian)",
+    "class path of ZooKeeper 3.6 or later and slf4j-simple on every host (default: the jars of Debian)",
 );
 pub(crate) const TICK_OPTION: (&str, &str) = (
     "tick-time",
@@ -83,6 +83,12 @@ pub(crate) fn tick(plan: &Plan) -> Result<Nanos, String> {
         return Err(format!("option tick-time = {tick} must be whole milliseconds"));
     }
     Ok(tick)
+}
+
+/// Returns the maximum time for which a client may still lead after the servers have ended its session. A client
+/// gives up after 1.4 session timeouts without a reply. An isolated server replies for two times `syncLimit` ticks.
+pub(crate) fn client_step_down_bound(plan: &Plan, session_timeout: Nanos) -> Nanos {
+    Nanos(session_timeout.0 / 10 * 14) + tick(plan).unwrap_or(TICK) * (2 * SYNC_LIMIT)
 }
 
 fn classpath(plan: &Plan) -> String {
@@ -160,7 +166,8 @@ fn config(site: &ClusterLayout, servers: &[Name], name: Name, dir: &str, tick: u
     let own = site.host_locations[&name].ip;
     let mut config = format!(
         "tickTime={tick}\ninitLimit=10\nsyncLimit={SYNC_LIMIT}\ndataDir={dir}\n\
-         clientPort={CLIENT_PORT}\nclientPortAddress={own}\nmaxClientCnxns=0\nadmin.enableServer=false\n"
+         clientPort={CLIENT_PORT}\nclientPortAddress={own}\nmaxClientCnxns=0\nadmin.enableServer=false\n\
+         4lw.commands.whitelist=srvr,hash\n"
     );
     for (n, server) in servers.iter().enumerate() {
         let at = host(site.host_locations[server].ip);

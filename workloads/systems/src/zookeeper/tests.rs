@@ -37,6 +37,7 @@ fn each_host_runs_a_server_and_an_observer() {
         config,
         "tickTime=200\ninitLimit=10\nsyncLimit=5\ndataDir=/data/n2/zookeeper\nclientPort=2181\n\
          clientPortAddress=10.0.0.2\nmaxClientCnxns=0\nadmin.enableServer=false\n\
+         4lw.commands.whitelist=srvr,hash\n\
          server.1=10.0.0.1:2888:3888\nserver.2=10.0.0.2:2888:3888\n"
     );
     assert_eq!(
@@ -190,7 +191,7 @@ fn the_recovery_bound_grows_with_tick_and_session_timeout() {
     let within = |system: &dyn System, options: &[(&str, &str)]| {
         let promises = system.promises(&plan(options));
         let recovery = promises.into_iter().find(|p| p.guarantee == Guarantee::Recovery);
-        recovery.unwrap().max_recovery_time.unwrap()
+        recovery.unwrap().time_bound.unwrap()
     };
     assert_eq!(within(&ZookeeperSystem, &[]), Nanos::secs(26));
     assert_eq!(within(&EPHEMERAL, &[("session-timeout", "4s")]), Nanos::secs(30));

@@ -11,7 +11,7 @@ use crate::codec;
 use crate::leadership::{Leadership, take_due};
 use crate::raft::log::Command;
 use crate::raft::message::{Message, PersistentState, Record};
-use crate::raft::{Completion, Config, Effect, Event, Raft};
+use crate::raft::{Completion, Config, Effect, Event, Mutant, Raft};
 use crate::{Input, Output, Protocol};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::wire::Request;
@@ -43,6 +43,9 @@ impl Member {
     /// # Errors
     /// Returns an error if a record is corrupt or contradicts an earlier record.
     pub fn new(config: Config, records: Vec<Vec<u8>>, mut rng: Rng) -> Result<Member, String> {
+        if config.mutant == Some(Mutant::FailRestart) && !records.is_empty() {
+            return Err("read raft record 1: planted bug".to_string());
+        }
         let mut decoded = Vec::with_capacity(records.len());
         for (bytes, n) in records.iter().zip(1..) {
             let record: Record = codec::decode(bytes).map_err(|why| format!("read raft record {n}: {why}"))?;
@@ -94,6 +97,16 @@ impl Member {
             }
             Op::Campaign => {
                 self.handle(now, Event::Campaign, out);
+                out.push(Output::from_outcome(id, Outcome::Ok(Answer::Done)));
+            }
+            Op::Digest => {
+                let state = self.raft.applied_state();
+                let digest = state.value.map_or(state.digest, |value| state.digest ^ !value);
+                out.push(Output::from_event(UnsolicitedEvent::Replica {
+                    server: self.raft.name,
+                    revision: state.index,
+                    digest,
+                }));
                 out.push(Output::from_outcome(id, Outcome::Ok(Answer::Done)));
             }
             Op::Resign => self.submit(now, Event::Transfer { id }, id, true, out),

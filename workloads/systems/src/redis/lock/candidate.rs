@@ -16,17 +16,18 @@
 use super::Settings;
 use super::recipe::{Extension, Held, Lock};
 use crate::frame::candidate_runtime::CandidateRuntime;
+use crate::frame::lease_reporter::LeaseReporter;
 use crate::frame::protocol_writer::ProtocolWriter;
 use crate::frame::storage_client::StorageServer;
 use crate::frame::{Helper, helper};
 use anyhow::Result;
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Epoch, Nanos, Token};
+use splitbrain_core::{Epoch, Token};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Helper process that runs a candidate.
 pub(super) const HELPER: Helper = Helper {
@@ -37,17 +38,25 @@ pub(super) const HELPER: Helper = Helper {
 async fn serve(settings: Settings, requests: Receiver<Request>, writer: ProtocolWriter) -> Result<()> {
     let lock = Lock::new(&settings.instances, settings.timeout.into(), settings.ttl);
     let storage = StorageServer::new(settings.common.host, settings.storage);
-    let third = Duration::from(Nanos(settings.ttl.0 / 3));
+    let lease = LeaseReporter::new(writer.clone());
     let runtime = CandidateRuntime::new(settings.common, Box::new(storage), writer);
-    let recipe = campaign_and_lead(&runtime, lock, third, settings.extensions);
+    let recipe = campaign_and_lead(&runtime, lock, &lease, settings.ttl.into(), settings.extensions);
     runtime.serve(requests, recipe).await
 }
 
-async fn campaign_and_lead(runtime: &Rc<CandidateRuntime>, lock: Lock, third: Duration, extensions: u64) -> Infallible {
+async fn campaign_and_lead(
+    runtime: &Rc<CandidateRuntime>,
+    lock: Lock,
+    lease: &LeaseReporter,
+    ttl: Duration,
+    extensions: u64,
+) -> Infallible {
     loop {
         runtime.wait_to_campaign().await;
         runtime.connected();
+        let sent = Instant::now();
         if let Some(held) = lock.acquire().await {
+            lease.report_renewal(sent, ttl);
             runtime.lead(Epoch::NONE, Token::NONE);
             runtime.set_deadline(held.valid_until);
             tokio::select! {
@@ -57,7 +66,7 @@ async fn campaign_and_lead(runtime: &Rc<CandidateRuntime>, lock: Lock, third: Du
                     runtime.step_down("the validity time is over");
                     lock.unlock(&held).await;
                 }
-                reason = extend(runtime, &lock, &held, third, extensions) => {
+                reason = extend(runtime, &lock, &held, lease, ttl, extensions) => {
                     runtime.step_down(reason);
                     lock.unlock(&held).await;
                 }
@@ -72,22 +81,28 @@ async fn extend(
     runtime: &CandidateRuntime,
     lock: &Lock,
     held: &Held,
-    third: Duration,
+    lease: &LeaseReporter,
+    ttl: Duration,
     extensions: u64,
 ) -> &'static str {
     for _ in 0..extensions {
-        sleep(third).await;
+        sleep(ttl / 3).await;
         loop {
+            let sent = Instant::now();
             match lock.extend(held).await {
                 Extension::ExtendedUntil(until) => {
                     runtime.set_deadline(until);
+                    lease.report_renewal(sent, ttl);
                     break;
                 }
-                Extension::Lost => return "the key belongs to another client",
+                Extension::Lost => {
+                    lease.report_expiry();
+                    return "the key belongs to another client";
+                }
                 Extension::Unknown => sleep(lock.delay()).await,
             }
         }
     }
-    sleep(third).await;
+    sleep(ttl / 3).await;
     "the maximum number of extensions is reached"
 }

@@ -30,7 +30,7 @@ use crate::frame::candidate_runtime::CommonSettings;
 use crate::frame::client_system::{self, WORK_OPTION};
 use crate::frame::options;
 use crate::frame::processes::{storage_address, storage_process};
-use crate::frame::promises::{promise, recovery, storage_promises};
+use crate::frame::promises::{Timing, promise, recovery, storage_promises};
 use crate::frame::{Manifest, System};
 use crate::redis::server;
 use serde::{Deserialize, Serialize};
@@ -179,6 +179,23 @@ impl System for RedisLock {
                  Liveness Arguments)",
             ),
         ];
+        let timing = Timing {
+            failure_timeout: ttl,
+            failover: (
+                ttl * 2 + Nanos::secs(10),
+                "the key of a dead holder expires (redis documentation, Distributed Locks, Liveness Arguments)",
+            ),
+            step_down: (
+                ttl,
+                "a holder stops at the end of the validity time (redis documentation, Distributed Locks)",
+            ),
+        };
+        promises.extend(timing.promises());
+        promises.push(promise(
+            Guarantee::LeaseDuration,
+            Holds::Unless(vec![FaultKind::Kill, FaultKind::Clock, FaultKind::Disk]),
+            "a key expires by the system time, and a restart can lose the key (redis documentation, EXPIRE)",
+        ));
         promises.extend(storage_promises(plan, false));
         promises
     }

@@ -1,0 +1,131 @@
+//! Determines which faults are active, and which faults have disabled a leader.
+//!
+//! A fault counts as active from the start of its injection until its healing is confirmed.
+use splitbrain_core::belief::Beliefs;
+use splitbrain_core::event::{FaultStep, Position};
+use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link, Name};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(crate) struct ActiveFaults {
+    injections: BTreeMap<u32, Action>,
+    /// Hosts whose processes were killed or have crashed.
+    dead: BTreeSet<Name>,
+    /// Last event that changed a fault or a process, or that shows a stopped control process.
+    pub last_change: Option<Position>,
+    pub leader_faults: BTreeMap<u32, LeaderFault>,
+}
+
+/// A fault that killed or paused the leader, or separated it from all servers.
+pub(crate) struct LeaderFault {
+    pub description: String,
+    pub injected: Position,
+    /// Start of the healing.
+    pub healed: Option<Position>,
+    /// Position of the affected reign in [`Beliefs::reigns`].
+    pub reign: usize,
+}
+
+impl ActiveFaults {
+    /// `beliefs` must not contain `event` yet, because a kill ends the reign of its target.
+    pub fn apply_event(&mut self, event: &Event, beliefs: &Beliefs, hosts: &[HostSpec]) {
+        let at = event.position();
+        match (&event.body, event.kind) {
+            (Body::Fault(step), Kind::Invoke) => drop(self.injections.insert(step.fault, step.action.clone())),
+            (Body::Fault(step), Kind::Ok) => self.record_leader_fault(step, at, beliefs, hosts),
+            (Body::Heal(step), Kind::Invoke) => {
+                if let Some(fault) = self.leader_faults.get_mut(&step.fault) {
+                    fault.healed.get_or_insert(at);
+                }
+            }
+            (Body::Heal(step), Kind::Ok) => drop(self.injections.remove(&step.fault)),
+            (Body::Started { host, incarnation: 2.. }, _) => drop(self.dead.remove(host)),
+            (Body::Exited { .. } | Body::Stalled { .. }, _) => {}
+            _ => return,
+        }
+        self.dead.extend(event.dead_hosts());
+        self.last_change = Some(at);
+    }
+
+    fn record_leader_fault(&mut self, step: &FaultStep, injected: Position, beliefs: &Beliefs, hosts: &[HostSpec]) {
+        let Some(leader) = beliefs
+            .reigns()
+            .last()
+            .filter(|reign| reign.end.is_none())
+            .map(|reign| reign.host)
+        else {
+            return;
+        };
+        let mut servers = hosts
+            .iter()
+            .filter(|host| host.is_replica() && host.name != leader)
+            .peekable();
+        let is_disabled = match &step.action {
+            Action::Kill { hosts, .. } | Action::Pause { hosts } => hosts.contains(&leader),
+            Action::Block { links } => {
+                servers.peek().is_some()
+                    && servers.all(|server| {
+                        links.contains(&Link {
+                            src: leader,
+                            dst: server.name,
+                        })
+                    })
+            }
+            _ => false,
+        };
+        if is_disabled {
+            let fault = LeaderFault {
+                description: step.description.clone(),
+                injected,
+                healed: None,
+                reign: beliefs.reigns().len() - 1,
+            };
+            self.leader_faults.insert(step.fault, fault);
+        }
+    }
+
+    /// Returns `true` if no fault is active and all processes run.
+    pub fn is_empty(&self) -> bool {
+        self.injections.is_empty() && self.dead.is_empty()
+    }
+
+    /// Returns `true` if the processes, the clock and the disk of `host` have no fault.
+    pub fn is_healthy(&self, host: Name) -> bool {
+        !self.dead.contains(&host) && !self.any(|action| action.hosts().contains(&host))
+    }
+
+    /// Returns `true` if `host` is dead or paused.
+    pub fn is_stopped(&self, host: Name) -> bool {
+        self.dead.contains(&host)
+            || self.any(|action| matches!(action, Action::Pause { hosts } if hosts.contains(&host)))
+    }
+
+    /// Returns `true` if a packet fault affects any link.
+    pub fn has_packet_fault(&self) -> bool {
+        self.any(|action| matches!(action, Action::Shape { .. }))
+    }
+
+    /// Returns `true` if the links between `a` and `b` have no fault.
+    pub fn are_connected(&self, a: Name, b: Name) -> bool {
+        !self.any(|action| match action {
+            Action::Block { links } | Action::Shape { links, .. } => {
+                links_between(a, b).iter().any(|link| links.contains(link))
+            }
+            _ => false,
+        })
+    }
+
+    /// Returns `true` if both links between `a` and `b` are blocked.
+    pub fn are_separated(&self, a: Name, b: Name) -> bool {
+        let is_blocked = |link| self.any(|action| matches!(action, Action::Block { links } if links.contains(&link)));
+        links_between(a, b).into_iter().all(is_blocked)
+    }
+
+    fn any(&self, matches: impl Fn(&Action) -> bool) -> bool {
+        self.injections.values().any(matches)
+    }
+}
+
+fn links_between(a: Name, b: Name) -> [Link; 2] {
+    [Link { src: a, dst: b }, Link { src: b, dst: a }]
+}

@@ -1,0 +1,121 @@
+//! Checks the epochs of a host across its restarts (Ongaro's thesis, section 3.8).
+//!
+//! Violations: a restarted host leads in an epoch in which it led before the restart, or reports a lower epoch than
+//! before the restart.
+//!
+//! An installed server may log a new term before it has synced the term to disk. For these servers, only an epoch in
+//! which the server led counts as durable. A single server needs no votes and may lead before the sync, so it is not
+//! checked.
+use crate::checker::{Checker, CheckerInfo};
+use crate::findings::{Findings, anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::Position;
+use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, Verdict};
+use std::collections::BTreeMap;
+
+pub(crate) const REIGNS: CheckerInfo = CheckerInfo {
+    name: Guarantee::ReignPerEpoch.name(),
+    about: "a restarted host needs a new epoch to lead again",
+    applies: |header| applies(header, Guarantee::ReignPerEpoch),
+    new: || Box::<ReignPerEpoch>::default(),
+};
+
+pub(crate) const EPOCHS: CheckerInfo = CheckerInfo {
+    name: Guarantee::DurableEpochs.name(),
+    about: "the epoch of a host does not decrease across a restart",
+    applies: |header| applies(header, Guarantee::DurableEpochs),
+    new: || Box::<DurableEpochs>::default(),
+};
+
+fn applies(header: &Header, guarantee: Guarantee) -> bool {
+    crate::is_promised(header, guarantee) && header.hosts.len() > 1
+}
+
+#[derive(Default)]
+struct ReignPerEpoch {
+    /// Maps each leader and epoch to the incarnation and the event of the last claim.
+    claims: BTreeMap<(Name, Epoch), (u32, Position)>,
+    findings: Findings,
+}
+
+impl Checker for ReignPerEpoch {
+    fn process_event(&mut self, _: &Event, state: &State) {
+        let Some(belief) = &state.belief_from_event else { return };
+        let Some(epoch) = belief.claim().and_then(|claim| claim.epoch.to_option()) else {
+            return;
+        };
+        let (host, at) = (belief.host, belief.recorded_at);
+        if let Some((incarnation, before)) = self.claims.insert((host, epoch), (belief.incarnation, at))
+            && incarnation != belief.incarnation
+        {
+            let story = vec![
+                format!("{host} led in epoch {epoch} (#{}).", before.index),
+                format!("After a restart, {host} led in the same epoch (#{}).", at.index),
+            ];
+            let title = format!("{host} led in epoch {epoch} before and after a restart");
+            self.findings
+                .add_anomaly(anomaly(Guarantee::ReignPerEpoch, title, story, &[before, at], &[host]));
+        }
+    }
+
+    fn findings(&mut self) -> Option<&mut Findings> {
+        Some(&mut self.findings)
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        let summary = match self.findings.anomaly_count() {
+            0 => "no restarted host led in its old epoch".to_string(),
+            n => format!("a restarted host led in its old epoch {}", count(n, "time", "times")),
+        };
+        self.findings.verdict(REIGNS.name, state, summary)
+    }
+}
+
+#[derive(Default)]
+struct DurableEpochs {
+    /// Highest durable epoch of each host, with the incarnation and the event that reported it.
+    highest: BTreeMap<Name, (Epoch, u32, Position)>,
+    findings: Findings,
+}
+
+impl Checker for DurableEpochs {
+    fn process_event(&mut self, _: &Event, state: &State) {
+        let Some(belief) = &state.belief_from_event else { return };
+        let Some(epoch) = belief.status.epoch else { return };
+        let (host, at) = (belief.host, belief.recorded_at);
+        let is_server = || {
+            state
+                .header
+                .hosts
+                .iter()
+                .any(|spec| spec.name == host && spec.role == HostRole::Server)
+        };
+        match self.highest.get(&host).copied() {
+            Some((high, incarnation, before)) if epoch < high && incarnation < belief.incarnation => {
+                let story = vec![
+                    format!("{host} reported epoch {high} (#{}).", before.index),
+                    format!("After a restart, {host} reported epoch {epoch} (#{}).", at.index),
+                ];
+                let title = format!("the epoch of {host} decreased from {high} to {epoch} across a restart");
+                self.findings
+                    .add_anomaly(anomaly(Guarantee::DurableEpochs, title, story, &[before, at], &[host]));
+                self.highest.remove(&host);
+            }
+            Some((high, ..)) if epoch < high => {}
+            _ if belief.claim().is_none() && is_server() => {}
+            _ => drop(self.highest.insert(host, (epoch, belief.incarnation, at))),
+        }
+    }
+
+    fn findings(&mut self) -> Option<&mut Findings> {
+        Some(&mut self.findings)
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        let summary = match self.findings.anomaly_count() {
+            0 => "no epoch decreased across a restart".to_string(),
+            n => format!("an epoch decreased across {}", count(n, "restart", "restarts")),
+        };
+        self.findings.verdict(EPOCHS.name, state, summary)
+    }
+}

@@ -1,0 +1,126 @@
+//! Checks leases and sessions (Gray and Cheriton, "Leases", 1989), and the keys that belong to them.
+//!
+//! Violation: a server reported that a lease no longer exists, before the time to live of an acknowledged renewal had
+//! passed. The candidate measures the time from the *request* for the renewal to the *reply* about the expiry. Pauses
+//! and slow links can only increase this time, so they cause no false violation.
+//!
+//! The second checker reports candidates that were elected after their own key was deleted.
+use crate::checker::{Checker, CheckerInfo};
+use crate::findings::{Findings, anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::Position;
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Verdict};
+use std::collections::BTreeMap;
+
+pub(crate) const DURATION: CheckerInfo = CheckerInfo {
+    name: Guarantee::LeaseDuration.name(),
+    about: "a renewed lease lasts for its full time to live",
+    applies: |header| crate::is_declared(header, Guarantee::LeaseDuration),
+    new: || Box::<LeaseDuration>::default(),
+};
+
+pub(crate) const KEY: CheckerInfo = CheckerInfo {
+    name: Guarantee::ElectionKey.name(),
+    about: "the key of a candidate exists when the candidate is elected",
+    applies: |header| crate::is_declared(header, Guarantee::ElectionKey),
+    new: || Box::<ElectionKey>::default(),
+};
+
+/// A lease may end early by this share of its time to live, because the clocks of healthy hosts also drift.
+const DRIFT_PERCENT: u64 = 2;
+
+#[derive(Default)]
+struct LeaseDuration {
+    /// Time to live and event of the last renewal of each candidate.
+    renewed: BTreeMap<Name, (Nanos, Position)>,
+    renewals: u64,
+    expiries: u64,
+    findings: Findings,
+}
+
+impl Checker for LeaseDuration {
+    fn process_event(&mut self, event: &Event, _: &State) {
+        let at = event.position();
+        match event.body {
+            Body::Started { host, .. } => drop(self.renewed.remove(&host)),
+            Body::Renewed { host, ttl_ms } => {
+                self.renewals += 1;
+                self.renewed.insert(host, (Nanos::millis(1) * ttl_ms, at));
+            }
+            Body::Expired { host, age_ms } => {
+                self.expiries += 1;
+                let age = Nanos::millis(1) * age_ms;
+                if let Some((ttl, renewed)) = self.renewed.remove(&host)
+                    && age * 100 < ttl * (100 - DRIFT_PERCENT)
+                {
+                    let story = vec![
+                        format!("A server renewed the lease of {host} for {ttl} (#{}).", renewed.index),
+                        format!("{age} after the request, the lease no longer existed (#{}).", at.index),
+                    ];
+                    let title = format!("the lease of {host} ended within {age}, but its time to live was {ttl}");
+                    self.findings
+                        .add_anomaly(anomaly(Guarantee::LeaseDuration, title, story, &[renewed, at], &[host]));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn findings(&mut self) -> Option<&mut Findings> {
+        Some(&mut self.findings)
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        if self.renewals == 0 {
+            return state.no_evidence_verdict(DURATION.name, Guarantee::LeaseDuration, "no renewal was recorded");
+        }
+        let summary = format!(
+            "{}, {}, {} too early",
+            count(self.renewals, "renewal", "renewals"),
+            count(self.expiries, "expiry", "expiries"),
+            self.findings.anomaly_count()
+        );
+        self.findings.verdict(DURATION.name, state, summary)
+    }
+}
+
+#[derive(Default)]
+struct ElectionKey {
+    findings: Findings,
+}
+
+impl Checker for ElectionKey {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        if let Body::KeyMissing { host, epoch } = event.body
+            && let Some(reign) = state
+                .beliefs
+                .reigns()
+                .iter()
+                .rfind(|reign| (reign.host, reign.claim.epoch) == (host, epoch))
+        {
+            let evidence = [reign.first_evidence, event.position()];
+            let story = vec![
+                format!("{host} was elected in epoch {epoch} (#{}).", evidence[0].index),
+                format!(
+                    "The key of {host} did not exist at the time of this election (#{}).",
+                    event.index
+                ),
+            ];
+            let title = format!("{host} was elected without its key");
+            self.findings
+                .add_anomaly(anomaly(Guarantee::ElectionKey, title, story, &evidence, &[host]));
+        }
+    }
+
+    fn findings(&mut self) -> Option<&mut Findings> {
+        Some(&mut self.findings)
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        let summary = format!(
+            "{} without the key of the candidate",
+            count(self.findings.anomaly_count(), "election", "elections")
+        );
+        self.findings.verdict(KEY.name, state, summary)
+    }
+}

@@ -1,0 +1,202 @@
+//! Checks that a connected majority of healthy servers elects a leader while faults are active.
+//!
+//! Violation: the same majority existed for the promised time, and no host that can reach it led during this
+//! time. After this time, all healthy hosts that are connected to the majority answered "not leader".
+//!
+//! A partially connected or slow host can disturb the elections of a correct system (Jensen, Howard and Mortier,
+//! "Examining Raft's behaviour during partial network failures", 2021). If such a host exists, the anomaly is a hazard.
+//!
+//! The checker also measures the time from each fault that disables the leader to the next election.
+//!
+//! Caveats: the time starts again if a host joins or leaves the majority. The search for a majority is greedy and may
+//! miss a majority. In the workload `lock`, the lock may be free, so the checker does not apply.
+use crate::checker::{Checker, CheckerInfo};
+use crate::figures::{figure, percentiles};
+use crate::findings::{anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::Position;
+use splitbrain_core::plan::Workload;
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, HostRole, HostSpec, Name, Nanos, Severity, Verdict, name};
+use std::collections::BTreeMap;
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::Progress.name(),
+    about: "a connected majority elects a leader within the promised time",
+    applies: |header| header.time_bound(Guarantee::Progress).is_some() && header.plan.workload != Workload::Lock,
+    new: || Box::<Progress>::default(),
+};
+
+#[derive(Default)]
+struct Progress {
+    majority: Option<Majority>,
+    /// Last change of the majority, or last evidence of a leader.
+    since: Option<Position>,
+    /// "Not leader" answers to requests that were sent after the promised time.
+    late_answers: BTreeMap<Name, Position>,
+    /// Whether the current period without a leader is already reported.
+    is_reported: bool,
+    anomalies: Vec<Anomaly>,
+}
+
+#[derive(PartialEq)]
+struct Majority {
+    servers: Vec<Name>,
+    /// Healthy hosts that can lead and are connected to all `servers`.
+    candidates: Vec<Name>,
+    /// Running hosts that have an open link to one of the `servers`.
+    reachable: Vec<Name>,
+}
+
+fn find_majority(state: &State) -> Option<Majority> {
+    let faults = &state.faults;
+    let select = |filter: &dyn Fn(&HostSpec) -> bool| -> Vec<Name> {
+        state
+            .header
+            .hosts
+            .iter()
+            .filter(|host| filter(host))
+            .map(|host| host.name)
+            .collect()
+    };
+    let mut voters = select(&HostSpec::is_replica);
+    if voters.is_empty() {
+        voters = select(&|host| host.accepts_operations);
+    }
+    let can_join =
+        |host, group: &[Name]| faults.is_healthy(host) && group.iter().all(|other| faults.are_connected(host, *other));
+    let group_from = |first: usize| {
+        let mut group = Vec::new();
+        for &voter in voters[first..].iter().chain(&voters[..first]) {
+            if can_join(voter, &group) {
+                group.push(voter);
+            }
+        }
+        group
+    };
+    let servers = (0..voters.len())
+        .map(group_from)
+        .find(|group| 2 * group.len() > voters.len())?;
+    let is_reachable =
+        |host| !faults.is_stopped(host) && !servers.iter().all(|server| faults.are_separated(host, *server));
+    Some(Majority {
+        candidates: select(&|host| host.accepts_operations && can_join(host.name, &servers)),
+        reachable: select(&|host| host.role != HostRole::Storage && is_reachable(host.name)),
+        servers,
+    })
+}
+
+impl Majority {
+    fn describe(&self, since: Position, answers: &BTreeMap<Name, Position>, bound: Nanos) -> Anomaly {
+        let list = |hosts: &[Name]| name::format_list(hosts.iter().copied());
+        let last = answers.values().max().unwrap_or(&since);
+        let story = vec![
+            format!(
+                "{} were healthy and connected since {} (#{}).",
+                list(&self.servers),
+                since.time,
+                since.index
+            ),
+            format!(
+                "{} later, {} did not lead (#{}).",
+                last.time - since.time,
+                list(&self.candidates),
+                last.index
+            ),
+        ];
+        let evidence: Vec<Position> = answers.values().copied().chain([since]).collect();
+        let title = format!("a connected majority had no leader for more than {bound}");
+        let mut found = anomaly(Guarantee::Progress, title, story, &evidence, &self.candidates);
+        if let Some(host) = self
+            .reachable
+            .iter()
+            .find(|host| !self.servers.contains(host) && !self.candidates.contains(host))
+        {
+            found.severity = Severity::Hazard;
+            found
+                .explanation
+                .push(format!("{host} had a fault, and may have disturbed the elections."));
+        }
+        found
+    }
+}
+
+impl Checker for Progress {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        let at = event.position();
+        if state.faults.last_change == Some(at) || matches!(event.body, Body::Phase { .. }) {
+            let majority = find_majority(state).filter(|_| state.is_faults_phase());
+            if majority != self.majority || matches!(event.body, Body::Stalled { .. }) {
+                (self.majority, self.since, self.late_answers) = (majority, Some(at), BTreeMap::new());
+            }
+        }
+        let (Some(majority), Some(since), Some(host)) = (&self.majority, self.since, event.body.host()) else {
+            return;
+        };
+        let belief = state.belief_from_event.as_ref();
+        let has_led =
+            belief.is_some_and(|belief| belief.claim().is_some()) || matches!(event.body, Body::Deposed { .. });
+        if has_led && majority.reachable.contains(&host) {
+            (self.since, self.late_answers, self.is_reported) = (Some(at), BTreeMap::new(), false);
+        } else if let Some(invoked) = belief.and_then(|belief| belief.invoked_at)
+            && let Some(bound) = state.header.time_bound(Guarantee::Progress)
+            && invoked.time > since.time + bound
+            && majority.candidates.contains(&host)
+            && self.late_answers.insert(host, at).is_none()
+            && self.late_answers.len() == majority.candidates.len()
+        {
+            let found = majority.describe(since, &self.late_answers, bound);
+            // One period without a leader is one anomaly, even if the faults change during this period.
+            match self.anomalies.last_mut().filter(|_| self.is_reported) {
+                Some(known) if known.severity < found.severity => *known = found,
+                Some(_) => {}
+                None => self.anomalies.push(found),
+            }
+            self.is_reported = true;
+        }
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        for found in &mut self.anomalies {
+            found.severity = found.severity.min(state.severity(Guarantee::Progress));
+        }
+        let bound = state.header.time_bound(Guarantee::Progress).unwrap_or(Nanos::MAX);
+        let summary = match self.anomalies.len() as u64 {
+            0 => format!("no connected majority was leaderless for {bound}"),
+            n => format!(
+                "a connected majority was leaderless for {bound} in {}",
+                count(n, "period", "periods")
+            ),
+        };
+        let mut verdict = Verdict::new(CHECKER.name, summary, std::mem::take(&mut self.anomalies));
+        let mut times = times_to_election(state);
+        verdict.measurements = percentiles("fault to election", &mut times);
+        let timeout = state.header.promises.iter().find_map(|promise| promise.failure_timeout);
+        if let (Some(longest), Some(timeout)) = (times.last(), timeout) {
+            let ratio = longest.as_secs_f64() / timeout.as_secs_f64();
+            verdict.summary +=
+                &format!("; the longest failover took {longest}, {ratio:.1} times the timeout of {timeout}");
+            verdict
+                .measurements
+                .push(figure("TTL or election timeout", timeout.as_secs_f64(), "s"));
+        }
+        verdict
+    }
+}
+
+/// Returns the time from each fault that ended a leadership to the next election.
+fn times_to_election(state: &State) -> Vec<Nanos> {
+    let reigns = state.beliefs.reigns();
+    let mut times = BTreeMap::new();
+    for fault in state.faults.leader_faults.values() {
+        let Some(elected) = reigns.get(fault.reign + 1).map(|next| next.first_evidence) else {
+            continue;
+        };
+        let has_survived = fault
+            .healed
+            .is_some_and(|healed| healed < elected.min(reigns[fault.reign].definitely_led_until()));
+        if !has_survived {
+            times.entry(fault.reign).or_insert(elected.time - fault.injected.time);
+        }
+    }
+    times.into_values().collect()
+}

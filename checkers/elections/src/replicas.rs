@@ -1,0 +1,88 @@
+//! Checks that all servers have the same state at the end of the run.
+//!
+//! Violation: two servers reported different hashes for the same revision. Only the first difference is an anomaly,
+//! because it also changes all later hashes. The verdict is unknown if the servers reported no common revision.
+use crate::checker::{Checker, CheckerInfo};
+use crate::findings::{Findings, anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::Position;
+use splitbrain_core::replicas::ReportedRevisions;
+use splitbrain_core::{Body, Event, Guarantee, Name, Verdict, name};
+use std::collections::BTreeMap;
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::ReplicaAgreement.name(),
+    about: "all servers have the same state at the same revision",
+    applies: |header| crate::is_promised(header, Guarantee::ReplicaAgreement),
+    new: || Box::<ReplicaAgreement>::default(),
+};
+
+#[derive(Default)]
+struct ReplicaAgreement {
+    revisions: ReportedRevisions,
+    /// Server, hash and event of the first report of each revision.
+    first: BTreeMap<u64, (Name, u64, Position)>,
+    last_error: Option<String>,
+    findings: Findings,
+}
+
+impl Checker for ReplicaAgreement {
+    fn process_event(&mut self, event: &Event, _: &State) {
+        self.revisions.apply_event(event);
+        if let (Body::Digest { .. }, Some(error)) = (&event.body, &event.error) {
+            self.last_error = Some(error.clone());
+        }
+        let Body::Replica {
+            server,
+            revision,
+            digest,
+            ..
+        } = event.body
+        else {
+            return;
+        };
+        let report = (server, digest, event.position());
+        let first @ (other, other_digest, before) = *self.first.entry(revision).or_insert(report);
+        if other_digest != digest && self.findings.is_empty() {
+            let story = [first, report]
+                .map(|(server, digest, at)| format!("The state of {server} had the hash {digest:x} (#{}).", at.index));
+            let title = format!("{other} and {server} have different states at revision {revision}");
+            let found = anomaly(
+                Guarantee::ReplicaAgreement,
+                title,
+                story.into(),
+                &[before, event.position()],
+                &[other, server],
+            );
+            self.findings.add_anomaly(found);
+        }
+    }
+
+    fn findings(&mut self) -> Option<&mut Findings> {
+        Some(&mut self.findings)
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        let missing = self.revisions.missing_servers(&state.header.hosts);
+        let error = self
+            .last_error
+            .as_ref()
+            .map_or(String::new(), |error| format!(" (last error: {error})"));
+        let unknown = |why: &str| Verdict::unknown(CHECKER.name, format!("{why}{error}"));
+        let summary = match self.revisions.most_common_revision() {
+            _ if !self.findings.is_empty() => "the states of the servers differ".to_string(),
+            None => return unknown("no server reported its state"),
+            Some((revision, _)) if !missing.is_empty() => {
+                return unknown(&format!(
+                    "{} did not report revision {revision}",
+                    name::format_list(missing)
+                ));
+            }
+            Some((revision, servers)) => format!(
+                "{} had the same state at revision {revision}",
+                count(servers.len() as u64, "server", "servers")
+            ),
+        };
+        self.findings.verdict(CHECKER.name, state, summary)
+    }
+}

@@ -1,0 +1,123 @@
+//! Measures how often the leader and the epoch change while no fault is active.
+//!
+//! Elections are expected directly after a healing. The checker counts them separately until the failover bound of the
+//! system has passed. At all other times without a fault, frequent changes are an anomaly.
+//!
+//! In the workload `lock`, the leader changes on request, so the checker does not apply.
+use crate::checker::{Checker, CheckerInfo};
+use crate::figures::figure;
+use crate::findings::{Findings, anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::Position;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::plan::Workload;
+use splitbrain_core::{Epoch, Event, Guarantee, Name, Nanos, Verdict};
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::Stability.name(),
+    about: "the leader and the epoch rarely change while no fault is active",
+    applies: |header| crate::is_declared(header, Guarantee::Stability) && header.plan.workload != Workload::Lock,
+    new: || Box::<Stability>::default(),
+};
+
+/// An anomaly needs at least this many changes in total, and at least this many changes per minute.
+const MIN_CHANGES: usize = 3;
+
+#[derive(Default)]
+struct Stability {
+    fault_free: Changes,
+    after_healing: Changes,
+    last_time: Nanos,
+    reigns: usize,
+    highest: Epoch,
+}
+
+#[derive(Default)]
+struct Changes {
+    duration: Nanos,
+    elections: Vec<(Name, Position)>,
+    new_epochs: Vec<(Name, Position)>,
+}
+
+impl Changes {
+    fn per_minute(&self, changes: usize) -> f64 {
+        changes as f64 * 60.0 / self.duration.as_secs_f64()
+    }
+
+    fn describe(&self) -> String {
+        let elections = count(self.elections.len() as u64, "election", "elections");
+        let epochs = count(self.new_epochs.len() as u64, "new epoch", "new epochs");
+        format!("{elections} and {epochs} in {}", self.duration)
+    }
+}
+
+impl Checker for Stability {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        let elapsed = event.time - std::mem::replace(&mut self.last_time, event.time);
+        let belief = state.belief_from_event.as_ref();
+        let epoch = belief
+            .and_then(|belief| belief.status.epoch)
+            .unwrap_or(Epoch::NONE)
+            .max(self.highest);
+        let is_new_epoch = std::mem::replace(&mut self.highest, epoch) < epoch;
+        let is_election = std::mem::replace(&mut self.reigns, state.beliefs.reigns().len()) < self.reigns;
+        if !state.faults.is_empty() || !state.phases.contains_key(&RunPhase::Faults) {
+            return;
+        }
+        let bound = || {
+            state
+                .header
+                .time_bound(Guarantee::Progress)
+                .or_else(|| state.max_recovery_time())
+                .unwrap_or(Nanos::MAX)
+        };
+        let changes = match state.faults.last_change {
+            Some(healed) if event.time <= healed.time + bound() => &mut self.after_healing,
+            _ => &mut self.fault_free,
+        };
+        let change = belief.map(|belief| (belief.host, belief.recorded_at));
+        changes.duration += elapsed;
+        changes.elections.extend(change.filter(|_| is_election));
+        changes.new_epochs.extend(change.filter(|_| is_new_epoch));
+    }
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        let mut findings = Findings::default();
+        let mut summary = format!("{} without a fault", self.fault_free.describe());
+        let changes = std::cmp::max_by_key(&self.fault_free.new_epochs, &self.fault_free.elections, |list| {
+            list.len()
+        });
+        if changes.len() >= MIN_CHANGES && self.fault_free.per_minute(changes.len()) >= MIN_CHANGES as f64 {
+            let first = &changes[..MIN_CHANGES];
+            let story = first
+                .iter()
+                .map(|(host, at)| format!("{host} reported a new leadership or epoch (#{}).", at.index));
+            let (hosts, evidence): (Vec<Name>, Vec<Position>) = first.iter().copied().unzip();
+            findings.add_anomaly(anomaly(
+                Guarantee::Stability,
+                summary.clone(),
+                story.collect(),
+                &evidence,
+                &hosts,
+            ));
+        }
+        if self.after_healing.duration > Nanos::ZERO {
+            summary += &format!("; {} after healing", self.after_healing.describe());
+        }
+        let mut verdict = findings.verdict(CHECKER.name, state, summary);
+        for (when, changes) in [
+            ("without a fault", &self.fault_free),
+            ("after healing", &self.after_healing),
+        ] {
+            for (what, list) in [("elections", &changes.elections), ("epochs", &changes.new_epochs)] {
+                if changes.duration >= Nanos::secs(1) {
+                    let rate = (changes.per_minute(list.len()) * 10.0).round() / 10.0;
+                    verdict
+                        .measurements
+                        .push(figure(&format!("{what} per minute {when}"), rate, ""));
+                }
+            }
+        }
+        verdict
+    }
+}

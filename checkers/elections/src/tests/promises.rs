@@ -1,0 +1,124 @@
+//! Tests of the checkers for restarts, time bounds, leases and replicas.
+use super::*;
+
+#[test]
+fn restarted_leader_needs_a_new_epoch() {
+    valid(
+        "reign-per-epoch",
+        "10 n1 elected 5/1; 20 n1 elected 5/2; 30 n1 started 2; 40 n1 elected 6/1",
+    );
+    invalid(
+        "reign-per-epoch",
+        "10 n1 elected 5/1; 30 n1 started 2; 40 n1 elected 5/1; 50..60 n1 leads 5/1",
+        "before and after",
+    );
+}
+
+#[test]
+fn epochs_survive_a_restart() {
+    let lower = "10..20 n1 follows 5; 30 n1 started 2; 40..50 n1 follows 4; 60..70 n1 follows 4";
+    invalid("durable-epochs", lower, "from 5 to 4");
+    valid("durable-epochs", &lower.replace("follows 4", "follows 5"));
+    let mut observed = header();
+    observed.hosts[0].role = HostRole::Server;
+    let anomalies = |text: &str| verdict(&observed, "durable-epochs", text).total_anomalies;
+    assert_eq!(
+        (anomalies(lower), anomalies(&lower.replace("follows 5", "leads 5/1"))),
+        (0, 1)
+    );
+}
+
+/// Returns a history with one `answer` every `step` milliseconds until the time `end`.
+fn answers(answer: &str, step: usize, end: u64) -> String {
+    (100..end)
+        .step_by(step)
+        .map(|at| format!("{at}..{} {answer}", at + 1))
+        .collect::<Vec<_>>()
+        .join(";")
+}
+
+#[test]
+fn old_leader_steps_down_in_time() {
+    let stale = |step, end| {
+        format!(
+            "10 n1 elected 1/1; 20 n2 elected 2/1; {}",
+            answers("n1 leads 1/1", step, end)
+        )
+    };
+    invalid("step-down", &stale(100, 31_000), "n1 did not step down");
+    valid("step-down", &stale(100, 1000));
+    // The process may not have run between slow answers.
+    valid("step-down", &stale(900, 3000));
+    valid("step-down", &format!("1..2 fault 1 disk n1; {}", stale(100, 3000)));
+}
+
+#[test]
+fn successor_without_an_epoch_must_still_lead() {
+    let first = format!(
+        "10 n1 elected 0/1; 20 n2 elected 0/1; {}",
+        answers("n1 leads 0/1", 100, 3000)
+    );
+    valid("step-down", &first);
+    invalid(
+        "step-down",
+        &format!("{first}; {}", answers("n2 leads 0/1", 100, 3000)),
+        "n1 did not step down",
+    );
+}
+
+#[test]
+fn connected_majority_elects_a_leader() {
+    let killed = "1 n1 elected 1/1; 2 phase faults; 10..20 fault 1 kill n1; 1100..1101 n2 follows 1";
+    let stuck = format!("{killed}; 1100..1101 n3 follows 1");
+    invalid("progress", &stuck, "had no leader");
+    hazard(&header(), "progress", &stuck.replace("kill", "disk"), "had no leader");
+    valid("progress", killed);
+    valid("progress", &format!("{killed}; 30..40 fault 2 pause n3"));
+    let elected = verdict(&header(), "progress", &format!("{stuck}; 320 n3 elected 2/1"));
+    assert!(
+        elected.anomalies.is_empty() && elected.summary.contains("3.0 times the timeout"),
+        "{elected:?}"
+    );
+}
+
+#[test]
+fn frequent_elections_need_a_fault() {
+    let churn = "1 phase faults; 100 n1 elected 1/1; 200 n2 elected 2/1; 300 n3 elected 3/1";
+    invalid("stability", churn, "3 elections");
+    valid("stability", &format!("{churn}; 10..20 fault 1 pause n1"));
+    valid("stability", &format!("{churn}; 10..20 fault 1 pause n1; 30..40 heal 1"));
+    valid("stability", &format!("{churn}; 600000 phase heal"));
+}
+
+#[test]
+fn lease_lasts_for_its_time_to_live() {
+    valid("lease-duration", "10 n1 renewed 3000; 20 n1 expired 2990");
+    invalid(
+        "lease-duration",
+        "10 n1 renewed 3000; 20 n1 expired 1000",
+        "the lease of n1 ended",
+    );
+    unknown("lease-duration", "20 n1 expired 1000", "no renewal");
+    invalid(
+        "election-key",
+        "10 n1 elected 5/1; 20 n1 key-missing 5",
+        "without its key",
+    );
+}
+
+#[test]
+fn replicas_are_compared_at_the_same_revision() {
+    let two = "10 n1 replica 7 99; 20 n2 replica 7 99; 30 n3 replica 6 11";
+    unknown("replica-agreement", two, "n3 did not report revision 7");
+    valid("replica-agreement", &format!("{two}; 40 n3 replica 7 99"));
+    valid("replica-agreement", &format!("{two}; 40 n3 abandoned"));
+    invalid("replica-agreement", &format!("{two}; 40 n3 replica 7 98"), "n1 and n3");
+}
+
+#[test]
+fn one_cause_is_one_anomaly() {
+    let diverged = "1 n1 applied 1 1 10; 2 n1 applied 2 3 20; 3 n2 applied 1 2 11; 4 n2 applied 2 3 21";
+    invalid("applied-agreement", diverged, "at index 1");
+    let leaders = [1, 2, 3].map(|n| format!("10 n{n} elected {n}/1; 3110..3120 n{n} leads {n}/1"));
+    invalid("exclusion", &leaders.join(";"), "3 leaders at once for 3.1");
+}

@@ -1,0 +1,39 @@
+//! Reports the renewals and the expiry of a candidate's lease or session.
+use super::protocol_writer::ProtocolWriter;
+use splitbrain_core::UnsolicitedEvent;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Writes the events `renewed` and `expired`.
+pub(crate) struct LeaseReporter {
+    writer: ProtocolWriter,
+    /// Time at which the last acknowledged renewal was sent.
+    last_renewal: Cell<Option<Instant>>,
+}
+
+impl LeaseReporter {
+    pub(crate) fn new(writer: ProtocolWriter) -> LeaseReporter {
+        LeaseReporter {
+            writer,
+            last_renewal: Cell::new(None),
+        }
+    }
+
+    /// Reports that a server has acknowledged a renewal. `sent` is the time of the request.
+    pub(crate) fn report_renewal(&self, sent: Instant, ttl: Duration) {
+        self.last_renewal.set(Some(sent));
+        self.writer.event(UnsolicitedEvent::Renewed {
+            ttl_ms: ttl.as_millis() as u64,
+        });
+    }
+
+    /// Reports that the lease no longer exists. The caller must not report a lease that it has revoked.
+    pub(crate) fn report_expiry(&self) {
+        if let Some(sent) = self.last_renewal.take() {
+            self.writer.event(UnsolicitedEvent::Expired {
+                age_ms: sent.elapsed().as_millis() as u64,
+            });
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Implements the operation `digest`, which reports the state hashes of all servers.
+use super::protocol_writer::ProtocolWriter;
+use anyhow::Result;
+use splitbrain_core::wire::Request;
+use splitbrain_core::{Answer, Name, Op, Outcome, UnsolicitedEvent};
+use tokio::sync::mpsc::{Receiver, channel};
+
+/// Revision and state hash of each server, or the error of the request to this server.
+pub(crate) type ServerStates = Vec<(Name, Result<(u64, u64)>)>;
+
+/// Writes one `replica` event for each state, and returns the outcome of the operation.
+pub(crate) fn report_states(writer: &ProtocolWriter, states: ServerStates) -> Outcome {
+    let mut outcome = Outcome::Ok(Answer::Done);
+    for (server, state) in states {
+        match state {
+            Ok((revision, digest)) => writer.event(UnsolicitedEvent::Replica {
+                server,
+                revision,
+                digest,
+            }),
+            Err(error) => outcome = Outcome::Fail(format!("failed to read the state of {server}: {error:#}")),
+        }
+    }
+    outcome
+}
+
+/// Answers each `digest` request of a candidate with the result of `read_states`. Returns all other requests.
+pub(crate) fn answer_digests(
+    mut requests: Receiver<Request>,
+    writer: ProtocolWriter,
+    read_states: impl AsyncFn() -> ServerStates + 'static,
+) -> Receiver<Request> {
+    let (sender, others) = channel(1);
+    tokio::task::spawn_local(async move {
+        while let Some(request) = requests.recv().await {
+            if request.op == Op::Digest {
+                writer.answer(request.id, report_states(&writer, read_states().await));
+            } else if sender.send(request).await.is_err() {
+                return;
+            }
+        }
+    });
+    others
+}

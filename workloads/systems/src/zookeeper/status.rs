@@ -1,0 +1,81 @@
+//! Reads the mode and the state hash of ZooKeeper servers with four-letter commands.
+//!
+//! ZooKeeper 3.6 and later store a hash of the data tree after every 128th transaction. To get a current hash, the
+//! client first commits 128 transactions that change no data.
+use crate::frame::replicas::ServerStates;
+use anyhow::{Context, Result};
+use splitbrain_core::Name;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use zookeeper_client::Client;
+
+/// Maximum length of a reply in bytes.
+const MAX_REPLY: u64 = 64 * 1024;
+/// Number of transactions between two stored hashes (`DataTree.DIGEST_LOG_INTERVAL`).
+const HASH_INTERVAL: usize = 128;
+const TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Returns the mode of the server, for example `leader`. Returns `None` if the server does not accept clients.
+pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
+    let reply = request(server, "srvr")
+        .await
+        .with_context(|| format!("failed to request the status of {server}"))?;
+    Ok(reply
+        .lines()
+        .find_map(|line| line.strip_prefix("Mode: "))
+        .map(str::to_string))
+}
+
+/// Reads the newest hash and its zxid from each server.
+pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ServerStates {
+    let addresses: Vec<String> = servers.iter().map(|(_, address)| address.to_string()).collect();
+    if let Err(error) = in_time(create_hash(&addresses.join(","))).await {
+        return vec![(servers[0].0, Err(error))];
+    }
+    let mut states = Vec::new();
+    for (name, address) in servers {
+        states.push((name, in_time(newest_hash(address)).await));
+    }
+    states
+}
+
+/// Commits a transaction that changes no data.
+pub(super) async fn commit_empty(client: Client) -> Result<()> {
+    let mut transaction = client.new_multi_writer();
+    transaction.add_check_version("/", -1)?;
+    transaction.commit().await?;
+    Ok(())
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(TIMEOUT, request).await?
+}
+
+async fn create_hash(cluster: &str) -> Result<()> {
+    let client = Client::connect(cluster).await?;
+    let mut commits = tokio::task::JoinSet::new();
+    for _ in 0..HASH_INTERVAL {
+        commits.spawn_local(commit_empty(client.clone()));
+    }
+    commits.join_all().await.into_iter().collect()
+}
+
+async fn newest_hash(server: SocketAddr) -> Result<(u64, u64)> {
+    let reply = request(server, "hash").await?;
+    let last = reply.lines().last().unwrap_or_default();
+    let (zxid, hash) = last
+        .split_once(": ")
+        .with_context(|| format!("the reply contains no hash: {last}"))?;
+    Ok((u64::from_str_radix(zxid, 16)?, hash.parse::<i64>()? as u64))
+}
+
+async fn request(server: SocketAddr, command: &str) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(server).await?;
+    stream.write_all(command.as_bytes()).await?;
+    let mut reply = Vec::new();
+    stream.take(MAX_REPLY).read_to_end(&mut reply).await?;
+    Ok(String::from_utf8_lossy(&reply).into_owned())
+}
