@@ -62,7 +62,7 @@ impl LeaderTargeting {
 
     fn describe_answers(&self) -> String {
         if self.answers.is_empty() {
-            return "nobody answered".to_string();
+            return "no host answered".to_string();
         }
         let words: Vec<String> = self
             .answers
@@ -88,8 +88,8 @@ impl LeaderTargeting {
     /// Creates the event for a fault that was not injected, because no host had the role `target`.
     pub(crate) fn missed(&self, fault: u32, target: Target) -> Body {
         let who = match target {
-            Target::Leader => "nobody leads",
-            _ => "everybody left leads",
+            Target::Leader => "no host leads",
+            _ => "all remaining hosts lead",
         };
         Body::Aim {
             fault,
@@ -181,7 +181,7 @@ impl LeaderTargeting {
             let moved = match watched.claim {
                 None if watched.host == host => format!("{host} leads{}", of_epoch(new.epoch)),
                 Some(old) if watched.host == host && old.reign != new.reign => {
-                    format!("{host} leads anew{}", in_epoch(new.epoch))
+                    format!("{host} was elected again{}", in_epoch(new.epoch))
                 }
                 Some(old) if watched.host != host && new.epoch > old.epoch => {
                     format!("{host} leads the newer epoch {}", new.epoch)
@@ -223,7 +223,7 @@ impl LeaderTargeting {
             fault,
             target: watched.target,
             hit,
-            why: format!("{found}; asked before: {}", watched.answers),
+            why: format!("{found}; earlier answers: {}", watched.answers),
         })
     }
 }
@@ -327,7 +327,7 @@ mod tests {
         let Some(Body::Aim { hit, why, .. }) = leaders.notify(&event(Kind::Ok, Body::Fault(step))) else {
             panic!("the confirmation returns the result");
         };
-        let words = format!("{words}; asked before: n1 leads epoch 5, n2 follows");
+        let words = format!("{words}; earlier answers: n1 leads epoch 5, n2 follows");
         assert_eq!((hit, why), (want, words));
     }
 
@@ -395,7 +395,7 @@ mod tests {
         check(
             &[elected("n1", 7, 3)],
             TargetMatch::Moved,
-            &format!("n1 leads anew in epoch 7 {before}"),
+            &format!("n1 was elected again in epoch 7 {before}"),
         );
     }
 

@@ -35,9 +35,9 @@ pub(crate) fn sync_fails(disk: &Disk, rng: &mut Rng) -> bool {
 pub(crate) fn verify(disk: &Disk, expected: &Disk, mut rng: Rng) -> Result<String, String> {
     let mut saw = Vec::new();
     match (start_write(disk, &mut rng), expected.disk_full) {
-        (WriteStart::NoRoom, true) => saw.push("a write found no room".to_string()),
-        (WriteStart::NoRoom, false) => return Err("a write found no room".to_string()),
-        (WriteStart::CompletesAfter(_), true) => return Err("a write found room".to_string()),
+        (WriteStart::NoRoom, true) => saw.push("a write failed with ENOSPC".to_string()),
+        (WriteStart::NoRoom, false) => return Err("a write failed with ENOSPC".to_string()),
+        (WriteStart::CompletesAfter(_), true) => return Err("a write succeeded".to_string()),
         (WriteStart::CompletesAfter(took), false) if took < expected.sync_delay => {
             return Err(format!("a sync took {took}, and not {}", expected.sync_delay));
         }
@@ -53,12 +53,12 @@ pub(crate) fn verify(disk: &Disk, expected: &Disk, mut rng: Rng) -> Result<Strin
         (Some(n), _) => saw.push(format!("sync {n} failed")),
         (None, 0) => {}
         (None, _) if success_rate.powi(MAX_PROBES as i32) > 1e-9 => {
-            saw.push(format!("too rare to show in {MAX_PROBES} syncs: one that fails"));
+            saw.push(format!("the failure rate is too low to verify with {MAX_PROBES} syncs"));
         }
         (None, _) => return Err(format!("none of {MAX_PROBES} syncs failed")),
     }
     if saw.is_empty() {
-        saw.push("a write and a sync went well".to_string());
+        saw.push("a write and a sync succeeded".to_string());
     }
     Ok(saw.join(", "))
 }

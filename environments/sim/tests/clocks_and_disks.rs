@@ -165,7 +165,7 @@ fn an_invalid_skew_is_an_error() {
 #[test]
 fn a_full_disk_stalls_its_process_until_there_is_room() {
     let mut world = TestWorld::ready(5);
-    assert_eq!(saw(world.act(disk(FULL))), "n1: a write found no room");
+    assert_eq!(saw(world.act(disk(FULL))), "n1: a write failed with ENOSPC");
     // While the disk is full, the process can still send heartbeats, because a heartbeat writes no record.
     let (heartbeats, _) = two_seconds(&mut world);
     assert!(heartbeats > 30, "{heartbeats}");
@@ -180,7 +180,7 @@ fn a_full_disk_stalls_its_process_until_there_is_room() {
     assert!(world.applied(from, "n1", RECEIVED + 2).is_empty());
     let healed = world.sim.now();
     let proof = saw(world.act(disk(Disk::default())));
-    assert_eq!(proof, "n1: a write and a sync went well");
+    assert_eq!(proof, "n1: a write and a sync succeeded");
     world.run(Nanos::secs(1));
     assert!(matches!(world.completed(set), Some(Outcome::Ok(_))));
     let received = world.applied(from, "n1", RECEIVED + 2);
@@ -343,7 +343,7 @@ fn verification_detects_faults_without_effect() {
     let unsynced = UnsyncedWrites::Lost;
     let hosts = one("n1");
     for (action, want) in [
-        (disk(FULL), "break the disk of n1: a write found room"),
+        (disk(FULL), "break the disk of n1: a write succeeded"),
         (disk(slow(100)), "and not 100.000ms"),
         (disk(failing(500_000)), "break the disk of n1: none of 512 syncs failed"),
         (Action::Kill { hosts, unsynced }, "kill n1: its process is still there"),
