@@ -8,8 +8,7 @@ use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::plan::Faults;
 use splitbrain_core::seed::Rng;
 
-/// List of all possible random faults. The nemesis first selects a kind of fault, then a partition shape, and then a
-/// target.
+/// List of all possible random faults. For a given kind of fault, the catalog selects a partition shape and a target.
 pub(crate) struct Catalog {
     kinds: Vec<Vec<Entry>>,
     /// Whether the plan specifies the targets of random faults.
@@ -44,9 +43,28 @@ impl Catalog {
         self.kinds.is_empty()
     }
 
-    pub(crate) fn draw(&self, rng: &mut Rng) -> (FaultScope, Target) {
-        let entries = self.kinds.choose(rng).expect("the catalog is not empty");
+    /// Returns `true` if random faults of `kind` can have `target`.
+    pub(crate) fn allows(&self, kind: FaultKind, target: Target) -> bool {
+        self.entries(kind).any(|entry| entry.targets.contains(&target))
+    }
+
+    fn entries(&self, kind: FaultKind) -> impl Iterator<Item = &Entry> {
+        self.kinds
+            .iter()
+            .flatten()
+            .filter(move |entry| entry.scope.kind == kind)
+    }
+
+    /// Selects a fault of `kind`. If possible, the target is one of the `preferred` targets.
+    pub(crate) fn draw(&self, kind: FaultKind, preferred: &[Target], rng: &mut Rng) -> (FaultScope, Target) {
+        let has_preferred = preferred.iter().any(|target| self.allows(kind, *target));
+        let is_possible = |target: &Target| !has_preferred || preferred.contains(target);
+        let entries: Vec<&Entry> = self
+            .entries(kind)
+            .filter(|entry| entry.targets.iter().any(is_possible))
+            .collect();
         let Entry { scope, targets } = entries.choose(rng).expect("each kind has an entry");
+        let targets: Vec<Target> = targets.iter().copied().filter(is_possible).collect();
         let has_leader = targets.contains(&Target::Leader);
         let others: Vec<Target> = targets.iter().copied().filter(|t| *t != Target::Leader).collect();
         let target = match others.choose(rng) {

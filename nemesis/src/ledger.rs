@@ -93,6 +93,10 @@ impl Ledger {
         step
     }
 
+    pub(crate) fn open_kinds(&self) -> impl Iterator<Item = FaultKind> {
+        self.open.iter().map(|fault| fault.effect.kind)
+    }
+
     /// Returns `true` if an open fault affects the processes, clocks or disk of `host`.
     pub(crate) fn is_occupied(&self, host: Name) -> bool {
         self.open.iter().any(|fault| fault.effect.affects(host))

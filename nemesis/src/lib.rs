@@ -18,8 +18,9 @@
 //! clocks or disk. A link has at most one packet fault. The nemesis never injects or heals two partitions at the same
 //! time, because the environment could execute their actions in the wrong order.
 //!
-//! **Determinism.** The seed determines the kinds of fault and their order. The targets of faults also depend on the
-//! answers of the candidates. If a fault waits for a leader, all later random faults are delayed by the same time.
+//! **Determinism.** The seed determines the kinds of fault and their order, except that a kind without an effect is
+//! repeated. The targets of faults also depend on the answers of the candidates. If a fault waits for a leader, all
+//! later random faults are delayed by the same time.
 //!
 //! **Caveats.** The caller must check that the environment supports the kinds of faults in the plan ([`support`]). The
 //! storage is a target only if the plan selects the storage explicitly. The storage is never killed, because it keeps
@@ -43,6 +44,7 @@ use leader_targeting::LeaderTargeting;
 use ledger::Ledger;
 use pending_fault::PendingFault;
 use schedule::{PlannedFault, Schedule};
+use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView};
 use std::collections::VecDeque;
@@ -64,10 +66,13 @@ pub struct Nemesis {
     topology: Topology,
     schedule: Schedule,
     ledger: Ledger,
+    effects: FaultEffects,
     leaders: LeaderTargeting,
     pending: Option<PendingFault>,
     /// Number of faults that the nemesis has taken from the schedule.
     scheduled: u64,
+    /// Time for which the control process was stopped in the current phase. The schedule is delayed by this time.
+    stalled: Nanos,
     notes: VecDeque<Body>,
 }
 
@@ -81,9 +86,11 @@ impl Nemesis {
             topology,
             schedule,
             ledger: Ledger::default(),
+            effects: FaultEffects::default(),
             leaders: LeaderTargeting::default(),
             pending: None,
             scheduled: 0,
+            stalled: Nanos::ZERO,
             notes: VecDeque::new(),
         })
     }
@@ -93,9 +100,11 @@ impl Nemesis {
             return NextCommand::Execute(Command::Heal(step));
         }
         loop {
-            let due = self.schedule.next_due().map(|at| view.phase_start + at);
+            let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
             if self.pending.is_none() && due.is_some_and(|at| at <= now) {
-                let planned = self.schedule.pop().expect("a due fault is scheduled");
+                let mut covered = self.effects.effective_kinds();
+                covered.extend(self.ledger.open_kinds());
+                let planned = self.schedule.pop(&covered).expect("a due fault is scheduled");
                 self.begin(planned, now, view);
             }
             let Some(pending) = &mut self.pending else {
@@ -126,7 +135,7 @@ impl Nemesis {
 
     fn begin(&mut self, planned: PlannedFault, now: Nanos, view: &RunView) {
         self.scheduled += 1;
-        let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.schedule.last());
+        let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.stalled + self.schedule.last());
         let mut pending = PendingFault::new(planned, self.seed, self.scheduled, deadline);
         if pending.needs_queries() {
             let mut hosts = self.topology.observable(&pending.scope().candidates(&self.topology));
@@ -171,6 +180,12 @@ impl Generator for Nemesis {
 
     fn notify(&mut self, event: &Event) {
         self.ledger.notify(event);
+        self.effects.apply_event(event);
+        match event.body {
+            Body::Stalled { duration } => self.stalled += duration,
+            Body::Phase { .. } => self.stalled = Nanos::ZERO,
+            _ => {}
+        }
         if let Some(pending) = &mut self.pending {
             pending.notify(event);
         }

@@ -133,9 +133,16 @@ impl PendingFault {
         ledger: &Ledger,
         leaders: &LeaderTargeting,
     ) -> Option<Nanos> {
-        let waits = self.planned.target == Target::Leader
-            && now < self.leader_deadline
-            && leaders.leader(&self.available(topology, ledger)).is_none();
+        let lacks_leader =
+            self.planned.target == Target::Leader && leaders.leader(&self.available(topology, ledger)).is_none();
+        if lacks_leader && self.planned.accepts_any_host {
+            if !self.planned.scope.targets.contains(&Target::One) {
+                return None;
+            }
+            self.planned.target = Target::One;
+            return None;
+        }
+        let waits = lacks_leader && now < self.leader_deadline;
         waits.then(|| {
             self.waits_since.get_or_insert(now);
             self.leader_deadline

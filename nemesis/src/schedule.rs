@@ -1,14 +1,22 @@
 //! Schedule of all faults: the scripted faults of the plan, and random faults.
+//!
+//! Random faults come in rounds. Each round contains each requested kind once, in random order. The first fault targets
+//! the leader. If a kind had no effect, it is repeated before the next round. Until each kind had an effect, faults
+//! avoid large targets, and short runs use shorter intervals.
 use crate::applicability::FaultScope;
 use crate::catalog::Catalog;
 use crate::faults::{self, Fault, Streams};
 use crate::topology::Topology;
 use rand::RngExt;
+use rand::seq::SliceRandom;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Nanos, Plan};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+
+/// Maximum number of additional rounds for kinds of fault that had no effect.
+const MAX_RETRIES: u32 = 8;
 
 pub(crate) struct PlannedFault {
     /// Time from the start of the faults phase to the injection.
@@ -17,6 +25,8 @@ pub(crate) struct PlannedFault {
     pub(crate) lasting: Nanos,
     pub(crate) scope: FaultScope,
     pub(crate) target: Target,
+    /// Whether the fault selects any host instead of waiting for a leader.
+    pub(crate) accepts_any_host: bool,
     pub(crate) fault: Box<dyn Fault>,
 }
 
@@ -34,7 +44,12 @@ struct Random {
     every: Nanos,
     lasting: Nanos,
     last: Nanos,
-    next: Option<PlannedFault>,
+    next_at: Nanos,
+    kinds: Vec<FaultKind>,
+    /// Remaining kinds of the current round. The last element is the next kind.
+    round: Vec<FaultKind>,
+    is_first: bool,
+    retries: u32,
 }
 
 impl Schedule {
@@ -59,9 +74,13 @@ impl Schedule {
                 every: plan.faults.every,
                 lasting: plan.faults.lasting,
                 last,
-                next: None,
+                next_at: Nanos::ZERO,
+                kinds: plan.faults.kinds.clone(),
+                round: Vec::new(),
+                is_first: true,
+                retries: 0,
             };
-            random.draw(Nanos::ZERO);
+            random.advance_time(plan.faults.kinds.len());
             random
         });
         Ok(Schedule {
@@ -77,24 +96,20 @@ impl Schedule {
         scripted.into_iter().chain(self.random_due()).min()
     }
 
-    pub(crate) fn pop(&mut self) -> Option<PlannedFault> {
+    /// Removes the next fault. `covered` contains the kinds of fault that are active or had an effect.
+    pub(crate) fn pop(&mut self, covered: &BTreeSet<FaultKind>) -> Option<PlannedFault> {
         let random = self.random_due().unwrap_or(Nanos::MAX);
         if self.script.front().is_some_and(|planned| planned.at <= random) {
             return self.script.pop_front();
         }
-        let source = self.random.as_mut()?;
-        let planned = source.next.take()?;
-        source.draw(planned.at);
-        Some(planned)
+        self.random_due()?;
+        Some(self.random.as_mut()?.draw(covered))
     }
 
     /// Delays the remaining random faults by `by`. Scripted faults keep their times.
     pub(crate) fn postpone(&mut self, by: Nanos) {
         if let Some(random) = &mut self.random {
-            random.next = random.next.take().and_then(|mut planned| {
-                planned.at += by;
-                (planned.at <= random.last).then_some(planned)
-            });
+            random.next_at += by;
         }
     }
 
@@ -104,23 +119,59 @@ impl Schedule {
     }
 
     fn random_due(&self) -> Option<Nanos> {
-        self.random.as_ref()?.next.as_ref().map(|planned| planned.at)
+        Some(self.random.as_ref()?.next_at).filter(|at| *at <= self.last)
     }
 }
 
 impl Random {
-    fn draw(&mut self, after: Nanos) {
+    fn draw(&mut self, covered: &BTreeSet<FaultKind>) -> PlannedFault {
+        let mut missing: Vec<FaultKind> = self
+            .kinds
+            .iter()
+            .copied()
+            .filter(|kind| !covered.contains(kind) && self.retries <= MAX_RETRIES)
+            .collect();
         let rng = self.streams.get(Streams::SCHEDULE);
-        let at = after + spread(self.every, 50, 150, rng);
-        let (scope, target) = self.catalog.draw(rng);
-        let planned = PlannedFault {
-            at,
+        let is_first = std::mem::take(&mut self.is_first);
+        if !missing.is_empty() {
+            self.round.retain(|kind| missing.contains(kind));
+        }
+        if self.round.is_empty() {
+            self.retries += u32::from(!missing.is_empty());
+            self.round
+                .clone_from(if missing.is_empty() { &self.kinds } else { &missing });
+            self.round.shuffle(rng);
+            self.round
+                .sort_by_key(|kind| is_first && self.catalog.allows(*kind, Target::Leader));
+        }
+        let kind = self.round.pop().expect("the plan requests a kind");
+        let preferred: &[Target] = match (is_first, missing.len()) {
+            (true, _) => &[Target::Leader],
+            (_, 2..) => &[Target::Leader, Target::NonLeader, Target::One, Target::Minority],
+            _ => &[],
+        };
+        let (scope, target) = self.catalog.draw(kind, preferred, rng);
+        let mut planned = PlannedFault {
+            at: self.next_at,
             lasting: spread(self.lasting, 20, 180, rng),
             scope,
             target,
-            fault: faults::draw(scope.kind, &mut self.streams),
+            accepts_any_host: !is_first && !missing.is_empty() && self.catalog.allows(kind, Target::One),
+            fault: faults::draw(kind, &mut self.streams),
         };
-        self.next = (at <= self.last).then_some(planned);
+        if self.retries > 1 && missing.contains(&kind) {
+            planned.fault.ensure_effect();
+        }
+        missing.retain(|other| *other != kind);
+        self.advance_time(missing.len());
+        planned
+    }
+
+    /// Sets the time of the next fault. If possible, time remains for `missing` kinds of fault and for two retries.
+    fn advance_time(&mut self, missing: usize) {
+        let gap = spread(self.every, 50, 150, self.streams.get(Streams::SCHEDULE));
+        let share = (self.last.since(self.next_at).0 / (missing as u64 + 2)).max(self.every.0.div_ceil(2));
+        self.next_at += if missing > 0 { gap.min(Nanos(share)) } else { gap };
     }
 }
 
@@ -149,6 +200,7 @@ fn scripted(
     Ok(PlannedFault {
         at: script.at,
         lasting: script.lasting,
+        accepts_any_host: false,
         scope,
         target,
         fault,

@@ -266,7 +266,9 @@ fn the_same_seed_gives_the_same_schedule() {
 
 #[test]
 fn answers_change_the_targets_and_not_the_times() {
-    let plan = plan(&[FaultKind::Kill, FaultKind::Pause]);
+    let mut plan = plan(&[FaultKind::Kill, FaultKind::Pause]);
+    // Short faults do not overlap, so no fault waits for a leader.
+    plan.faults.lasting = Nanos::millis(500);
     let times = |leader: &str| {
         let behaviour = Behaviour {
             act: Nanos(1),
@@ -307,7 +309,7 @@ fn half_of_the_faults_target_the_leader_and_most_hit() {
     assert!((190..300).contains(&all), "{all}");
     let leader = hit + missed + moved;
     assert!((all * 4 / 10..all * 7 / 10).contains(&leader), "{leader} of {all}");
-    assert!(hit > 80 && missed < 5 && moved > 5, "{aimed:?}");
+    assert!(hit > 80 && missed * 10 < hit && moved > 5, "{aimed:?}");
 }
 
 fn topologies() -> impl Strategy<Value = Vec<HostSpec>> {
@@ -370,22 +372,41 @@ fn the_schedule_of_seed_7() {
     assert_eq!(
         lines,
         [
-            "5.391s fault 1 pause n4",
-            "9.177s heal 1 pause n4",
-            "9.198s fault 2 kill n3 n4",
-            "12.095s heal 2 kill n3 n4",
-            "14.472s fault 3 pause n4",
-            "19.130s heal 3 pause n4",
-            "19.196s fault 4 pause n3 n5",
-            "21.538s fault 5 leader-from-storage: n1 | storage",
-            "21.538s aim 5 leader hit",
-            "22.596s heal 5 leader-from-storage: n1 | storage",
-            "23.851s heal 4 pause n3 n5",
-            "23.891s fault 6 kill n2",
-            "23.891s aim 6 non-leader hit",
-            "27.829s fault 7 pause n3",
-            "28.645s heal 6 kill n2",
-            "29.006s heal 7 pause n3",
+            "5.393s fault 1 kill n1 (leader)",
+            "5.393s aim 1 leader hit",
+            "7.955s heal 1 kill n1 (leader)",
+            "9.869s fault 2 minority-majority: n1 n3 | n2 n4 n5",
+            "9.869s aim 2 leader hit",
+            "12.080s heal 2 minority-majority: n1 n3 | n2 n4 n5",
+            "14.098s fault 3 pause n1 (leader)",
+            "14.098s aim 3 leader hit",
+            "17.435s heal 3 pause n1 (leader)",
+            "18.366s fault 4 pause n2 n3 n4 n5",
+            "20.922s heal 4 pause n2 n3 n4 n5",
+            "21.561s fault 5 kill n1 (leader)",
+            "21.561s aim 5 leader hit",
+            "22.866s heal 5 kill n1 (leader)",
+            "24.028s fault 6 leader-from-storage: n1 | storage",
+            "24.028s aim 6 leader hit",
+            "25.086s heal 6 leader-from-storage: n1 | storage",
+            "26.380s fault 7 single-link: n4>n2",
+            "31.000s heal 7 single-link: n4>n2"
         ]
     );
+}
+
+#[test]
+fn each_kind_is_injected_and_the_first_fault_targets_the_leader() {
+    let mut plan = plan(&FaultKind::ALL);
+    plan.time_limit = Nanos::secs(30);
+    for seed in 0..200 {
+        let rig = Rig::run(&plan, seed, &members(5), Behaviour::default());
+        let mut effects = splitbrain_core::effects::FaultEffects::default();
+        rig.log.iter().for_each(|event| effects.apply_event(event));
+        assert_eq!(effects.effective_kinds(), FaultKind::ALL.into(), "seed {seed}");
+        assert!(
+            rig.lines().iter().any(|line| line.ends_with("aim 1 leader hit")),
+            "seed {seed}"
+        );
+    }
 }

@@ -1,11 +1,14 @@
 //! Checks whether the history contains enough events for a verdict.
 //!
-//! The verdict is unknown if no leader was elected, if the run was aborted, or if the end of the history is missing.
-//! The verdict is also unknown if no planned fault took effect, or if every fault was planned for a leader but hit
-//! another host. The verdict is unknown if a fault failed or has no recorded outcome. The exit of a helper process,
-//! or a violation of the candidate protocol, also makes the verdict unknown.
+//! The verdict is unknown in these cases:
 //!
-//! The summary lists the planned kinds of faults that had no effect. The checker `coverage` never reports a violation.
+//! - No leader was elected, the run was aborted, or the end of the history is missing.
+//! - A planned kind of fault never took effect, or every fault was planned for a leader but hit another host.
+//! - A fault disabled the leader for longer than the failover bound, but no election followed.
+//! - A fault failed or has no recorded outcome.
+//! - A helper process exited, or a host violated the candidate protocol.
+//!
+//! The checker `coverage` never reports a violation.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::count;
@@ -57,18 +60,12 @@ impl Coverage {
         if !names.is_empty() {
             summary += &format!(" ({})", names.join(", "));
         }
-        let absent: Vec<&str> = (&planned(&state.header.plan) - &effective)
-            .into_iter()
-            .map(FaultKind::name)
-            .collect();
-        if !absent.is_empty() {
-            summary += &format!("; planned faults without effect: {kinds}", kinds = absent.join(", "));
-        }
         summary
     }
 
     fn reasons(&self, state: &State) -> Vec<String> {
         let mut why = Vec::new();
+        let absent = &planned(&state.header.plan) - &self.effects.effective_kinds();
         let planned = !planned(&state.header.plan).is_empty();
         if let Some(aborted) = &state.abort_reason {
             why.push(format!("the run was aborted: {aborted}"));
@@ -81,6 +78,12 @@ impl Coverage {
         }
         if planned && self.effects.effective().next().is_none() {
             why.push("no planned fault took effect".to_string());
+        } else if !absent.is_empty() {
+            let kinds: Vec<&str> = absent.into_iter().map(FaultKind::name).collect();
+            why.push(format!(
+                "no {} fault took effect: increase --time-limit or decrease --every",
+                kinds.join(" or ")
+            ));
         } else if planned
             && self
                 .effects

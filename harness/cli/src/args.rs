@@ -27,7 +27,7 @@ const RUN_HELP: &str = "Exit codes:
 Examples:
   splitbrain run                                   5 Raft members, random faults for 30 s
   splitbrain run --system etcd-election --faults pause --seed 7
-  splitbrain run --env sim --mutant ignore-log --time-limit 60s --seed 0
+  splitbrain run --env sim --mutant ignore-log --time-limit 60s --seed 9
                                                    simulate a Raft implementation with a planted bug
   splitbrain check store/raft/latest               check a stored history again
   splitbrain check history.edn --model cas-register
@@ -228,8 +228,7 @@ pub struct MatrixArgs {
     /// Number of runs for each combination of system, faults and workload; each run has a different seed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub seeds: u32,
-    /// Lowest seed; each further run of a combination uses the next higher seed [default: a random seed, which is
-    /// printed]
+    /// Seed from which the seeds of all runs are derived [default: a random seed, which is printed]
     #[arg(long)]
     pub seed: Option<u64>,
     /// Environment of all runs [default: local]

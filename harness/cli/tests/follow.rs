@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 
 /// Arguments that run a Raft implementation with a planted bug. The Raft members grant votes without comparing logs,
 /// so committed entries can be lost.
-const MUTANT: &str = "run --env sim --mutant ignore-log --time-limit 60s --seed 0";
+const MUTANT: &str = "run --env sim --mutant ignore-log --time-limit 60s --seed 9";
 
 /// Returns the lines of the latest history, and the number of lines up to the first violation.
 fn recorded(bench: &Bench) -> (Vec<String>, usize) {

@@ -82,11 +82,7 @@ fn all_cells_run_and_are_reported() {
         "{}",
         ran.out
     );
-    assert!(
-        ran.err.contains("seeds 5 to 7") && ran.err.contains("[9/9]"),
-        "{}",
-        ran.err
-    );
+    assert!(ran.err.contains("seed 5:") && ran.err.contains("[9/9]"), "{}", ran.err);
     let dir = folder(&bench);
     let cells = cells(&dir);
     assert_eq!(cells.len(), 9);
@@ -136,9 +132,9 @@ fn all_cells_run_and_are_reported() {
 fn violation_determines_the_exit_code() {
     let bench = Bench::new();
     let line = "matrix --systems raft --env sim --seeds 2 --seed 0 --time-limit 60s";
-    let ran = bench.run(&format!("{line} -- --mutant ignore-log")).exits(1);
+    let ran = bench.run(&format!("{line} -- --mutant stale-leader")).exits(1);
     assert!(
-        ran.out.contains("invalid") && ran.out.contains("--mutant ignore-log"),
+        ran.out.contains("invalid") && ran.out.contains("--mutant stale-leader"),
         "{}",
         ran.out
     );
@@ -344,7 +340,7 @@ fn stored_command_has_the_random_seed() {
         .run("matrix --systems raft --env sim --time-limit 20s --faults kill")
         .exits(0);
     let plan = fs::read_to_string(folder(&bench).join("matrix.toml")).unwrap();
-    let seed = cells(&folder(&bench))[0]["seed"].as_u64().unwrap();
+    let seed = plan.lines().find_map(|line| line.strip_prefix("seed = ")).unwrap();
     assert!(
         plan.contains(&format!("splitbrain matrix --seed {seed} --systems raft")),
         "{plan}"

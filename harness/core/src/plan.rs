@@ -193,8 +193,7 @@ impl Workload {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Faults {
-    /// Kinds of random faults. All kinds in the list are equally likely. If the list is empty, the run has no random
-    /// faults.
+    /// Kinds of random faults. Each kind occurs once per round. If the list is empty, the run has no random faults.
     pub kinds: Vec<FaultKind>,
     /// Mean time between injections.
     #[serde(with = "time::text")]

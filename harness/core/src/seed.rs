@@ -23,6 +23,11 @@ pub fn rng_for_label(seed: u64, label: &str) -> Rng {
     ChaCha8Rng::from_seed(key)
 }
 
+/// Derives a seed with at most 10 digits from a seed and a label.
+pub fn derive_seed(seed: u64, label: &str) -> u64 {
+    rand_chacha::rand_core::Rng::next_u32(&mut rng_for_label(seed, label)).into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -46,6 +46,12 @@ impl Fault for Disk {
         *self = draw_disk(streams.get(Streams::DETAILS));
     }
 
+    fn ensure_effect(&mut self) {
+        if let Disk::Unhealthy(_) = self {
+            *self = Disk::PowerCut(UnsyncedWrites::Lost);
+        }
+    }
+
     fn plan_keys(&self, script: &ScheduledFault) -> Vec<(&'static str, bool)> {
         vec![("disk", script.disk.is_some()), ("unsynced", script.unsynced.is_some())]
     }

@@ -28,6 +28,9 @@ pub(crate) trait Fault {
 
     fn randomize(&mut self, _: &mut Streams) {}
 
+    /// Selects parameters that affect every program. This method is called if earlier faults had no effect.
+    fn ensure_effect(&mut self) {}
+
     /// Returns the plan keys that only this kind of fault supports. The second value is `true` if the scripted fault
     /// contains the key.
     fn plan_keys(&self, _: &ScheduledFault) -> Vec<(&'static str, bool)> {

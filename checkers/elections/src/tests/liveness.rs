@@ -224,19 +224,13 @@ fn planned_kinds_that_took_no_effect_are_named() {
     header.plan.faults.kinds = vec![FaultKind::Pause, FaultKind::Kill, FaultKind::Partition];
     let text = "10 n1 elected 1/1; 20..30 fault 1 pause n1; 40..41 heal 1; 50 phase end";
     let v = verdict(&header, "coverage", text);
-    assert_eq!(v.validity, Validity::Valid);
-    assert_eq!(
-        v.summary,
-        "1 election, 1 fault (pause); planned faults without effect: partition, kill"
-    );
+    assert_eq!(v.validity, Validity::Unknown);
+    assert!(v.summary.starts_with("no partition or kill fault took effect"), "{v:?}");
     let script = r#"{"at":"1s","lasting":"1s","fault":"packet"}"#;
     header.plan.faults.kinds.clear();
     header.plan.script = vec![serde_json::from_str(script).unwrap()];
     let v = verdict(&header, "coverage", text);
-    assert_eq!(
-        v.summary,
-        "1 election, 1 fault (pause); planned faults without effect: packet"
-    );
+    assert!(v.summary.starts_with("no packet fault took effect"), "{v:?}");
 }
 
 #[test]
@@ -267,5 +261,22 @@ fn too_little_was_seen() {
     check(
         &format!("{base}; 31 n2 garbage x; 32 n3 garbage y"),
         "(2 times), for example: n2: x",
+    );
+}
+
+#[test]
+fn long_fault_on_the_leader_must_cause_an_election() {
+    let long = "10 n1 elected 1/1; 20..30 fault 1 pause n1; 2000..2001 heal 1; 3000 phase end";
+    unknown("coverage", long, "no election followed");
+    valid("coverage", &format!("{long}; 900 n2 elected 2/1"));
+    valid("coverage", &long.replace("2000..2001", "500..501"));
+}
+
+#[test]
+fn fault_on_a_crashed_host_has_no_effect() {
+    let text = "10 n1 elected 1/1; 15 n2 crashed oops; 20..30 fault 1 pause n2; 40..41 heal 1; 50 phase end";
+    assert_eq!(
+        verdict(&faulty(), "coverage", text).summary,
+        "no planned fault took effect"
     );
 }

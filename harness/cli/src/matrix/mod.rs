@@ -57,10 +57,10 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
     let pending: Vec<_> = plan.cells.iter().filter(|cell| records.is_pending(cell)).collect();
     let progress = Progress::new(args.json, plan.cells.len(), plan.cells.len() - pending.len());
     progress.print(&format!(
-        "matrix of {cells} runs ({pending} not finished yet), {seeds}: {dir}",
+        "matrix of {cells} runs ({pending} not finished yet), seed {seed}: {dir}",
         cells = plan.cells.len(),
         pending = pending.len(),
-        seeds = plan.seeds(),
+        seed = plan.seed,
         dir = dir.path.display()
     ));
     let cancellation = Arc::new(Cancellation::new()?);

@@ -26,6 +26,9 @@ const MAX_PROBLEMS: usize = 12;
 pub struct MatrixPlan {
     /// Command that created the matrix.
     pub command: String,
+    /// Seed from which the seeds of all runs are derived.
+    #[serde(default)]
+    pub seed: u64,
     /// Folder in which the user started the matrix. Paths in the command lines of the runs are relative to this
     /// folder.
     #[serde(rename = "folder")]
@@ -108,16 +111,6 @@ impl MatrixPlan {
     pub fn to_toml(&self) -> String {
         toml::to_string(self).expect("serialization to TOML cannot fail")
     }
-
-    /// Formats the range of seeds as text, for example `seeds 5 to 7`.
-    pub fn seeds(&self) -> String {
-        let seeds = self.cells.iter().map(|cell| cell.seed);
-        match (seeds.clone().min(), seeds.max()) {
-            (Some(first), Some(last)) if first < last => format!("seeds {first} to {last}"),
-            (Some(first), _) => format!("seed {first}"),
-            (None, _) => "no seeds".to_string(),
-        }
-    }
 }
 
 impl PlannedCell {
@@ -131,7 +124,7 @@ impl PlannedCell {
     }
 }
 
-/// Creates and checks the plan of a matrix. `seed` is the lowest seed of the matrix.
+/// Creates and checks the plan of a matrix. The seeds of all runs are derived from `seed`.
 pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> {
     let systems = systems(args)?;
     check_options(args, &systems)?;
@@ -181,6 +174,7 @@ pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> 
     }
     Ok(MatrixPlan {
         command: command(args, seed),
+        seed,
         working_dir: std::env::current_dir()
             .map_err(|e| Failure::harness_error(format!("failed to find the current folder: {e}")))?,
         jobs: args.jobs,
@@ -218,8 +212,9 @@ struct Template {
 impl Template {
     fn with_seed(&self, seed: u64) -> PlannedCell {
         let mut cell = self.cell.clone();
-        cell.seed = seed;
-        cell.args[self.seed_at] = seed.to_string();
+        // Each cell has its own seed, so that the cells have different fault schedules.
+        cell.seed = splitbrain_core::seed::derive_seed(seed, &cell.id);
+        cell.args[self.seed_at] = cell.seed.to_string();
         cell.id = format!("{}-s{seed}", cell.id);
         cell
     }
