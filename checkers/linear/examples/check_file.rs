@@ -24,7 +24,8 @@ fn main() -> Result<(), Box<dyn Error>> {
                 let (source, operation) = history.describe_call(partition, call);
                 println!(
                     "  line {}, process {}: {operation}",
-                    source.invocation_line, source.process
+                    source.invocation_line,
+                    history.process(source)
                 );
             }
         }

@@ -83,36 +83,87 @@ fn edn_values() {
         ("+7", "7"),
         ("7N", "7"),
         ("9223372036854775807", "9223372036854775807"),
-        ("9223372036854775808N", "\"9223372036854775808N\""),
-        ("1/2", "\"1/2\""),
-        ("1.5e-3M", "\"1.5e-3M\""),
-        ("0x1f", "\"0x1f\""),
-        ("010", "\"010\""),
-        (":a/b-c", "\"a/b-c\""),
-        ("sym.bol$1", "\"sym.bol$1\""),
-        ("-", "\"-\""),
-        ("\\a", "\"a\""),
-        ("\\newline", r#""\n""#),
-        ("\\(", "\"(\""),
-        ("\\u00e9", "\"é\""),
+        ("9223372036854775808", "9223372036854775808N"),
+        ("1.5e-3M", "0.0015M"),
+        ("0x1f", "31"),
+        ("010", "8"),
+        ("\\u00e9", "\\é"),
         (r#""a\"b\\c\n\u00e9\t\101""#, r#""a\"b\\c\né\tA""#),
         (r#""\ud83e\udd80""#, "\"🦀\""),
         ("\"two\nlines\"", r#""two\nlines""#),
-        ("#\"a\\\"b\"", r#""a\\\"b""#),
-        ("##Inf", "\"##Inf\""),
-        ("[]", "[]"),
-        ("[1 [2 (3)] #{4}]", "[1 [2 [3]] [4]]"),
-        ("{:a 1, [2] nil}", "[[\"a\" 1] [[2] nil]]"),
-        ("#inst \"2026-01-01\"", "\"2026-01-01\""),
-        (
-            "#object[java.lang.Thread 0x1f \"Thread[#1]\"]",
-            "[\"java.lang.Thread\" \"0x1f\" \"Thread[#1]\"]",
-        ),
+        ("[1 [2 (3)] #{5 4}]", "[1 [2 [3]] #{4 5}]"),
         ("[1 #_ 2 3 ; four\n]", "[1 3]"),
     ] {
         let text = format!("{{:process 0 :type :ok :f :x :value {spelling}}}");
         check(Format::Edn, &text, &[&format!("1 0 ok x {expected}")]);
     }
+}
+
+#[test]
+fn edn_values_are_written_back_unchanged() {
+    let values = r#"[1.0 1/2 2.5M :a/b-c sym.bol$1 - \a \newline \( #"a\"b" ##Inf #{} {:a 1, [2] nil} #inst "2026"]"#;
+    check(
+        Format::Edn,
+        &format!("{{:process 0 :type :ok :f :x :value {values}}}"),
+        &[&format!("1 0 ok x {values}")],
+    );
+}
+
+/// Asserts that two values are equal if and only if they are in the same group. `|` separates the values of a group.
+fn check_equality(format: Format, event: &str, groups: &[&str]) {
+    let parse = |text| {
+        read(format, event.replace("VALUE", text).as_bytes())
+            .unwrap()
+            .0
+            .remove(0)
+            .value
+    };
+    let values: Vec<_> = groups
+        .iter()
+        .flat_map(|group| group.split('|').map(move |text| (group, parse(text))))
+        .collect();
+    for (group, a) in &values {
+        for (other, b) in &values {
+            assert_eq!(a == b, group == other, "{a} and {b}");
+        }
+    }
+}
+
+#[test]
+fn values_are_equal_as_in_their_format() {
+    let edn = [
+        "16|0x10|020|2r10000|16N|32/2|+16",
+        "16.0|1.6e1|16.",
+        "16M|16.00M",
+        "\"16\"",
+        "-1/2|-2/4",
+        "-0.5",
+        "0.0|-0.0",
+        ":a",
+        "a",
+        "\"a\"",
+        "\\a",
+        "[1 2]|(1 2)",
+        "#{1 2}|#{2 1}",
+        "[[1 2]]",
+        "{1 2}",
+        "{:a #{1 2} :b 1}|{:b 1 :a #{2 1}}",
+    ];
+    check_equality(Format::Edn, "{:process 0 :type :ok :f :x :value VALUE}", &edn);
+    let json = [
+        "1|1.0|10e-1",
+        "0.5|5e-1|0.50",
+        "\"0.5\"",
+        "1e30|10E+29",
+        "9007199254740993.0",
+        "9007199254740992",
+        r#"{"a":1,"b":2}|{"b":2.0,"a":1}"#,
+    ];
+    check_equality(
+        Format::JsonLines,
+        r#"{"process":0,"type":"ok","f":"x","value":VALUE}"#,
+        &json,
+    );
 }
 
 #[test]
@@ -122,7 +173,7 @@ fn edn_fields() {
         r#"{:index 3 :process 1 :type :info :f :append :key "7" :value "x" :error [:late "n1"] :time 12 :x #{1}}
 {"process" :nemesis, "type" "info", "f" nil, "error" nil, 7 8}"#,
         &[
-            r#"1 1 info append "x" key="7" error=["late" "n1"]"#,
+            r#"1 1 info append "x" key="7" error=[:late "n1"]"#,
             "2 :nemesis info  nil",
         ],
     );
@@ -266,7 +317,7 @@ fn json_lines_with_keys_in_any_order() {
 {"process":-1,"type":"ok","f":"read","error":"","key":null}"#,
         &[
             "2 0 invoke cas [1 nil true \"é🦀/\"] key=7",
-            r#"3 :x info x [["a" ["1.50" "-0.0e+1" "18446744073709551616"]]] error={"why": 1}"#,
+            r#"3 :x info x {"a" [1.5 0 18446744073709551616]} error={"why": 1}"#,
             "5 -1 ok read nil error=",
         ],
     );
@@ -335,6 +386,8 @@ fn formats_are_detected_from_the_first_bytes() {
         (r#"{"process":0,"#, Some(Format::JsonLines)),
         (" {\n\"f\":", Some(Format::JsonLines)),
         ("{:process 0", Some(Format::Edn)),
+        (r#"{"process" 0"#, Some(Format::Edn)),
+        (r#"{"type" :ok"#, Some(Format::Edn)),
         ("[{:process 0", Some(Format::Edn)),
         ("(\n;x\n{:process", Some(Format::Edn)),
         ("; a comment", Some(Format::Edn)),

@@ -6,7 +6,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::{Environment, Name, Nanos};
-use splitbrain_linear::formats::{Format, OutputFormat};
+use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
 use std::path::PathBuf;
 
@@ -345,6 +345,15 @@ pub struct CheckArgs {
     /// Ignore operations that the model does not support; without this flag, such operations are an error
     #[arg(long, requires = "model")]
     pub skip_others: bool,
+    /// Ignore reads that return nil, as Knossos does; without this flag, nil is the initial value
+    #[arg(long, requires = "model")]
+    pub ignore_nil_reads: bool,
+    /// Take the order of events from: index, time or line [default: line; indexes and times must agree with it]
+    #[arg(long, value_name = "FIELD", requires = "model")]
+    pub order_by: Option<OrderBy>,
+    /// Time limit for the explanation of a violation; more time can give a smaller set of conflicting operations
+    #[arg(long, value_name = "TIME", default_value = "1s", requires = "model")]
+    pub explain: Nanos,
     /// Number of permits in the model `semaphore`
     #[arg(long, default_value_t = 2, requires = "model")]
     pub permits: u32,
@@ -354,14 +363,14 @@ pub struct CheckArgs {
     /// Print a linearization, which is a valid sequential order of the operations
     #[arg(long, requires = "model")]
     pub order: bool,
-    /// Number of threads; each thread checks one key at a time [default: number of processors]
+    /// Number of threads; each thread checks one file or key at a time [default: number of processors]
     #[arg(long, value_name = "N", requires = "model", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
     /// Time limit for each file; if the check takes longer, the verdict is unknown
     #[arg(long, value_name = "TIME", default_value = "60s", requires = "model")]
     pub timeout: Nanos,
-    /// Memory limit for each key in MB; if the check needs more, the verdict is unknown
-    #[arg(long, value_name = "MB", default_value_t = 1024, requires = "model")]
+    /// Memory limit in MB; a larger history is refused, and a check of one key that needs more is unknown
+    #[arg(long, value_name = "MB", default_value_t = 1024)]
     pub memory: u32,
     /// Print the verdicts as one JSON object
     #[arg(long)]
@@ -378,6 +387,9 @@ pub struct ConvertArgs {
     /// Input format: auto, splitbrain, edn, jepsen-log or jsonl
     #[arg(long, default_value = "auto", value_parser = format_choice)]
     pub format: FormatChoice,
+    /// Take the order of events from: index, time or line [default: line; indexes and times must agree with it]
+    #[arg(long, value_name = "FIELD")]
+    pub order_by: Option<OrderBy>,
     /// Output file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,

@@ -1,24 +1,25 @@
 //! Implements `check --model` and `convert`, which read histories of other tools.
 //!
-//! Operations on different keys are checked in parallel. If a check exceeds its time limit or its memory limit, the
-//! verdict is unknown.
+//! Several files, or the keys of a single file, are checked in parallel. If a check exceeds its time limit or its
+//! memory limit, the verdict is unknown.
+mod input;
+
 use crate::args::{CheckArgs, ConvertArgs, FormatChoice};
-use crate::exit::Failure;
+use crate::exit::{self, Failure};
 use crate::output::{print, print_json};
+use input::{Reader, malformed};
 use serde_json::{Value as Json, json};
 use splitbrain_core::Validity;
-use splitbrain_elections::native_format;
 use splitbrain_linear::Limits;
-use splitbrain_linear::formats::{self, OpEvent, Writer};
+use splitbrain_linear::formats::{Process, Writer};
 use splitbrain_linear::models::Verdict;
 use splitbrain_linear::models::{self, Explanation, History, HistoryBuilder, ModelKind, Options, PartitionVerdict};
 use splitbrain_report::text::show_hidden_chars;
-use splitbrain_runner::run_store::{self, OpenError};
+use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead, BufWriter, Read, Write};
+use std::io::{BufWriter, IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -26,8 +27,6 @@ use std::time::{Duration, Instant};
 const MIN_PARALLEL_CALLS: usize = 20_000;
 /// Maximum number of operations in a printed list.
 const MAX_LISTED: usize = 20;
-/// Time limit for finding an explanation of a violation.
-const EXPLANATION_TIME: Duration = Duration::from_secs(10);
 
 struct Checked {
     format: &'static str,
@@ -40,21 +39,90 @@ struct Checked {
 
 /// Runs `splitbrain check --model`.
 pub fn check_with_model(args: &CheckArgs, kind: ModelKind) -> Result<ExitCode, Failure> {
-    let mut worst = Validity::Valid;
-    let mut files = Vec::new();
-    for path in &args.paths {
+    let (mut results, mut files, mut has_error, mut printed) = (Vec::new(), Vec::new(), false, Ok(()));
+    let check = |n: usize| {
+        let path = &args.paths[n];
         let checked = check_file(args, kind, path)?;
-        worst = worst.max(validity(checked.verdict.validity));
-        match args.json {
-            true => files.push(to_json(args, kind, path, &checked)),
-            false => print(&to_text(args, path, &checked))?,
+        let result = validity(checked.verdict.validity);
+        if args.json {
+            return Ok((result, String::new(), to_json(args, kind, path, &checked)));
         }
-    }
+        let mut text = verdict_text(path, &checked);
+        if args.paths.len() == 1 {
+            print(&std::mem::take(&mut text))?;
+            if result == Validity::Invalid && std::io::stderr().is_terminal() {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "  searching for an explanation for up to {} (--explain)",
+                    args.explain
+                );
+            }
+        }
+        Ok::<_, Failure>((result, text + &details_text(args, &checked), Json::Null))
+    };
+    in_parallel(args, args.paths.len(), check, |n, outcome| match outcome {
+        Ok((result, text, json)) => {
+            results.push(result);
+            files.push(json);
+            if printed.is_ok() {
+                printed = print(&text);
+            }
+        }
+        Err(failure) => {
+            files.push(json!({"file": args.paths[n].to_string_lossy(), "error": failure.message()}));
+            failure.print_error();
+            has_error = true;
+        }
+    });
+    printed?;
     if args.json {
-        let all = json!({"validity": worst, "files": files});
-        print_json(&all)?;
+        let worst = results
+            .iter()
+            .copied()
+            .chain(has_error.then_some(Validity::Unknown))
+            .max();
+        print_json(&json!({"validity": worst, "files": files}))?;
     }
-    Ok(ExitCode::from(args.fail_on.exit_code(&[worst])))
+    Ok(ExitCode::from(if has_error {
+        exit::USAGE_ERROR
+    } else {
+        args.fail_on.exit_code(&results)
+    }))
+}
+
+/// Calls `work` for the numbers below `count` in several threads, and passes the results to `consume` in order.
+fn in_parallel<T: Send>(
+    args: &CheckArgs,
+    count: usize,
+    work: impl Fn(usize) -> T + Sync,
+    mut consume: impl FnMut(usize, T),
+) {
+    let processors = || std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = if count > 1 {
+        args.jobs.map_or_else(processors, usize::from).min(count)
+    } else {
+        0
+    };
+    let (next, mut consumed) = (AtomicUsize::new(0), 0);
+    std::thread::scope(|scope| {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        for sender in vec![sender; threads] {
+            let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|n| *n < count);
+            let mut results = numbers.map(|n| (n, work(n)));
+            let _ = std::thread::Builder::new()
+                .spawn_scoped(scope, move || results.try_for_each(|result| sender.send(result)));
+        }
+        let mut waiting = BTreeMap::new();
+        for (n, result) in receiver {
+            waiting.insert(n, result);
+            while let Some(result) = waiting.remove(&consumed) {
+                consume(consumed, result);
+                consumed += 1;
+            }
+        }
+    });
+    // If no thread was started, this thread does the work.
+    (consumed..count).for_each(|n| consume(n, work(n)));
 }
 
 fn validity(validity: models::Validity) -> Validity {
@@ -65,82 +133,14 @@ fn validity(validity: models::Validity) -> Validity {
     }
 }
 
-enum Reader {
-    Native(Box<native_format::Reader<Box<dyn BufRead>>>),
-    Foreign(formats::Reader<Box<dyn BufRead>>, formats::Format),
-}
-
-impl Reader {
-    fn open(path: &Path, choice: FormatChoice) -> Result<Reader, Failure> {
-        let usage = |e: OpenError| match e {
-            OpenError::Missing(why) | OpenError::InvalidHistory(why) => Failure::usage_error(why),
-        };
-        let file = match path.is_dir() {
-            true => run_store::history_file(path).map_err(usage)?,
-            false => path.to_path_buf(),
-        };
-        let mut input: Box<dyn BufRead> = run_store::open_decompressed(&file).map_err(usage)?;
-        let mut choice = choice;
-        if choice == FormatChoice::Auto {
-            let failed = |e| Failure::usage_error(format!("failed to read {file}: {e}", file = file.display()));
-            let mut start = Vec::new();
-            input.by_ref().take(4096).read_to_end(&mut start).map_err(failed)?;
-            choice = match native_format::is_native_history(&start) {
-                true => FormatChoice::Native,
-                false => formats::detect_format(&start).map_or(FormatChoice::Auto, FormatChoice::Foreign),
-            };
-            input = Box::new(std::io::Cursor::new(start).chain(input));
-        }
-        match choice {
-            FormatChoice::Native => match native_format::Reader::new(input) {
-                Ok(reader) => Ok(Reader::Native(Box::new(reader))),
-                Err(e) => Err(malformed(path, &e.to_string())),
-            },
-            FormatChoice::Foreign(format) => Ok(Reader::Foreign(formats::Reader::new(input, format), format)),
-            FormatChoice::Auto => Err(Failure::usage_error(format!(
-                "unknown format of {file}: set --format to splitbrain, edn, jepsen-log or jsonl",
-                file = file.display()
-            ))),
-        }
-    }
-
-    fn format(&self) -> &'static str {
-        match self {
-            Reader::Native(_) => "splitbrain",
-            Reader::Foreign(_, format) => format.name(),
-        }
-    }
-
-    fn truncation(&self) -> Option<&'static str> {
-        match self {
-            Reader::Native(reader) => reader.truncation_reason(),
-            Reader::Foreign(reader, _) => reader.truncation_reason(),
-        }
-    }
-}
-
-impl Iterator for Reader {
-    type Item = Result<OpEvent, String>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        match self {
-            Reader::Native(reader) => reader.next().map(|event| event.map_err(|e| e.to_string())),
-            Reader::Foreign(reader, _) => reader.next().map(|event| event.map_err(|e| e.to_string())),
-        }
-    }
-}
-
-fn malformed(path: &Path, reason: &str) -> Failure {
-    Failure::usage_error(format!("{}: {}", path.display(), show_hidden_chars(reason)))
-}
-
 fn check_file(args: &CheckArgs, kind: ModelKind, path: &Path) -> Result<Checked, Failure> {
-    let mut reader = Reader::open(path, args.format)?;
+    let mut reader = Reader::open(path, args.format, args.order_by, u64::from(args.memory) << 20)?;
     let options = Options {
         failed_cas: args.failed_cas,
         permits: args.permits,
         max_reentrancy: args.depth,
         values_have_keys: args.keyed,
+        ignore_nil_reads: args.ignore_nil_reads,
         // Histories of Splitbrain also contain operations that the model does not support.
         skip_unsupported_ops: args.skip_others || matches!(reader, Reader::Native(_)),
     };
@@ -172,36 +172,35 @@ fn limits<'a>(args: &CheckArgs, stop: &'a dyn Fn() -> bool) -> Limits<'a> {
 
 fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<PartitionVerdict> {
     let timeout = Duration::from_nanos(args.timeout.0);
-    let check = |partition| history.check_partition(partition, &limits(args, &|| start.elapsed() > timeout));
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let calls: usize = (0..history.partition_count())
-        .map(|partition| history.call_count(partition))
-        .sum();
-    let useful = if calls < MIN_PARALLEL_CALLS { 1 } else { processors };
-    let threads = args.jobs.map_or(useful, usize::from).min(history.partition_count());
-    if threads <= 1 {
-        return (0..history.partition_count()).map(check).collect();
-    }
-    let next = AtomicUsize::new(0);
-    let verdicts = Mutex::new(Vec::new());
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                loop {
-                    let partition = next.fetch_add(1, Ordering::Relaxed);
-                    if partition >= history.partition_count() {
-                        return;
-                    }
-                    let verdict = check(partition);
-                    let mut verdicts = verdicts.lock().expect("no thread panics while it holds the lock");
-                    verdicts.push((partition, verdict));
-                }
-            });
+    let first_invalid = AtomicUsize::new(usize::MAX);
+    let check = |partition| {
+        // After a violation, later keys cannot change the verdict.
+        let stop = || first_invalid.load(Ordering::Relaxed) < partition || start.elapsed() > timeout;
+        let verdict = history.check_partition(partition, &limits(args, &stop));
+        if verdict.validity == models::Validity::Invalid {
+            first_invalid.fetch_min(partition, Ordering::Relaxed);
         }
-    });
-    let mut verdicts = verdicts.into_inner().expect("no thread panics while it holds the lock");
-    verdicts.sort_by_key(|(partition, _)| *partition);
-    verdicts.into_iter().map(|(_, verdict)| verdict).collect()
+        verdict
+    };
+    let partitions = 0..history.partition_count();
+    let calls: usize = partitions.clone().map(|partition| history.call_count(partition)).sum();
+    if args.paths.len() > 1 || calls < MIN_PARALLEL_CALLS && args.jobs.is_none() {
+        return partitions.map(check).collect();
+    }
+    let mut verdicts = Vec::new();
+    in_parallel(args, partitions.end, check, |_, verdict| verdicts.push(verdict));
+    verdicts
+}
+
+/// Searches for a valid order of each key until the time limit of the file is reached.
+fn valid_orders(args: &CheckArgs, checked: &Checked) -> Vec<Option<Vec<u32>>> {
+    let start = Instant::now();
+    let stop = || checked.time + start.elapsed() > args.timeout.into();
+    let order = |(n, verdict): (usize, &PartitionVerdict)| {
+        (verdict.validity != models::Validity::Invalid && !stop())
+            .then(|| checked.history.find_valid_order(n, &limits(args, &stop)))?
+    };
+    checked.partitions.iter().enumerate().map(order).collect()
 }
 
 /// If several keys have violations, only the first violation is explained.
@@ -209,7 +208,7 @@ fn explanation(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanatio
     let is_invalid = |p: &PartitionVerdict| p.validity == models::Validity::Invalid;
     let partition = checked.partitions.iter().position(is_invalid)?;
     let start = Instant::now();
-    let timeout = Duration::from_nanos(args.timeout.0).min(EXPLANATION_TIME);
+    let timeout = Duration::from(args.explain);
     let stop = || start.elapsed() > timeout;
     Some((
         partition,
@@ -217,7 +216,7 @@ fn explanation(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanatio
     ))
 }
 
-fn to_text(args: &CheckArgs, path: &Path, checked: &Checked) -> String {
+fn verdict_text(path: &Path, checked: &Checked) -> String {
     let Verdict {
         validity,
         algorithm,
@@ -226,7 +225,7 @@ fn to_text(args: &CheckArgs, path: &Path, checked: &Checked) -> String {
     } = &checked.verdict;
     let mut text = format!(
         "{}: {}: {} ({algorithm}, {:.1} ms)\n",
-        path.display(),
+        show_hidden_chars(&path.to_string_lossy()),
         format!("{validity:?}").to_lowercase(),
         show_hidden_chars(summary),
         checked.time.as_secs_f64() * 1e3
@@ -234,17 +233,30 @@ fn to_text(args: &CheckArgs, path: &Path, checked: &Checked) -> String {
     if let Some(reason) = checked.truncation {
         text += &format!("  the file is truncated: {reason}\n");
     }
+    if let ignored @ 1.. = checked.history.ignored_events {
+        text += &format!("  ignored events of the nemesis and of processes without an invocation: {ignored}\n");
+    }
+    text
+}
+
+fn details_text(args: &CheckArgs, checked: &Checked) -> String {
+    let mut text = String::new();
     if let Some((partition, explanation)) = explanation(args, checked) {
         text += &explanation_text(&checked.history, partition, &explanation);
+    } else if checked.verdict.validity == models::Validity::Invalid {
+        text += "  no explanation was found within the limits: increase --explain or --memory\n";
     }
     if args.order {
-        for partition in 0..checked.history.partition_count() {
-            text += &match checked.history.find_valid_order(partition, &limits(args, &|| false)) {
+        for (partition, order) in valid_orders(args, checked).into_iter().enumerate() {
+            text += &match order {
                 Some(order) => order
                     .iter()
                     .map(|call| format!("  {}\n", describe(&checked.history, partition, *call)))
                     .collect(),
-                None => "  no valid order\n".to_string(),
+                None if checked.partitions[partition].validity == models::Validity::Invalid => {
+                    "  no valid order\n".to_string()
+                }
+                None => "  no valid order was found within the limits\n".to_string(),
             };
         }
     }
@@ -295,7 +307,7 @@ fn describe(history: &History, partition: usize, call: u32) -> String {
     };
     format!(
         "process {process}: {operation} (invoked in line {line}, {completion})",
-        process = source.process,
+        process = show_hidden_chars(&history.process(source).to_string()),
         operation = show_hidden_chars(&operation),
         line = source.invocation_line
     )
@@ -304,7 +316,11 @@ fn describe(history: &History, partition: usize, call: u32) -> String {
 fn to_json(args: &CheckArgs, kind: ModelKind, path: &Path, checked: &Checked) -> Json {
     let call = |partition: usize, call: u32| {
         let (source, operation) = checked.history.describe_call(partition, call);
-        json!({"process": source.process, "asked": source.invocation_line, "answered": source.completion_line,
+        let process = match checked.history.process(source) {
+            Process::Client(number) => json!(number),
+            Process::Other(name) => json!(name),
+        };
+        json!({"process": process, "asked": source.invocation_line, "answered": source.completion_line,
                "what": operation})
     };
     let explanation = explanation(args, checked).map(|(partition, e)| {
@@ -315,11 +331,14 @@ fn to_json(args: &CheckArgs, kind: ModelKind, path: &Path, checked: &Checked) ->
                "next": next.collect::<Vec<_>>(), "at": call(partition, e.violating_call)})
     });
     let orders = args.order.then(|| {
-        let order = |partition| {
-            let order = checked.history.find_valid_order(partition, &limits(args, &|| false))?;
-            Some(order.iter().map(|n| call(partition, *n)).collect::<Vec<_>>())
+        let order = |(partition, order): (usize, Option<Vec<u32>>)| {
+            Some(order?.iter().map(|n| call(partition, *n)).collect::<Vec<_>>())
         };
-        (0..checked.history.partition_count()).map(order).collect::<Vec<_>>()
+        valid_orders(args, checked)
+            .into_iter()
+            .enumerate()
+            .map(order)
+            .collect::<Vec<_>>()
     });
     let Verdict {
         algorithm,
@@ -328,15 +347,30 @@ fn to_json(args: &CheckArgs, kind: ModelKind, path: &Path, checked: &Checked) ->
         pending_call_count: pending,
         ..
     } = &checked.verdict;
-    json!({"file": path, "format": checked.format, "model": kind.name(), "validity": validity(checked.verdict.validity),
+    json!({"file": path.to_string_lossy(), "format": checked.format, "model": kind.name(),
+        "ignored": checked.history.ignored_events, "validity": validity(checked.verdict.validity),
            "by": algorithm, "summary": summary, "operations": completed + pending, "unanswered": pending,
            "keys": checked.partitions.len(), "cut_off": checked.truncation,
            "milliseconds": checked.time.as_secs_f64() * 1e3, "explanation": explanation, "orders": orders})
 }
 
+/// Returns an error if `path` is a history of another tool, which can be checked only with a model.
+pub fn refuse_without_model(path: &Path) -> Result<(), Failure> {
+    match Reader::open(path, FormatChoice::Auto, None, u64::MAX) {
+        Ok(Reader::Foreign(mut reader, format)) => match reader.next() {
+            Some(Ok(_)) => Err(malformed(
+                path,
+                &format!("a history in the format {format} needs --model, see `splitbrain list models`"),
+            )),
+            _ => Ok(()),
+        },
+        _ => Ok(()),
+    }
+}
+
 /// Runs `splitbrain convert`.
 pub fn convert(args: &ConvertArgs) -> Result<ExitCode, Failure> {
-    let reader = Reader::open(&args.path, args.format)?;
+    let reader = Reader::open(&args.path, args.format, args.order_by, u64::MAX)?;
     let target = args.output.as_deref();
     let name = target.map_or("standard output".to_string(), |path| path.display().to_string());
     let failed = |e: std::io::Error| Failure::harness_error(format!("failed to write {name}: {e}"));

@@ -109,13 +109,14 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
     }
     let mut results = Vec::new();
     let mut outcomes = Vec::new();
+    let mut error_code = None;
     for path in &args.paths {
-        let (history, verdicts) = if args.follow {
-            follow_run(path)?
-        } else {
-            let history = load_history(path)?;
-            let verdicts = judge(&history);
-            (history, verdicts)
+        let (history, verdicts) = match read_and_judge(args, path) {
+            Ok(judged) => judged,
+            Err(failure) => {
+                error_code = Some(failure.print_error());
+                continue;
+            }
         };
         let outcome = Outcome::new(&history, &verdicts, run_folder(path).as_deref());
         results.extend(verdicts.iter().map(|verdict| verdict.validity));
@@ -130,10 +131,23 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
     }
     match outcomes.as_slice() {
         [] => {}
-        [one] => print_json(one)?,
+        [one] if args.paths.len() == 1 => print_json(one)?,
         all => print_json(&all)?,
     }
-    Ok(ExitCode::from(args.fail_on.exit_code(&results)))
+    Ok(error_code.unwrap_or(ExitCode::from(args.fail_on.exit_code(&results))))
+}
+
+fn read_and_judge(args: &CheckArgs, path: &Path) -> Result<(History, Vec<Verdict>), Failure> {
+    if args.follow {
+        return follow_run(path);
+    }
+    let history = run_store::read_history_within(path, u64::from(args.memory) << 20);
+    if history.is_err() && (path.is_file() || path.is_dir()) {
+        foreign::refuse_without_model(path)?;
+    }
+    let history = history?;
+    let verdicts = judge(&history);
+    Ok((history, verdicts))
 }
 
 /// Runs `splitbrain report`.

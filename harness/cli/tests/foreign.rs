@@ -156,3 +156,91 @@ fn the_verdict_is_unknown_after_a_timeout() {
     let text = bench.run("check sums.jsonl --model counter --timeout 1ms").exits(3).out;
     assert!(text.contains("timeout"), "{text}");
 }
+
+const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../checkers/samples/cases");
+
+#[test]
+fn sample_cases_have_the_expected_exit_codes() {
+    let bench = Bench::new();
+    for row in std::fs::read_to_string(format!("{CASES}/expected.tsv"))
+        .unwrap()
+        .lines()
+        .skip(1)
+    {
+        let [file, arguments, codes] = row.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
+        let ran = bench.run(&format!("check {CASES}/{file} {arguments}"));
+        assert!(
+            codes.contains(&ran.code.unwrap().to_string()),
+            "{row}: {}{}",
+            ran.out,
+            ran.err
+        );
+    }
+    let check = |line: &str| bench.run(&format!("check --model register {CASES}/{line}"));
+    check("nil1.edn --ignore-nil-reads").exits(0);
+    check("shuf.edn --order-by time").exits(0);
+    assert!(check("shuf.edn").err.contains("line 3: index 0 follows index 3"));
+    assert!(check("dbl.edn").err.contains("line 2: process 0"));
+    assert!(check("p1.edn").out.contains("process c1: read 2"));
+}
+
+#[test]
+fn bad_files_are_named_and_the_others_are_judged() {
+    let late = "{:process 0 :type :invoke :f :read :time 9}\n{:process 0 :type :ok :f :read :time 1}";
+    let txn = "{:process 0 :type :invoke :f :txn :value [[:append 1 2]]}";
+    let bench = with(&[
+        ("a", LOG),
+        ("empty", ""),
+        ("wide", "[\0]\0"),
+        ("late", late),
+        ("txn", txn),
+        ("b", STALE),
+    ]);
+    let ran = bench.run("check a empty wide late txn b --model cas-register").exits(2);
+    assert!(
+        ran.out.starts_with("a: valid") && ran.out.contains("\nb: invalid"),
+        "{}",
+        ran.out
+    );
+    for error in [
+        "empty: the file is empty",
+        "wide: the file is UTF-16",
+        "late: line 2: time 1",
+        "list-append",
+    ] {
+        assert!(ran.err.contains(error), "{}", ran.err);
+    }
+    assert!(bench.run("check b").exits(2).err.contains("needs --model"));
+}
+
+#[test]
+fn compressed_jepsen_run_is_read_within_the_memory_limit() {
+    let bench = with(&[("history.edn", &format!("{STALE}{}", " ".repeat(2 << 20)))]);
+    let gzip = std::process::Command::new("gzip")
+        .arg(bench.dir.path().join("history.edn"))
+        .status();
+    assert!(gzip.unwrap().success());
+    bench.run("check . --model cas-register").exits(1);
+    assert!(
+        bench
+            .run("check . --model cas-register --memory 1")
+            .exits(2)
+            .err
+            .contains("increase --memory")
+    );
+}
+
+#[test]
+fn own_history_obeys_the_memory_limit() {
+    let bench = Bench::new();
+    bench.run("run --env sim --time-limit 60s --seed 1").exits(0);
+    assert!(
+        bench
+            .run("check store/raft/latest --memory 1")
+            .exits(2)
+            .err
+            .contains("increase --memory")
+    );
+}

@@ -224,8 +224,14 @@ pub fn history_file(path: &Path) -> Result<PathBuf, OpenError> {
 
 /// Reads a compressed or uncompressed history up to its last complete line.
 pub fn read_history(path: &Path) -> Result<History, OpenError> {
+    read_history_within(path, u64::MAX)
+}
+
+/// Like [`read_history`], but returns an error if the events need more than about `memory` bytes.
+pub fn read_history_within(path: &Path, memory: u64) -> Result<History, OpenError> {
     let file = history_file(path)?;
-    History::read(open_decompressed(&file)?)
+    // An event in memory is about twice as large as its line.
+    History::read(limit_size(open_decompressed(&file)?, memory / 2))
         .map_err(|e: ReadError| OpenError::InvalidHistory(format!("{}: {e}", file.display())))
 }
 
@@ -240,16 +246,50 @@ pub fn follow_history(path: &Path) -> Result<Box<dyn BufRead>, OpenError> {
     Ok(Box::new(BufReader::with_capacity(1 << 16, recorded)))
 }
 
-/// Opens a text file. If the file is compressed with zstd, the reader decompresses it.
+/// Opens a text file. If the file is compressed with zstd or gzip, the reader decompresses it.
 pub fn open_decompressed(file: &Path) -> Result<Box<dyn BufRead>, OpenError> {
+    open_decompressed_within(file, u64::MAX)
+}
+
+/// Like [`open_decompressed`], but a read fails after `max_bytes` bytes were decompressed.
+pub fn open_decompressed_within(file: &Path, max_bytes: u64) -> Result<Box<dyn BufRead>, OpenError> {
     let missing = |e: std::io::Error| OpenError::Missing(format!("failed to open {file}: {e}", file = file.display()));
     let mut input = BufReader::with_capacity(1 << 16, File::open(file).map_err(missing)?);
     let start = input.fill_buf().map_err(missing)?;
+    if start.starts_with(&[0x1f, 0x8b]) {
+        return Ok(limit_size(flate2::bufread::MultiGzDecoder::new(input), max_bytes));
+    }
     if !start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) {
         return Ok(Box::new(input));
     }
     let decoder = IncompleteFrameIsEnd(zstd::Decoder::with_buffer(input).map_err(missing)?);
-    Ok(Box::new(BufReader::with_capacity(1 << 16, decoder)))
+    Ok(limit_size(decoder, max_bytes))
+}
+
+/// Returns a reader that fails if `input` has more than `max_bytes` bytes.
+pub fn limit_size(input: impl Read + 'static, max_bytes: u64) -> Box<dyn BufRead> {
+    Box::new(BufReader::with_capacity(
+        1 << 16,
+        SizeLimit {
+            input,
+            left: Some(max_bytes),
+        },
+    ))
+}
+
+struct SizeLimit<R> {
+    input: R,
+    /// `None` after the limit was exceeded, so that all later reads also fail.
+    left: Option<u64>,
+}
+
+impl<R: Read> Read for SizeLimit<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        let too_large = || std::io::Error::other("the history exceeds the memory limit: increase --memory");
+        self.left = self.left.and_then(|left| left.checked_sub(count as u64));
+        self.left.map(|_| count).ok_or_else(too_large)
+    }
 }
 
 /// Reader for a zstd file. The reader treats an incomplete last frame as the end of the file. A wrong checksum is still

@@ -6,17 +6,15 @@
 //! ```
 //!
 //! A file is one vector or list of maps, or a sequence of maps without brackets. Comments, discarded forms (`#_`),
-//! metadata (`^`) and tags (`#jepsen.history.Op`) are skipped. Keys are keywords, strings or symbols. Unknown keys are
-//! ignored.
+//! metadata (`^`) and the tags of events (`#jepsen.history.Op`) are skipped. Keys are keywords, strings or symbols.
+//! Unknown keys are ignored.
 //!
-//! `nil`, booleans and integers of at most 64 bits keep their type. A keyword, symbol or character is read as a string
-//! that contains its name. A number that is not a 64-bit integer is read as text, because a conversion to a float could
-//! make two different numbers equal. A vector, list or set is read as a list in the same order, and a map is read as a
-//! list of pairs.
+//! Values keep their types and tags, and are equal as in Clojure. For example, a list is equal to a vector with the
+//! same elements, but a keyword is not equal to a string.
 use super::bytes::{Bytes, TRUNCATED};
-use super::fields::{Field, Fields};
+use super::fields::{Field, Fields, IndexedEvent};
 use super::lines::ReadError;
-use super::{OpEvent, Value};
+use super::{Value, numbers};
 use std::io::BufRead;
 
 const MAX_DEPTH: u32 = 100;
@@ -62,7 +60,7 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    pub(super) fn next_event(&mut self) -> Result<Option<OpEvent>, ReadError> {
+    pub(super) fn next_event(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
         if self.position == Position::Start {
             self.bytes.skip_byte_order_mark()?;
         }
@@ -97,7 +95,7 @@ impl<R: BufRead> Reader<R> {
         self.position = Position::InsideBrackets(close);
     }
 
-    fn event(&mut self) -> Result<OpEvent, ReadError> {
+    fn event(&mut self) -> Result<IndexedEvent, ReadError> {
         self.skip_prefixes(0)?;
         self.bytes.start_event();
         let line = self.bytes.line();
@@ -132,7 +130,7 @@ impl<R: BufRead> Reader<R> {
             let name = self.bytes.token()?;
             return Ok(Field::named(&name[1..]));
         }
-        Ok(match self.form(1)? {
+        Ok(match self.form(1)?.into_name() {
             Value::Text(name) => Field::named(&name),
             _ => None,
         })
@@ -147,7 +145,7 @@ impl<R: BufRead> Reader<R> {
                     self.bytes.bump();
                     self.form(depth + 1)?;
                 }
-                Some(b'#') => self.tag()?,
+                Some(b'#') => _ = self.tag()?,
                 _ => return Ok(()),
             }
         }
@@ -179,9 +177,9 @@ impl<R: BufRead> Reader<R> {
             self.skip_blank(depth)?;
             return match self.bytes.require()? {
                 b'"' => self.bytes.string().map(|text| Value::Text(text.into())),
-                b'\\' => self.bytes.character().map(|c| Value::Text(c.to_string().into())),
-                b'[' => self.list(b']', depth),
-                b'(' => self.list(b')', depth),
+                b'\\' => self.bytes.character().map(character),
+                b'[' => self.list(b']', depth).map(Value::List),
+                b'(' => self.list(b')', depth).map(Value::List),
                 b'{' => self.map(depth),
                 b'^' => {
                     self.bytes.bump();
@@ -191,17 +189,16 @@ impl<R: BufRead> Reader<R> {
                 b'#' => match self.bytes.second()? {
                     Some(b'{') => {
                         self.bytes.bump();
-                        self.list(b'}', depth)
+                        self.list(b'}', depth).map(Value::from_elements)
                     }
                     Some(b'"') => {
                         self.bytes.bump();
-                        self.bytes.regex().map(|text| Value::Text(text.into()))
+                        self.bytes
+                            .regex()
+                            .map(|text| Value::Literal(format!("#\"{text}\"").into()))
                     }
-                    Some(b'#') => self.bytes.token().map(|token| Value::Text(token.into())),
-                    _ => {
-                        self.tag()?;
-                        continue;
-                    }
+                    Some(b'#') => self.bytes.token().map(|token| Value::Number(token.into())),
+                    _ => Ok(Value::Tagged(Box::new((self.tag()?.into(), self.form(depth + 1)?)))),
                 },
                 b']' | b')' | b'}' => Err(self.bytes.expected("a value")),
                 b'@' | b'`' | b'~' => Err(self.bytes.expected("data instead of code")),
@@ -210,23 +207,23 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    fn tag(&mut self) -> Result<(), ReadError> {
+    fn tag(&mut self) -> Result<&str, ReadError> {
         self.bytes.bump();
         let byte = self.bytes.require()?;
         if !byte.is_ascii_alphabetic() && byte != b':' {
             return Err(self.bytes.expected("a tag after '#'"));
         }
-        self.bytes.token().map(drop)
+        self.bytes.token()
     }
 
-    fn list(&mut self, close: u8, depth: u32) -> Result<Value, ReadError> {
+    fn list(&mut self, close: u8, depth: u32) -> Result<Vec<Value>, ReadError> {
         self.bytes.bump();
         let mut items = Vec::new();
         loop {
             self.skip_blank(depth)?;
             if self.bytes.require()? == close {
                 self.bytes.bump();
-                return Ok(Value::List(items));
+                return Ok(items);
             }
             items.push(self.form(depth + 1)?);
         }
@@ -239,7 +236,7 @@ impl<R: BufRead> Reader<R> {
             self.skip_blank(depth)?;
             if self.bytes.require()? == b'}' {
                 self.bytes.bump();
-                return Ok(Value::List(pairs));
+                return Ok(Value::from_entries(pairs));
             }
             let key = self.form(depth + 1)?;
             self.skip_blank(depth)?;
@@ -247,24 +244,23 @@ impl<R: BufRead> Reader<R> {
                 return Err(self.bytes.expected("a value after the key"));
             }
             let value = self.form(depth + 1)?;
-            pairs.push(Value::List(vec![key, value]));
+            pairs.push((key, value));
         }
     }
 
     /// Parses a keyword, symbol or number, or `nil`, `true` or `false`.
     fn atom(&mut self) -> Result<Value, ReadError> {
         let token = self.bytes.token()?;
-        let text = || Value::Text(token.into());
+
         Ok(match token {
             "nil" => Value::Nil,
             "true" => Value::Bool(true),
             "false" => Value::Bool(false),
             ":" => return Err(self.bytes.invalid("a keyword has no name")),
-            _ if token.starts_with(':') => Value::Text(token[1..].into()),
-            _ if !starts_like_number(token) => text(),
-            _ => match integer(token) {
-                Some(n) => Value::Int(n),
-                None if is_number(token) => text(),
+            _ if token.starts_with(':') => Value::Keyword(token[1..].into()),
+            _ if !starts_like_number(token) => Value::Literal(token.into()),
+            _ => match numbers::from_edn(token) {
+                Some(number) => number,
                 None => {
                     let reason = format!("invalid number '{}'", token.chars().take(40).collect::<String>());
                     return Err(self.bytes.malformed(reason));
@@ -279,33 +275,12 @@ fn starts_like_number(token: &str) -> bool {
     unsigned.starts_with(|c: char| c.is_ascii_digit())
 }
 
-fn integer(token: &str) -> Option<i64> {
-    let digits = token.strip_suffix('N').unwrap_or(token);
-    let unsigned = digits.trim_start_matches(['+', '-']);
-    // Clojure reads a number with a leading zero as octal. This parser keeps a number with a leading zero as text.
-    if unsigned.len() > 1 && unsigned.starts_with('0') {
-        return None;
-    }
-    digits.parse().ok()
-}
-
-/// Returns whether the token is a Clojure number, for example `12N`, `1/2`, `1.5e-3M`, `0x1f` or `36rZZ`.
-fn is_number(token: &str) -> bool {
-    let unsigned = token.strip_prefix(['+', '-']).unwrap_or(token);
-    let all_digits = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    let digits = |text: &str| !text.is_empty() && all_digits(text);
-    let rest = unsigned.trim_start_matches(|c: char| c.is_ascii_digit());
-    let mut chars = rest.chars();
-    match chars.next() {
-        None => true,
-        Some('/') => digits(chars.as_str()),
-        Some('x' | 'X') => unsigned.len() > 2 && chars.all(|c| c.is_ascii_hexdigit()),
-        Some('r' | 'R') => !chars.as_str().is_empty() && chars.all(|c| c.is_ascii_alphanumeric()),
-        Some(_) => {
-            let rest = rest.strip_suffix(['M', 'N']).unwrap_or(rest);
-            let (fraction, exponent) = rest.split_once(['e', 'E']).unwrap_or((rest, "0"));
-            let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-            digits(exponent) && (fraction.is_empty() || fraction.starts_with('.') && all_digits(&fraction[1..]))
-        }
-    }
+fn character(c: char) -> Value {
+    let spelling = match c {
+        '\n' => "\\newline".to_string(),
+        ' ' => "\\space".to_string(),
+        _ if c.is_control() => format!("\\u{:04x}", c as u32),
+        _ => format!("\\{c}"),
+    };
+    Value::Literal(spelling.into())
 }

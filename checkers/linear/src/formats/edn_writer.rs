@@ -2,8 +2,10 @@
 //!
 //! Names are written as keywords where possible. Strings in values remain strings. In a transaction, Elle expects a
 //! keyword at the start of each micro-operation (`:f :txn`, `[[:append x 1] [:r y nil]]`).
-use super::json_writer::string;
+use super::json_writer::{sequence, string};
 use super::{OpEvent, Process, Value};
+
+const VECTOR: [&str; 3] = ["[", " ", "]"];
 
 /// Formats a value as EDN.
 pub(super) fn text(of: &Value) -> String {
@@ -31,7 +33,7 @@ pub(super) fn event(out: &mut Vec<u8>, index: u64, event: &OpEvent) {
     }
     out.extend_from_slice(b", :value ");
     match &event.value {
-        Value::List(steps) if &*event.f == "txn" => list(out, steps, micro_operation),
+        Value::List(steps) if &*event.f == "txn" => sequence(out, VECTOR, steps, micro_operation),
         other => value(out, other),
     }
     if let Some(error) = &event.error {
@@ -56,7 +58,7 @@ fn micro_operation(out: &mut Vec<u8>, of: &Value) {
     match of {
         Value::List(parts) if matches!(parts.first(), Some(Value::Text(_))) => {
             let mut is_first = true;
-            list(out, parts, |out, part| match part {
+            sequence(out, VECTOR, parts, |out, part| match part {
                 Value::Text(name) if std::mem::take(&mut is_first) => keyword(out, name),
                 part => value(out, part),
             });
@@ -65,23 +67,24 @@ fn micro_operation(out: &mut Vec<u8>, of: &Value) {
     }
 }
 
-fn list(out: &mut Vec<u8>, all: &[Value], mut item: impl FnMut(&mut Vec<u8>, &Value)) {
-    out.push(b'[');
-    for (n, value) in all.iter().enumerate() {
-        if n > 0 {
-            out.push(b' ');
-        }
-        item(out, value);
-    }
-    out.push(b']');
-}
-
 fn value(out: &mut Vec<u8>, of: &Value) {
     match of {
         Value::Nil => out.extend_from_slice(b"nil"),
         Value::Bool(b) => out.extend_from_slice(b.to_string().as_bytes()),
         Value::Int(n) => out.extend_from_slice(n.to_string().as_bytes()),
         Value::Text(text) => string(out, text),
-        Value::List(all) => list(out, all, value),
+        Value::List(all) => sequence(out, VECTOR, all, value),
+        Value::Number(text) | Value::Literal(text) => out.extend_from_slice(text.as_bytes()),
+        Value::Keyword(name) => out.extend_from_slice(format!(":{name}").as_bytes()),
+        Value::Set(all) => sequence(out, ["#{", " ", "}"], all, value),
+        Value::Map(all) => sequence(out, ["{", ", ", "}"], all, |out, (key, item)| {
+            value(out, key);
+            out.push(b' ');
+            value(out, item);
+        }),
+        Value::Tagged(tagged) => {
+            out.extend_from_slice(format!("#{} ", tagged.0).as_bytes());
+            value(out, &tagged.1);
+        }
     }
 }

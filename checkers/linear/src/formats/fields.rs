@@ -1,6 +1,9 @@
 //! Builds an event from the fields of a map or JSON object.
 use super::{EventKind, OpEvent, Process, Value};
 
+/// An event and the value of its field `index`.
+pub(super) type IndexedEvent = (OpEvent, Option<u64>);
+
 /// Known field of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {
@@ -11,6 +14,7 @@ pub(super) enum Field {
     Key,
     Time,
     Error,
+    Index,
 }
 
 impl Field {
@@ -24,6 +28,7 @@ impl Field {
             "key" => Field::Key,
             "time" => Field::Time,
             "error" => Field::Error,
+            "index" => Field::Index,
             _ => return None,
         })
     }
@@ -31,7 +36,7 @@ impl Field {
 
 /// Fields of an event that were read so far.
 #[derive(Default)]
-pub(super) struct Fields([Option<Value>; 7]);
+pub(super) struct Fields([Option<Value>; 8]);
 
 impl Fields {
     /// Stores a field. Returns an error if the field was already stored.
@@ -45,8 +50,9 @@ impl Fields {
     }
 
     /// Builds the event that starts at `line`. The function `error` formats errors that are not strings.
-    pub(super) fn event(self, line: u64, error: impl Fn(&Value) -> Box<str>) -> Result<OpEvent, String> {
-        let [process, kind, f, value, key, time, reason] = self.0;
+    pub(super) fn event(self, line: u64, error: impl Fn(&Value) -> Box<str>) -> Result<IndexedEvent, String> {
+        let [process, kind, f, value, key, time, reason, index] = self.0;
+        let [process, kind, f, reason] = [process, kind, f, reason].map(|field| field.map(Value::into_name));
         let process = match process {
             Some(Value::Int(n)) => Process::Client(n),
             Some(Value::Text(name)) => Process::Other(name),
@@ -64,16 +70,16 @@ impl Fields {
             (None | Some(Value::Nil), Process::Client(_)) => return Err("missing field 'f'".to_string()),
             (Some(_), _) => return Err("'f' must be a name".to_string()),
         };
-        let time = match time {
+        let [time, index] = [time, index].map(|field| match field {
             Some(Value::Int(n)) => u64::try_from(n).ok(),
             _ => None,
-        };
+        });
         let error = match reason {
             None | Some(Value::Nil) => None,
             Some(Value::Text(text)) => Some(text),
             Some(other) => Some(error(&other)),
         };
-        Ok(OpEvent {
+        let event = OpEvent {
             line,
             time,
             process,
@@ -82,7 +88,8 @@ impl Fields {
             key: key.filter(|key| *key != Value::Nil),
             value: value.unwrap_or_default(),
             error,
-        })
+        };
+        Ok((event, index))
     }
 }
 

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Fields are separated by tabs, or by spaces in lines without tabs. A line contains an operation if a process (a
-//! number or a keyword) is followed by the field `:invoke`, `:ok`, `:fail` or `:info`. An unknown keyword after a
+//! number or a name) is followed by the field `:invoke`, `:ok`, `:fail` or `:info`. An unknown keyword after a
 //! client number and a tab is an error. If the reader ignored unknown keywords, operations could be missing, and a
 //! correct history could appear invalid.
 //!
@@ -78,6 +78,8 @@ fn find(text: &[u8]) -> Option<Operation<'_>> {
         // A line with a client number, a tab and a keyword always contains an operation.
         let is_certain = tabs && matches!(process, Process::Client(_));
         let is_known = matches!(kind, b"invoke" | b"ok" | b"fail" | b"info");
+        // The text `:type :ok :f` is part of a printed map.
+        let is_known = is_known && !before.ends_with(b":type");
         if is_certain || is_known && (tabs || rest.trim_ascii_start().starts_with(b":")) {
             return Some(Operation {
                 process,
@@ -95,7 +97,12 @@ fn parse_process(word: &[u8]) -> Option<Process> {
     if let Some(name) = word.strip_prefix(':') {
         return (!name.is_empty()).then(|| Process::Other(name.into()));
     }
-    word.parse().ok().map(Process::Client)
+    let name = word.trim_matches('"');
+    let is_name = name.starts_with(char::is_alphanumeric) && name.ends_with(char::is_alphanumeric);
+    word.parse()
+        .ok()
+        .map(Process::Client)
+        .or_else(|| is_name.then(|| Process::Other(name.into())))
 }
 
 impl Operation<'_> {
@@ -128,7 +135,8 @@ impl Operation<'_> {
     }
 
     fn value<'t>(&self, kind: EventKind, rest: &'t str) -> Result<(Value, &'t str), String> {
-        let is_client = matches!(self.process, Process::Client(_));
+        let is_client =
+            matches!(self.process, Process::Client(_)) || !self.process.is_nemesis() && kind != EventKind::Info;
         let name = |text: &'t str| text.strip_prefix(':').unwrap_or(text);
         let has_error = matches!(kind, EventKind::Fail | EventKind::Info);
         if is_client && has_error && rest.starts_with(':') && !rest.contains(char::is_whitespace) {

@@ -1,8 +1,7 @@
 //! JSON parser for one line.
 //!
-//! The parser accepts the same JSON as serde_json, except that nesting is limited to [`MAX_DEPTH`]. A number that is
-//! not an `i64` remains text, because a conversion to a float could make two different ids equal.
-use super::Value;
+//! The parser accepts the same JSON as serde_json, except that nesting is limited to [`MAX_DEPTH`].
+use super::{Value, numbers};
 use std::borrow::Cow;
 
 /// Maximum nesting depth of arrays and objects.
@@ -161,27 +160,24 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Parses a number. Returns the text of the number, and whether the number is an integer.
-    fn number(&mut self) -> Result<(&'a str, bool), String> {
+    /// Parses a number.
+    fn number(&mut self) -> Result<Value, String> {
         let start = self.at;
         self.take(b'-');
         if !self.take(b'0') {
             self.digits()?;
         }
-        let mut is_integer = true;
         if self.take(b'.') {
             self.digits()?;
-            is_integer = false;
         }
         if self.take(b'e') || self.take(b'E') {
             let _sign = self.take(b'+') || self.take(b'-');
             self.digits()?;
-            is_integer = false;
         }
-        Ok((self.text(start)?, is_integer))
+        numbers::from_json(self.text(start)?).ok_or_else(|| self.expected("a smaller exponent"))
     }
 
-    /// Parses any value. An object becomes a list of `[key value]` pairs.
+    /// Parses any value.
     pub(super) fn value(&mut self) -> Result<Value, String> {
         self.nested(0)
     }
@@ -196,11 +192,7 @@ impl<'a> Cursor<'a> {
         self.skip_blank();
         Ok(match self.peek() {
             Some(b'"') => Value::Text(self.string()?.into()),
-            Some(b'-' | b'0'..=b'9') => {
-                let (spelling, is_integer) = self.number()?;
-                let int = if is_integer { spelling.parse().ok() } else { None };
-                int.map_or_else(|| Value::Text(spelling.into()), Value::Int)
-            }
+            Some(b'-' | b'0'..=b'9') => self.number()?,
             Some(b'n') => self.word(b"null").map(|()| Value::Nil)?,
             Some(b't') => self.word(b"true").map(|()| Value::Bool(true))?,
             Some(b'f') => self.word(b"false").map(|()| Value::Bool(false))?,
@@ -208,11 +200,10 @@ impl<'a> Cursor<'a> {
             Some(b'{') => {
                 let mut pairs = Vec::new();
                 self.object(|cursor, key| {
-                    let pair = vec![Value::Text(key.into()), cursor.nested(depth + 2)?];
-                    pairs.push(Value::List(pair));
+                    pairs.push((Value::Text(key.into()), cursor.nested(depth + 2)?));
                     Ok(())
                 })?;
-                Value::List(pairs)
+                Value::from_entries(pairs)
             }
             _ => return Err(self.expected("a value")),
         })

@@ -4,11 +4,9 @@
 //! {"process":0,"type":"invoke","f":"cas","value":[1,2],"key":"x","time":1200}
 //! ```
 //!
-//! Keys may be in any order. Unknown keys are ignored. A number in the field `process` identifies a client. A string in
-//! the field `process` names another process, for example the nemesis. If the last object is incomplete, the reader
-//! returns an error.
-use super::OpEvent;
-use super::fields::{Field, Fields};
+//! Keys may be in any order. Unknown keys are ignored. The field `process` is a number or a name. If the last
+//! object is incomplete, the reader returns an error.
+use super::fields::{Field, Fields, IndexedEvent};
 use super::json::Cursor;
 use super::lines::{Lines, ReadError};
 use std::io::BufRead;
@@ -21,7 +19,7 @@ impl<R: BufRead> Reader<R> {
         Reader(Lines::new(input))
     }
 
-    pub(super) fn next_event(&mut self) -> Result<Option<OpEvent>, ReadError> {
+    pub(super) fn next_event(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
         while let Some((line, text)) = self.0.next_line()? {
             if text.iter().all(u8::is_ascii_whitespace) {
                 continue;
@@ -33,7 +31,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-fn event(line: u64, text: &[u8]) -> Result<OpEvent, String> {
+fn event(line: u64, text: &[u8]) -> Result<IndexedEvent, String> {
     let mut fields = Fields::default();
     let mut error = "";
     let mut cursor = Cursor::new(text);

@@ -1,4 +1,6 @@
 //! Writes events and values as JSON.
+//!
+//! JSON has fewer types than EDN. Keywords, symbols and ratios become strings, sets become arrays, and tags are lost.
 use super::{OpEvent, Process, Value};
 
 /// Appends `text` as a JSON string with quotes. The escape sequences in the string are also valid in EDN.
@@ -59,16 +61,37 @@ pub(super) fn value(out: &mut Vec<u8>, of: &Value) {
         Value::Nil => out.extend_from_slice(b"null"),
         Value::Bool(b) => out.extend_from_slice(b.to_string().as_bytes()),
         Value::Int(n) => out.extend_from_slice(n.to_string().as_bytes()),
-        Value::Text(text) => string(out, text),
-        Value::List(all) => {
-            out.push(b'[');
-            for (n, item) in all.iter().enumerate() {
-                if n > 0 {
-                    out.push(b',');
-                }
-                value(out, item);
-            }
-            out.push(b']');
+        Value::Number(text) if !text.contains(['/', '#']) => {
+            out.extend_from_slice(text.trim_end_matches(['N', 'M']).as_bytes())
         }
+        Value::Text(text) | Value::Keyword(text) | Value::Literal(text) | Value::Number(text) => string(out, text),
+        Value::List(all) => sequence(out, ["[", ",", "]"], all, value),
+        Value::Set(all) => sequence(out, ["[", ",", "]"], all, value),
+        Value::Map(all) => sequence(out, ["{", ",", "}"], all, |out, (key, item)| {
+            match key {
+                Value::Text(name) | Value::Keyword(name) => string(out, name),
+                other => string(out, &other.to_string()),
+            }
+            out.push(b':');
+            value(out, item);
+        }),
+        Value::Tagged(tagged) => value(out, &tagged.1),
     }
+}
+
+/// Appends `all` with brackets and separators. `item` appends one element.
+pub(super) fn sequence<T>(
+    out: &mut Vec<u8>,
+    [open, separator, close]: [&str; 3],
+    all: &[T],
+    mut item: impl FnMut(&mut Vec<u8>, &T),
+) {
+    out.extend_from_slice(open.as_bytes());
+    for (n, element) in all.iter().enumerate() {
+        if n > 0 {
+            out.extend_from_slice(separator.as_bytes());
+        }
+        item(out, element);
+    }
+    out.extend_from_slice(close.as_bytes());
 }

@@ -17,16 +17,21 @@ mod json;
 mod json_lines;
 mod json_writer;
 mod lines;
+mod numbers;
+mod order;
 mod reader;
 mod trace_writer;
 mod writer;
 
 pub use lines::ReadError;
+pub use order::{OrderBy, OrderedReader};
 pub use reader::{Format, Reader, detect_format};
 use std::fmt;
 pub use writer::{OutputFormat, Writer};
 
 /// Argument or result of an operation.
+///
+/// Values are equal under the rules of their format, because readers convert each value to one canonical form.
 ///
 /// The `Display` implementation formats the value as EDN.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,12 +41,56 @@ pub enum Value {
     Nil,
     /// `true` or `false`.
     Bool(bool),
-    /// Integer of at most 64 bits. Numbers that are not 64-bit integers are read as [`Value::Text`].
+    /// Integer of at most 64 bits.
     Int(i64),
-    /// String, or the name of an EDN keyword or symbol.
+    /// Any other number in its canonical spelling, for example `1.5`, `1/3` or `2.5M`.
+    Number(Box<str>),
+    /// String.
     Text(Box<str>),
-    /// EDN vector, list or set, or JSON array. A map is read as a list of `[key value]` pairs.
+    /// EDN keyword, without its colon.
+    Keyword(Box<str>),
+    /// EDN symbol, character or regular expression, in EDN syntax.
+    Literal(Box<str>),
+    /// EDN vector or list, or JSON array.
     List(Vec<Value>),
+    /// EDN set, with sorted elements.
+    Set(Box<[Value]>),
+    /// EDN map or JSON object, sorted by key.
+    Map(Box<[(Value, Value)]>),
+    /// EDN value with a tag, for example `#uuid "..."`.
+    Tagged(Box<(Box<str>, Value)>),
+}
+
+impl Value {
+    /// Creates a set from elements in any order.
+    pub fn from_elements(mut elements: Vec<Value>) -> Value {
+        elements.sort_unstable();
+        Value::Set(elements.into())
+    }
+
+    /// Creates a map from entries in any order.
+    pub fn from_entries(mut entries: Vec<(Value, Value)>) -> Value {
+        entries.sort_unstable();
+        Value::Map(entries.into())
+    }
+
+    /// Returns the elements of a list or set.
+    pub fn elements(&self) -> Option<&[Value]> {
+        match self {
+            Value::List(elements) => Some(elements),
+            Value::Set(elements) => Some(elements),
+            Value::Tagged(tagged) => tagged.1.elements(),
+            _ => None,
+        }
+    }
+
+    /// Converts a keyword or symbol to a string. Other values are unchanged.
+    fn into_name(self) -> Value {
+        match self {
+            Value::Keyword(name) | Value::Literal(name) => Value::Text(name),
+            other => other,
+        }
+    }
 }
 
 impl fmt::Display for Value {
@@ -53,10 +102,26 @@ impl fmt::Display for Value {
 /// Process that caused an event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Process {
-    /// Client, which executes one operation at a time.
+    /// Client with a number, which executes one operation at a time.
     Client(i64),
-    /// Any other source of events, for example the nemesis. Models ignore all events that do not come from a client.
+    /// Process with a name. If it invokes operations and is not the nemesis, it is also a client.
     Other(Box<str>),
+}
+
+impl Process {
+    /// Returns `true` if the process is the nemesis, which injects faults.
+    pub fn is_nemesis(&self) -> bool {
+        matches!(self, Process::Other(name) if matches!(&**name, "nemesis" | ":nemesis"))
+    }
+}
+
+impl fmt::Display for Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Process::Client(number) => number.fmt(f),
+            Process::Other(name) => name.fmt(f),
+        }
+    }
 }
 
 /// Type of an event.

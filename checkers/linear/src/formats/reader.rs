@@ -1,4 +1,5 @@
 //! Reader for all input formats, and format detection.
+use super::fields::IndexedEvent;
 use super::lines::ReadError;
 use super::{OpEvent, edn, jepsen_log, json_lines};
 use std::fmt;
@@ -52,7 +53,7 @@ pub fn detect_format(start: &[u8]) -> Option<Format> {
     let start = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start).trim_ascii_start();
     let second = start.get(1..).unwrap_or_default().trim_ascii_start().first();
     match start.first()? {
-        b'{' if second == Some(&b'"') => Some(Format::JsonLines),
+        b'{' if second == Some(&b'"') && is_json_key(start) => Some(Format::JsonLines),
         b'{' | b';' | b'^' => Some(Format::Edn),
         b'[' | b'(' if matches!(second, None | Some(b'{' | b'#' | b';' | b'^' | b']' | b')')) => Some(Format::Edn),
         b'#' if matches!(start.get(1), Some(b'_' | b'a'..=b'z' | b'A'..=b'Z')) => Some(Format::Edn),
@@ -61,6 +62,15 @@ pub fn detect_format(start: &[u8]) -> Option<Format> {
             let is_log = has(b"INFO") || has(b"jepsen") || has(b":invoke");
             is_log.then_some(Format::JepsenLog)
         }
+    }
+}
+
+/// EDN maps can also have strings as keys. In JSON, a colon follows the key, and this colon does not start a keyword.
+fn is_json_key(start: &[u8]) -> bool {
+    let rest = start.splitn(3, |byte| *byte == b'"').nth(2).unwrap_or(b":");
+    match rest.trim_ascii_start() {
+        [b':', next, ..] if rest[0] != b':' => !next.is_ascii_alphabetic(),
+        other => other.first().is_none_or(|byte| *byte == b':'),
     }
 }
 
@@ -94,6 +104,14 @@ impl<R: BufRead> Reader<R> {
         })
     }
 
+    pub(super) fn next_indexed(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
+        match &mut self.0 {
+            Inner::Edn(reader) => reader.next_event(),
+            Inner::JepsenLog(reader) => Ok(reader.next_event()?.map(|event| (event, None))),
+            Inner::JsonLines(reader) => reader.next_event(),
+        }
+    }
+
     /// Returns why the file is incomplete, or `None` if it is complete. Call this function only after the last event
     /// was read.
     pub fn truncation_reason(&self) -> Option<&'static str> {
@@ -111,11 +129,6 @@ impl<R: BufRead> Iterator for Reader<R> {
     type Item = Result<OpEvent, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let event = match &mut self.0 {
-            Inner::Edn(reader) => reader.next_event(),
-            Inner::JepsenLog(reader) => reader.next_event(),
-            Inner::JsonLines(reader) => reader.next_event(),
-        };
-        event.transpose()
+        Some(self.next_indexed().transpose()?.map(|(event, _)| event))
     }
 }

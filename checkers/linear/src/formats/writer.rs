@@ -49,7 +49,9 @@ impl FromStr for OutputFormat {
 
 /// Writes events one by one. The output is complete only after [`Writer::finish`].
 ///
-/// A reader returns the same events from the written EDN or JSON Lines, with three exceptions:
+/// A reader returns the same events from the written EDN or JSON Lines, with these exceptions:
+/// - JSON has no keywords, symbols, ratios, sets or tags.
+/// - In EDN, the name of each micro-operation of a transaction becomes a keyword.
 /// - The reader sets [`OpEvent::line`] to the line number in the written file.
 /// - If the key of an event is nil, the reader returns an event without a key.
 /// - If the time of an event is above `i64::MAX`, the reader returns an event without a time.

@@ -44,6 +44,9 @@ pub(super) struct Partitions<E: Encoder> {
     partitions: Vec<Partial<E>>,
     open: BTreeMap<i64, Invocation>,
     events: u64,
+    /// Number of each named client.
+    named: BTreeMap<Box<str>, i64>,
+    ignored_events: u64,
 }
 
 impl<E: Encoder + 'static> Partitions<E> {
@@ -57,6 +60,8 @@ impl<E: Encoder + 'static> Partitions<E> {
             partitions: Vec::new(),
             open: BTreeMap::new(),
             events: 0,
+            named: BTreeMap::new(),
+            ignored_events: 0,
         })
     }
 
@@ -74,7 +79,12 @@ impl<E: Encoder + 'static> Partitions<E> {
     }
 
     fn invoke(&mut self, process: i64, mut event: OpEvent, line: u32) -> Result<(), String> {
-        self.abandon(process)?;
+        if let Some(open) = self.open.get(&process) {
+            return Err(format!(
+                "process {} invokes {}, but its call from line {} is still open",
+                event.process, event.f, open.line
+            ));
+        }
         if event.key.is_none() && self.options.values_have_keys {
             let (key, value) = pair(std::mem::take(&mut event.value))
                 .ok_or_else(|| format!("{operation} needs a key, or a pair [key value]", operation = event.f))?;
@@ -103,22 +113,34 @@ impl<E: Encoder + 'static> Partitions<E> {
     }
 
     fn complete(&mut self, process: i64, event: &OpEvent, line: u32) -> Result<(), String> {
-        let Some(invocation) = self.open.remove(&process) else {
+        let Some(mut invocation) = self.open.remove(&process) else {
             return Err(format!(
                 "process {process} completes {operation} without an invocation",
+                process = event.process,
                 operation = event.f
             ));
         };
         if invocation.f != event.f {
             return Err(format!(
                 "process {process} completes {completed}, but invoked {invoked} in line {line}",
+                process = event.process,
                 completed = event.f,
                 invoked = invocation.f,
                 line = invocation.line
             ));
         }
         let completion = match event.kind {
-            EventKind::Ok => Completion::Ok(self.result(&invocation, event)?),
+            EventKind::Ok => match (&*event.f, self.result(&invocation, event)?) {
+                ("read" | "get", Value::Nil) if self.options.ignore_nil_reads => Completion::Unknown,
+                ("write" | "put" | "append" | "add" | "remove" | "enqueue", value)
+                | ("cas", value @ Value::List(_))
+                    if *value != Value::Nil && *value != invocation.argument =>
+                {
+                    invocation.argument = value.clone();
+                    Completion::Ok(value)
+                }
+                (_, value) => Completion::Ok(value),
+            },
             EventKind::Fail => Completion::Fail(event.error.as_deref()),
             _ => Completion::Unknown,
         };
@@ -157,21 +179,29 @@ impl<E: Encoder + 'static> Partitions<E> {
         Ok(())
     }
 
-    /// Records that the outcome of the current operation of `process` is unknown.
-    fn abandon(&mut self, process: i64) -> Result<(), String> {
-        match self.open.remove(&process) {
-            Some(invocation) => self.fill(process, &invocation, Completion::Unknown, 0),
-            None => Ok(()),
+    /// Returns the number of the client that caused `event`, or `None` if the process is not a client.
+    fn client(&mut self, event: &OpEvent) -> Option<i64> {
+        match &event.process {
+            Process::Client(number) => Some(*number),
+            Process::Other(name) if event.kind == EventKind::Invoke && !event.process.is_nemesis() => {
+                let next = i64::MIN + self.named.len() as i64;
+                Some(*self.named.entry(name.clone()).or_insert(next))
+            }
+            Process::Other(name) => self.named.get(name).copied(),
         }
     }
 
     fn take(&mut self, event: OpEvent, line: u32) -> Result<(), String> {
-        let Process::Client(process) = event.process else {
+        let Some(process) = self.client(&event) else {
+            self.ignored_events += 1;
             return Ok(());
         };
         if !E::OPERATIONS.contains(&&*event.f) {
             return match self.options.skip_unsupported_ops {
                 true => Ok(()),
+                false if &*event.f == "txn" => {
+                    Err("transactions (list-append, rw-register) are not supported: use Elle".to_string())
+                }
                 false => Err(format!(
                     "unknown operation '{operation}' for model {model}: expected {operations}",
                     operation = event.f,
@@ -230,7 +260,10 @@ impl<E: Encoder + 'static> Build for Partitions<E> {
             keys[n] = key;
         }
         let partitions = self.partitions.into_iter().zip(keys);
-        History::new(partitions.map(|(partial, key)| partial.finish(key)).collect())
+        let mut history = History::new(partitions.map(|(partial, key)| partial.finish(key)).collect());
+        let by_number: BTreeMap<i64, Box<str>> = self.named.into_iter().map(|(name, number)| (number, name)).collect();
+        (history.names, history.ignored_events) = (by_number.into_values().collect(), self.ignored_events);
+        history
     }
 }
 

@@ -2,18 +2,22 @@
 use super::decide;
 use super::encoder::{Encoder, OpOf};
 use super::verdict::{PartitionVerdict, Verdict};
-use crate::formats::Value;
+use crate::formats::{Process, Value};
 use crate::{Call, Limits, Outcome, find_conflict, find_counterexample, find_valid_order, replay};
 
 /// Recorded history, split into one partition per object. In each partition, the calls are numbered from 0.
 pub struct History {
     partitions: Box<dyn Erased>,
+    /// Names of the named clients. Their numbers start at `i64::MIN`.
+    pub(super) names: Vec<Box<str>>,
+    /// Number of ignored events of the nemesis and of other processes that are not clients.
+    pub ignored_events: u64,
 }
 
 /// Describes where a call was recorded: its process and its lines in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallSource {
-    /// Process that invoked the operation.
+    /// Number of the process that invoked the operation. [`History::process`] returns the name of a named process.
     pub process: i64,
     /// Line number of the invocation. If the events have no line numbers, the field contains the number of the event,
     /// counted from 1.
@@ -152,6 +156,8 @@ impl History {
     pub(super) fn new<E: Encoder + 'static>(partitions: Vec<Partition<E>>) -> History {
         History {
             partitions: Box::new(partitions),
+            names: Vec::new(),
+            ignored_events: 0,
         }
     }
 
@@ -161,6 +167,14 @@ impl History {
             .map(|n| self.check_partition(n, limits))
             .collect();
         Verdict::combine(&verdicts)
+    }
+
+    /// Returns the process that invoked a call.
+    pub fn process(&self, source: CallSource) -> Process {
+        let name = usize::try_from(source.process.abs_diff(i64::MIN))
+            .ok()
+            .and_then(|n| self.names.get(n));
+        name.map_or(Process::Client(source.process), |name| Process::Other(name.clone()))
     }
 
     /// Returns the number of partitions.

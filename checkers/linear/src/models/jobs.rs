@@ -100,7 +100,7 @@ impl JobEncoder {
     }
 
     fn list(&mut self, f: &str, result: &Value) -> Result<JobOp, String> {
-        let Value::List(list) = result else {
+        let Some(list) = result.elements() else {
             return Err(format!("{f} must return a list of jobs, found {result}"));
         };
         let list: Result<Vec<u32>, String> = list.iter().map(|job| self.job(f, job)).collect();

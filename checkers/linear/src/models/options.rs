@@ -25,6 +25,8 @@ pub struct Options {
     pub values_have_keys: bool,
     /// Whether to ignore operations that the model does not support.
     pub skip_unsupported_ops: bool,
+    /// Whether a read that returns nil gives no information, as in Knossos. By default, nil is the initial value.
+    pub ignore_nil_reads: bool,
 }
 
 impl Default for Options {
@@ -35,6 +37,7 @@ impl Default for Options {
             max_reentrancy: 2,
             values_have_keys: false,
             skip_unsupported_ops: false,
+            ignore_nil_reads: false,
         }
     }
 }

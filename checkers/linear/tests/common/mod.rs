@@ -67,6 +67,7 @@ fn value(rng: &mut ChaCha8Rng, depth: u32) -> Value {
         1 => Value::Bool(rng.random()),
         2 => Value::Int(integer(rng)),
         3 | 4 => Value::Text(text(rng).into()),
+        5 => Value::from_entries(vec![(Value::Text(text(rng).into()), value(rng, depth - 1))]),
         _ => Value::List((0..rng.random_range(0..4)).map(|_| value(rng, depth - 1)).collect()),
     }
 }
@@ -80,7 +81,7 @@ pub fn event(rng: &mut ChaCha8Rng, line: u64) -> OpEvent {
     };
     let f = match rng.random_range(0..3) {
         0 => text(rng),
-        _ => pick(rng, &["read", "write", "cas", "txn", "a/b"]).to_string(),
+        _ => pick(rng, &["read", "write", "cas", "a/b"]).to_string(),
     };
     OpEvent {
         line,

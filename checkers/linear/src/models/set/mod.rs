@@ -39,6 +39,9 @@ impl<const GROW_ONLY: bool> SetEncoder<GROW_ONLY> {
     }
 
     fn read(&mut self, f: &str, element: &Value, result: &Value) -> Result<SetOp, String> {
+        if let ("read", Some(elements)) = (f, result.elements()) {
+            return Ok(self.list(elements));
+        }
         match result {
             Value::Bool(contains) if !GROW_ONLY => {
                 let element = self.elements.intern(element);
@@ -48,7 +51,7 @@ impl<const GROW_ONLY: bool> SetEncoder<GROW_ONLY> {
                 [_, contains @ Value::Bool(_)] => self.read(f, element, contains),
                 _ => Err(format!("contains must return true or false, found {result}")),
             },
-            Value::List(list) if f == "read" => Ok(self.list(list)),
+
             Value::Nil if f == "read" => Ok(self.list(&[])),
             _ => Err(format!(
                 "read must return a list, and contains true or false; found {result}"

@@ -107,8 +107,11 @@ pub(super) fn valid<O: Object>(object: &mut O, rng: &mut ChaCha8Rng, size: Size)
                 if answer.is_none() && rng.random() {
                     late.push((process, f, value.clone()));
                 }
-                if rng.random() {
+                let has_completion = rng.random_ratio(3, 4);
+                if has_completion {
                     events.push(event(process, EventKind::Info, f, value, Some("timeout")));
+                }
+                if !has_completion || rng.random() {
                     client.process = next_process;
                     next_process += 1;
                 }
@@ -174,7 +177,11 @@ fn swap_results<O: Object>(object: &O, rng: &mut ChaCha8Rng, events: &mut [OpEve
         return;
     }
     let (a, b) = (*pick(rng, &results), *pick(rng, &results));
-    if a != b && events[a].f == events[b].f && object.can_swap(&events[a].value, &events[b].value) {
+    if a != b
+        && events[a].f == events[b].f
+        && object.returns_value(&events[a].f)
+        && object.can_swap(&events[a].value, &events[b].value)
+    {
         let value = std::mem::take(&mut events[a].value);
         events[a].value = std::mem::replace(&mut events[b].value, value);
     }

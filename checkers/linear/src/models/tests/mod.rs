@@ -97,7 +97,12 @@ fn find_wrong_conflict(kind: ModelKind, history: &History, events: &[OpEvent], o
                  }| [invocation, completion],
             )
             .collect();
-        let conflict = (1u32..).zip(events).filter(|(line, _)| lines.contains(line));
+        // A call with an unknown outcome has no completion line, but its `info` event is needed to close the call.
+        let mut is_kept = std::collections::BTreeMap::new();
+        let conflict = (1u32..).zip(events).filter(|(line, event)| {
+            let was_kept = is_kept.insert(&event.process, lines.contains(line)) == Some(true);
+            lines.contains(line) || was_kept && event.kind == crate::formats::EventKind::Info
+        });
         let conflict = build(kind, conflict.map(|(_, event)| event.clone()), options).expect("events of a valid file");
         let is_valid = |engine| conflict.check_with(0, Some(engine)).validity == Validity::Valid;
         if conflict.partition_count() == 0 || is_valid(Engine::BreadthFirst) || is_valid(Engine::DepthFirst) {

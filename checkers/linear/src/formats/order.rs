@@ -1,0 +1,125 @@
+//! Checks or restores the order of the events in a file.
+//!
+//! Models take the order of the lines as the real-time order. If the lines were reordered, the verdict may be wrong.
+use super::OpEvent;
+use super::lines::ReadError;
+use super::reader::Reader;
+use std::io::BufRead;
+use std::str::FromStr;
+
+/// Source of the real-time order of events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderBy {
+    /// The order of the lines. The fields `index` and `time` are ignored.
+    Line,
+    /// The field `index`, which must be unique.
+    Index,
+    /// The field `time`. Events with equal times keep the order of their lines.
+    Time,
+}
+
+impl FromStr for OrderBy {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<OrderBy, String> {
+        match name {
+            "line" => Ok(OrderBy::Line),
+            "index" => Ok(OrderBy::Index),
+            "time" => Ok(OrderBy::Time),
+            _ => Err(format!("unknown order '{name}': expected line, index or time")),
+        }
+    }
+}
+
+/// Returns the events of a [`Reader`] in real-time order. To sort events, the reader stores them all in memory.
+pub struct OrderedReader<R> {
+    /// Reader of the file.
+    pub reader: Reader<R>,
+    order: Option<OrderBy>,
+    last_index: Option<u64>,
+    last_time: u64,
+    sorted: Option<std::vec::IntoIter<(u64, OpEvent)>>,
+}
+
+impl<R: BufRead> OrderedReader<R> {
+    /// Creates a reader. If `order` is `None`, indexes and times that contradict the order of the lines are an error.
+    pub fn new(reader: Reader<R>, order: Option<OrderBy>) -> OrderedReader<R> {
+        OrderedReader {
+            reader,
+            order,
+            last_index: None,
+            last_time: 0,
+            sorted: None,
+        }
+    }
+
+    fn next_checked(&mut self) -> Result<Option<OpEvent>, ReadError> {
+        let Some((event, index)) = self.reader.next_indexed()? else {
+            return Ok(None);
+        };
+        let error = |what: String| {
+            Err(malformed(
+                &event,
+                format!("{what}: set --order-by to index, time or line"),
+            ))
+        };
+        if let Some(index) = index
+            && let Some(last) = self.last_index.replace(index)
+            && index <= last
+        {
+            return error(format!("index {index} follows index {last}"));
+        }
+        if let Some(time) = event.time.filter(|_| !event.process.is_nemesis()) {
+            let last = std::mem::replace(&mut self.last_time, time);
+            if time < last {
+                return error(format!("time {time} follows time {last}"));
+            }
+        }
+        Ok(Some(event))
+    }
+
+    fn next_sorted(&mut self, order: OrderBy) -> Result<Option<OpEvent>, ReadError> {
+        if self.sorted.is_none() {
+            let mut events = Vec::new();
+            while let Some((event, index)) = self.reader.next_indexed()? {
+                let (field, key) = if order == OrderBy::Index {
+                    ("index", index)
+                } else {
+                    ("time", event.time)
+                };
+                events.push((
+                    key.ok_or_else(|| malformed(&event, format!("missing field '{field}'")))?,
+                    event,
+                ));
+            }
+            events.sort_by_key(|(key, _)| *key);
+            if let Some([(index, first), (_, second)]) = events
+                .windows(2)
+                .find(|pair| order == OrderBy::Index && pair[0].0 == pair[1].0)
+            {
+                return Err(malformed(second, format!("line {} also has index {index}", first.line)));
+            }
+            self.sorted = Some(events.into_iter());
+        }
+        Ok(self.sorted.as_mut().and_then(Iterator::next).map(|(_, event)| event))
+    }
+}
+
+impl<R: BufRead> Iterator for OrderedReader<R> {
+    type Item = Result<OpEvent, ReadError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self.order {
+            None => self.next_checked().transpose(),
+            Some(OrderBy::Line) => self.reader.next(),
+            Some(order) => self.next_sorted(order).transpose(),
+        }
+    }
+}
+
+fn malformed(event: &OpEvent, reason: String) -> ReadError {
+    ReadError::Malformed {
+        line: event.line,
+        reason,
+    }
+}

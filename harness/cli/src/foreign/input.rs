@@ -1,0 +1,99 @@
+//! Opens a history in any supported format.
+use crate::args::FormatChoice;
+use crate::exit::Failure;
+use splitbrain_elections::native_format;
+use splitbrain_linear::formats::{self, OpEvent, OrderBy, OrderedReader};
+use splitbrain_report::text::show_hidden_chars;
+use splitbrain_runner::run_store;
+use std::io::{BufRead, Read};
+use std::path::Path;
+
+/// Files in the folder of a Jepsen run that contain the history, in order of preference.
+const JEPSEN_FILES: [&str; 4] = ["history.edn", "history.edn.gz", "history.txt", "jepsen.log"];
+
+pub enum Reader {
+    Native(Box<native_format::Reader<Box<dyn BufRead>>>),
+    Foreign(Box<OrderedReader<Box<dyn BufRead>>>, formats::Format),
+}
+
+impl Reader {
+    /// `memory` is the maximum number of bytes that are decompressed or sorted.
+    pub fn open(path: &Path, mut choice: FormatChoice, order: Option<OrderBy>, memory: u64) -> Result<Reader, Failure> {
+        let jepsen_file = || {
+            JEPSEN_FILES
+                .iter()
+                .map(|name| path.join(name))
+                .find(|file| file.is_file())
+        };
+        let file = match path.is_dir() {
+            true => run_store::history_file(path).or_else(|error| jepsen_file().ok_or(error))?,
+            false => path.to_path_buf(),
+        };
+        let mut input = run_store::open_decompressed_within(&file, memory)?;
+        let mut start = Vec::new();
+        input
+            .by_ref()
+            .take(4096)
+            .read_to_end(&mut start)
+            .map_err(|e| malformed(path, &e.to_string()))?;
+        match start[..] {
+            [] => return Err(malformed(path, "the file is empty")),
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..] => {
+                return Err(malformed(
+                    path,
+                    "the file is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`",
+                ));
+            }
+            _ if choice != FormatChoice::Auto => {}
+            _ if native_format::is_native_history(&start) => choice = FormatChoice::Native,
+            _ => choice = formats::detect_format(&start).map_or(FormatChoice::Auto, FormatChoice::Foreign),
+        }
+        input = Box::new(std::io::Cursor::new(start).chain(input));
+        if matches!(order, Some(OrderBy::Index | OrderBy::Time)) {
+            input = run_store::limit_size(input, memory);
+        }
+        match choice {
+            FormatChoice::Native => match native_format::Reader::new(input) {
+                Ok(reader) => Ok(Reader::Native(Box::new(reader))),
+                Err(e) => Err(malformed(path, &e.to_string())),
+            },
+            FormatChoice::Foreign(format) => Ok(Reader::Foreign(
+                Box::new(OrderedReader::new(formats::Reader::new(input, format), order)),
+                format,
+            )),
+            FormatChoice::Auto => Err(Failure::usage_error(format!(
+                "unknown format of {file}: set --format to splitbrain, edn, jepsen-log or jsonl",
+                file = file.display()
+            ))),
+        }
+    }
+
+    pub fn format(&self) -> &'static str {
+        match self {
+            Reader::Native(_) => "splitbrain",
+            Reader::Foreign(_, format) => format.name(),
+        }
+    }
+
+    pub fn truncation(&self) -> Option<&'static str> {
+        match self {
+            Reader::Native(reader) => reader.truncation_reason(),
+            Reader::Foreign(ordered, _) => ordered.reader.truncation_reason(),
+        }
+    }
+}
+
+impl Iterator for Reader {
+    type Item = Result<OpEvent, String>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            Reader::Native(reader) => reader.next().map(|event| event.map_err(|e| e.to_string())),
+            Reader::Foreign(reader, _) => reader.next().map(|event| event.map_err(|e| e.to_string())),
+        }
+    }
+}
+
+pub fn malformed(path: &Path, reason: &str) -> Failure {
+    Failure::usage_error(format!("{}: {}", path.display(), show_hidden_chars(reason)))
+}
