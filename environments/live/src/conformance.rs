@@ -6,8 +6,9 @@
 use crate::Lines;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use splitbrain_core::wire::MAX_LINE;
 use splitbrain_host::threads::spawn_named;
-use std::io::{self, Write};
+use std::io::{self, BufRead, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -36,13 +37,16 @@ pub struct Candidate {
     child: Child,
     stdin: Option<ChildStdin>,
     output: Receiver<ReadResult>,
+    /// Channel that closes when the standard error of the candidate is copied completely.
+    stderr_copied: Receiver<()>,
 }
 
 impl Candidate {
-    /// Starts `command` with the caller's environment variables and the variables in `env`. The candidate inherits
-    /// the caller's standard error.
+    /// Starts `command` with the caller's environment variables and the variables in `env`. The standard error of
+    /// the candidate is escaped and copied to the caller's standard error.
     ///
-    /// # Errors Fails if the program cannot be started.
+    /// # Errors
+    /// Fails if the program cannot be started.
     pub fn start(command: &[String], env: &[(String, String)]) -> io::Result<Candidate> {
         let (program, args) = command
             .split_first()
@@ -52,10 +56,20 @@ impl Candidate {
             .envs(env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .process_group(0)
             .spawn()?;
         let stdin = child.stdin.take();
         let stdout = child.stdout.take().expect("stdout is piped");
+        let mut stderr = io::BufReader::new(child.stderr.take().expect("stderr is piped"));
+        let (copying, stderr_copied) = sync_channel(0);
+        spawn_named("candidate stderr", move || {
+            let mut line = Vec::new();
+            while let Ok(1..) = stderr.by_ref().take(MAX_LINE as u64).read_until(b'\n', &mut line) {
+                splitbrain_host::stderr_note!("{}", String::from_utf8_lossy(&std::mem::take(&mut line)).trim_end());
+            }
+            drop(copying);
+        })?;
         let (sender, output) = sync_channel(QUEUED_LINES);
         spawn_named("candidate stdout", move || {
             let mut lines = Lines::new(stdout);
@@ -66,7 +80,12 @@ impl Candidate {
             }
             let _ = sender.send(ReadResult::End(lines.unfinished_bytes()));
         })?;
-        Ok(Candidate { child, stdin, output })
+        Ok(Candidate {
+            child,
+            stdin,
+            output,
+            stderr_copied,
+        })
     }
 
     /// Writes `text` to the candidate's standard input. Returns `false` if the candidate has closed this stream.
@@ -115,6 +134,7 @@ impl Drop for Candidate {
         {
             let _ = killpg(Pid::from_raw(pid), Signal::SIGKILL);
             let _ = self.child.wait();
+            let _ = self.stderr_copied.recv_timeout(Duration::from_secs(1));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Defines the exit codes of the program, and the error type of its commands.
 use serde::{Deserialize, Serialize};
+use splitbrain_core::escape::escape_lines;
 use splitbrain_core::{Severity, Validity};
 use splitbrain_runner::run_store::OpenError;
 use std::process::ExitCode;
@@ -99,7 +100,7 @@ impl Failure {
             "{}error:{} {}",
             anstyle::AnsiColor::Red.on_default().bold(),
             anstyle::Reset,
-            self.message
+            escape_lines(&self.message)
         );
         ExitCode::from(self.code)
     }

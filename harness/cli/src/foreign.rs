@@ -10,6 +10,7 @@ use crate::output::{print, print_json};
 use input::{Reader, malformed};
 use serde_json::{Value as Json, json};
 use splitbrain_core::Validity;
+use splitbrain_core::escape::escape_lines;
 use splitbrain_linear::Limits;
 use splitbrain_linear::formats::{Process, Writer};
 use splitbrain_linear::models::Verdict;
@@ -368,6 +369,20 @@ pub fn refuse_without_model(path: &Path) -> Result<(), Failure> {
     }
 }
 
+/// Standard output, with hidden characters made visible. Each write must consist of complete events.
+struct Terminal;
+
+impl Write for Terminal {
+    fn write(&mut self, events: &[u8]) -> std::io::Result<usize> {
+        std::io::stdout().write_all(escape_lines(&String::from_utf8_lossy(events)).as_bytes())?;
+        Ok(events.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        std::io::stdout().flush()
+    }
+}
+
 /// Runs `splitbrain convert`.
 pub fn convert(args: &ConvertArgs) -> Result<ExitCode, Failure> {
     let reader = Reader::open(&args.path, args.format, args.order_by, u64::MAX)?;
@@ -376,6 +391,7 @@ pub fn convert(args: &ConvertArgs) -> Result<ExitCode, Failure> {
     let failed = |e: std::io::Error| Failure::harness_error(format!("failed to write {name}: {e}"));
     let out: Box<dyn Write> = match target {
         Some(path) => Box::new(File::create(path).map_err(failed)?),
+        None if std::io::stdout().is_terminal() => Box::new(Terminal),
         None => Box::new(std::io::stdout()),
     };
     let mut writer = Writer::new(BufWriter::new(out), args.to);

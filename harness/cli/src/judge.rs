@@ -2,7 +2,7 @@
 use crate::args::{CheckArgs, ReportArgs};
 use crate::exit::{FailOn, Failure};
 use crate::follow::follow_run;
-use crate::output::{print, print_json, to_json};
+use crate::output::{print, print_json, print_styled, to_json};
 use crate::{foreign, plan_file};
 use serde::Serialize;
 use splitbrain_core::history::History;
@@ -127,7 +127,7 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
         if args.paths.len() > 1 {
             print(&format!("{}\n", path.display()))?;
         }
-        print(&as_text(&history, &outcome))?;
+        print_styled(&as_text(&history, &outcome))?;
     }
     match outcomes.as_slice() {
         [] => {}

@@ -1,13 +1,21 @@
 //! Functions that print text, JSON and tables to standard output.
 use crate::exit::Failure;
 use serde::Serialize;
+use splitbrain_core::escape::{escape_json, escape_lines};
 use std::io::Write;
 use tabled::builder::Builder;
 use tabled::settings::peaker::Priority;
 use tabled::settings::{Style, Width};
 
-/// Prints text to standard output. A closed pipe is not an error, because a reader such as `head` may exit early.
+/// Prints text to standard output. Control characters other than newlines are replaced by visible characters.
 pub fn print(text: &str) -> Result<(), Failure> {
+    print_styled(&escape_lines(text))
+}
+
+/// Prints text that may have colours. The caller must escape all untrusted parts of the text.
+///
+/// A closed pipe is not an error, because a reader such as `head` may exit early.
+pub fn print_styled(text: &str) -> Result<(), Failure> {
     let mut out = anstream::stdout();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => Err(Failure::harness_error(format!(
@@ -24,7 +32,7 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 
 /// Formats a value as indented JSON with a newline at the end.
 pub fn to_json(value: &impl Serialize) -> String {
-    serde_json::to_string_pretty(value).expect("serialization to JSON cannot fail") + "\n"
+    escape_json(&serde_json::to_string_pretty(value).expect("serialization to JSON cannot fail")) + "\n"
 }
 
 /// Returns the width of the terminal in columns, from the environment variable `COLUMNS`. If this variable is not set,

@@ -4,7 +4,7 @@ use crate::backends::{RunStartInput, backend};
 use crate::exit::{self, Failure};
 use crate::follow::format_violation;
 use crate::judge::{self, Outcome};
-use crate::output::print;
+use crate::output::{print, print_styled};
 use crate::progress::Progress;
 use crate::uploads::Uploads;
 use crate::{interrupts, list, plan_check, plan_file};
@@ -189,7 +189,7 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
     if args.json {
         print(&outcome.to_json())?;
     } else {
-        print(&format!("\n{}", judge::terminal_text(&history, &verdicts, run)))?;
+        print_styled(&format!("\n{}", judge::terminal_text(&history, &verdicts, run)))?;
     }
     // After a violation, the exit code is 1, even if the run also failed for another reason.
     let invalid = verdict::worst_validity(&verdicts) == Validity::Invalid;

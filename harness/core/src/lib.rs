@@ -32,6 +32,7 @@ pub mod deploy;
 pub mod disk;
 pub mod effects;
 pub mod environment;
+pub mod escape;
 pub mod event;
 pub mod fault;
 pub mod generator;

@@ -36,7 +36,7 @@ pub fn terminal_text(run: &Run, report: Option<&str>, color: bool) -> String {
         "{} {}: {}\n",
         verdict_text::validity_symbol(validity),
         verdict_text::validity_name(validity),
-        verdict_text::run_summary(run.header, run.verdicts)
+        show_hidden_chars(&verdict_text::run_summary(run.header, run.verdicts))
     );
     if let Some(report) = report {
         let _ = writeln!(text, "report: {}", show_hidden_chars(report));

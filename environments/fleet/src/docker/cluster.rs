@@ -77,7 +77,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         let unreleased = self.unreleased.get_mut().is_ok_and(|hosts| !hosts.is_empty());
         if unreleased && let Err(error) = cleanup::remove_run(&self.engine, &self.run_id) {
-            eprintln!("{error:#}");
+            splitbrain_host::stderr_note!("{error:#}");
         }
     }
 }

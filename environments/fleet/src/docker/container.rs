@@ -131,7 +131,9 @@ impl Remote for Container {
         cluster.engine.spawn(async move {
             match tokio::net::UnixStream::from_std(near) {
                 Ok(near) => pump::pump(near, streams, log).await,
-                Err(error) => eprintln!("failed to forward the input and output of a container: {error}"),
+                Err(error) => {
+                    splitbrain_host::stderr_note!("failed to forward the input and output of a container: {error}")
+                }
             }
             // `engine` is dropped last, because it owns the tokio runtime that copies the streams.
             drop(engine);

@@ -155,7 +155,7 @@ fn list_options(label: &str) -> ListImagesOptions {
 }
 
 fn build(engine: &Engine, base: &str, hash: &str) -> Result<String> {
-    eprintln!("building the container image from {base}; later runs reuse it");
+    splitbrain_host::stderr_note!("building the container image from {base}; later runs reuse it");
     let (docker, options, context) = (engine.docker(), build_options(base, hash), build_context()?);
     let failure = engine.run(BUILD_TIMEOUT, async move {
         let mut output = VecDeque::new();

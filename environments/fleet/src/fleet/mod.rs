@@ -103,7 +103,7 @@ impl Fleet {
         let started = Fleet::connect(config, &remotes, network.as_deref());
         let used = started.as_ref().map_or(0, |fleet| fleet.hosts.len());
         for failure in shutdown::release_all(&remotes[used..]) {
-            eprintln!("splitbrain: {failure}");
+            splitbrain_host::stderr_note!("splitbrain: {failure}");
         }
         started
     }

@@ -40,7 +40,7 @@ impl Fleet {
         let remotes: Vec<Arc<dyn Remote>> = self.hosts.values().map(|host| host.remote.clone()).collect();
         failures.extend(release_all(&remotes));
         for failure in &failures {
-            eprintln!("splitbrain: {failure}");
+            splitbrain_host::stderr_note!("splitbrain: {failure}");
         }
         failures
     }

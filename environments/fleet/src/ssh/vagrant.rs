@@ -31,7 +31,7 @@ pub fn vagrant_hosts(settings: &Vagrant) -> Result<Vec<Arc<dyn Remote>>> {
     let machines = parse_status(&run_vagrant(&dir, &["status", "--machine-readable"])?);
     let (running, stopped): (Vec<_>, Vec<_>) = machines.into_iter().partition(|(_, state)| state == "running");
     for (name, state) in stopped {
-        eprintln!(
+        splitbrain_host::stderr_note!(
             "skipped vagrant machine {name}: its state is {state}",
             state = state.replace('_', " ")
         );

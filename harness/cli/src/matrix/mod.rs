@@ -177,7 +177,10 @@ fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, code: u8) -> R
     } else {
         let path = dir.path.display();
         let resume = match unfinished {
-            true => format!("continue: splitbrain matrix --continue {path}\n"),
+            true => format!(
+                "continue: splitbrain matrix --continue {}\n",
+                crate::plan_file::shell_quote(&path.to_string())
+            ),
             false => String::new(),
         };
         let table = report::table(matrix, terminal_width());

@@ -1,6 +1,7 @@
 //! Progress output of a matrix. Each finished run is reported in one line. On a terminal, an additional last line
 //! lists the active runs.
 use super::plan::PlannedCell;
+use splitbrain_core::escape::escape_lines;
 use splitbrain_report::matrix::Cell;
 use std::io::{IsTerminal, Write};
 use std::time::Instant;
@@ -32,7 +33,7 @@ impl Progress {
     pub fn print(&self, line: &str) {
         if !self.quiet {
             // Write errors are ignored, so that the matrix continues if the terminal is closed.
-            let _ = writeln!(std::io::stderr(), "{line}");
+            let _ = writeln!(std::io::stderr(), "{}", escape_lines(line));
         }
     }
 
