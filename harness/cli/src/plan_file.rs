@@ -9,10 +9,12 @@ use splitbrain_core::fault::FaultKind;
 use splitbrain_core::plan::{Faults, Storage};
 use splitbrain_core::{Environment, Nanos, Plan};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
+use std::io::Read;
 use std::path::Path;
 
 /// Name of the system `candidate`, which runs the user's own program. Only this system uses the section `[deploy]`.
 const CUSTOM: &str = splitbrain_systems::custom::SYSTEM_NAME;
+const MAX_PLAN_BYTES: u64 = 1 << 20;
 
 /// Flags of the command `run`. Each entry contains the name of a flag and the plan key that the flag sets.
 /// [`replay_command`] uses the flags in this order.
@@ -130,8 +132,15 @@ pub fn shell_quote(word: &str) -> String {
 }
 
 fn read(path: &Path) -> Result<Plan, Failure> {
-    let text = std::fs::read_to_string(path)
+    let text = std::fs::File::open(path)
+        .and_then(|file| std::io::read_to_string(file.take(MAX_PLAN_BYTES + 1)))
         .map_err(|e| Failure::usage_error(format!("failed to read the plan {file}: {e}", file = path.display())))?;
+    if text.len() as u64 > MAX_PLAN_BYTES {
+        return Err(Failure::usage_error(format!(
+            "invalid plan {}: the file is larger than 1 MB",
+            path.display()
+        )));
+    }
     let mut plan =
         parse(&text).map_err(|e| Failure::usage_error(format!("invalid plan {file}:\n{e}", file = path.display())))?;
     if let Some(folder) = path.parent() {

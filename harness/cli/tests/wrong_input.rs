@@ -103,3 +103,14 @@ fn help_man_and_completions_are_complete() {
     assert!(bench.run("doctor").out.contains("system raft"));
     assert!(bench.run("heal").exits(0).out.contains("nothing"));
 }
+
+#[test]
+fn endless_plan_is_refused() {
+    assert!(
+        Bench::new()
+            .run("run /dev/zero")
+            .exits(2)
+            .err
+            .contains("larger than 1 MB")
+    );
+}
