@@ -26,7 +26,7 @@ pub(crate) const KEY: CheckerInfo = CheckerInfo {
     new: || Box::<ElectionKey>::default(),
 };
 
-/// A lease may end early by this share of its time to live, because the clocks of healthy hosts also drift.
+/// A lease may end early by this percentage of its TTL, because the clocks of healthy hosts also drift.
 const DRIFT_PERCENT: u64 = 2;
 
 #[derive(Default)]

@@ -7,7 +7,7 @@
 //! - The recovery time: the time from the start of the recovery phase until the final leader reports that it leads. The
 //!   recovery time is zero if the final leader led during the whole recovery phase.
 //! - The time from the failure of each leader until the next leader is available.
-//! - The share of the fault phase in which no leader was available ([`splitbrain_core::availability`]).
+//! - The percentage of time without an available leader during the faults phase ([`splitbrain_core::availability`]).
 //!
 //! The verdict is unknown if an answer is missing, a fault was not healed, or the run was aborted. There is no
 //! violation if any host, even an old leader, claimed to lead within the promised time. The measurements are estimates,

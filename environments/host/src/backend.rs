@@ -94,7 +94,8 @@ pub trait HostBackend: Send + Sync {
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String>;
     /// Starts a process. An error names the host and the process, and explains how to fix known problems.
     fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String>;
-    /// Carries out any action except [`Action::Start`]. Returns proofs that the action took effect. An error explains
+    /// Carries out any action except [`Action::Start`]. Returns proofs that the action took effect. The error message
+    /// explains
     /// how to fix the problem.
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String>;
     /// Returns a channel that reports the unexpected exits of processes. The channel closes when the backend has shut

@@ -42,7 +42,7 @@ pub struct LinkShaper {
 /// Copy of a frame that the link delivers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameCopy {
-    /// Time at which the copy leaves the link.
+    /// Time at which the packet leaves the link.
     pub delivery_time: Nanos,
     /// Random number that selects the bit to flip, if the copy is corrupted.
     pub bit_flip_seed: Option<u64>,
@@ -87,7 +87,7 @@ impl LinkShaper {
         self.clear_backlog();
     }
 
-    /// Disables all current and later link faults, for tests of the harness.
+    /// Disables all current and future link faults. Only self-tests use this method.
     pub fn disable_link_faults(&mut self) {
         self.ignores = true;
     }

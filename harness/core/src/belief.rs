@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 /// A host's claim that it leads, with reign, epoch and fencing token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Number of the reign: 1 for the first reign of the host.
+    /// Sequence number of the leadership: 1 for the first reign of the host.
     pub reign: Reign,
     /// Epoch of the leadership, or [`Epoch::NONE`] if the system has no epochs.
     pub epoch: Epoch,

@@ -65,7 +65,7 @@ pub fn effect_file(request_number: u64) -> String {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct DiskRequest {
-    /// Number of the request, counted from 1. The disk layer applies only the request with the highest number.
+    /// Sequence number of the request, counted from 1. The disk layer applies only the request with the highest number.
     #[serde(rename = "generation")]
     pub request_number: u64,
     /// New behaviour of the disk, which replaces the previous behaviour.
@@ -89,7 +89,7 @@ impl DiskRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct DiskResponse {
-    /// Number of the request that this response answers.
+    /// Sequence number of the request that this response answers.
     #[serde(rename = "generation")]
     pub request_number: u64,
     /// Observed effect of the request, or an error if the expected effect was not observed.

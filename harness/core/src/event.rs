@@ -111,7 +111,7 @@ pub enum TargetMatch {
 /// One step of a fault: an action that injects or heals the fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultStep {
-    /// Number of the fault, counted from 1. The injection and the healing of a fault have the same number.
+    /// Id of the fault, counted from 1. The injection and the healing of a fault have the same number.
     pub fault: u32,
     /// Kind of the fault.
     pub kind: FaultKind,

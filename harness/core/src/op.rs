@@ -45,7 +45,7 @@ pub enum Op {
     Next,
     /// Runs a job: the leader writes once to the storage. The workload repeats this operation until the job has run.
     Run {
-        /// Number of the job, counted from 1.
+        /// Id of the job, counted from 1.
         job: u64,
     },
     /// Acquires the system's own lock. The candidate holds the lock until `release`. The operation fails if another
@@ -130,7 +130,7 @@ pub enum Answer {
     Value(Option<u64>),
     /// Result of [`Op::Acquire`]: the candidate holds the lock.
     LockAcquired {
-        /// Number of the reign: 1 for the first reign of the candidate.
+        /// Sequence number of the leadership: 1 for the first reign of the candidate.
         reign: Reign,
         /// Fencing token of the lock, if the system has fencing tokens.
         token: Option<Token>,

@@ -6,7 +6,7 @@ use crate::{Body, Event, HostSpec, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum time for which the final phase waits for a common revision.
-pub const COMPARISON_TIMEOUT: Nanos = Nanos::secs(20);
+pub const COMMON_REVISION_TIMEOUT: Nanos = Nanos::secs(20);
 
 /// Revisions that the servers have reported.
 #[derive(Clone, Debug, Default)]

@@ -50,7 +50,7 @@ pub struct Measurement {
     pub name: String,
     /// Measured value, in the unit that the field `unit` specifies.
     pub value: f64,
-    /// Unit of the value: `s`, `1/s` or `%`. A count has no unit, so its text is empty.
+    /// Unit of the value: `s`, `1/s` or `%`. The field is empty for a count.
     pub unit: String,
 }
 

@@ -32,12 +32,12 @@ pub enum UnsolicitedEvent {
         /// Fencing token that the leader sends with its writes, or `None` if the system has no fencing tokens.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<Token>,
-        /// Number of the reign: 1 for the first reign of the candidate.
+        /// Sequence number of the leadership: 1 for the first reign of the candidate.
         reign: Reign,
     },
     /// The candidate stopped believing that it is the leader.
     Deposed {
-        /// Number of the reign that ended.
+        /// Sequence number of the leadership that ended.
         reign: Reign,
         /// Short reason for the end of the reign.
         why: String,

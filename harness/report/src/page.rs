@@ -189,7 +189,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
             .map(|v| verdict_text::anomaly_count(v, s))
             .sum::<u64>()
     };
-    let storage = match (timeline.storage_index(), plan.storage) {
+    let storage = match (timeline.storage_host_index(), plan.storage) {
         (None, _) => "none",
         (_, splitbrain_core::plan::Storage::Fenced) => "fenced",
         (_, splitbrain_core::plan::Storage::Unfenced) => "unfenced",

@@ -167,7 +167,7 @@ impl Timeline {
     }
 
     /// Returns the index of the storage in [`Timeline::host_timelines`]. Returns `None` if the run has no storage.
-    pub fn storage_index(&self) -> Option<usize> {
+    pub fn storage_host_index(&self) -> Option<usize> {
         self.host_timelines
             .iter()
             .position(|l| l.host.role == HostRole::Storage)

@@ -192,7 +192,7 @@ impl RunState {
     }
 
     /// Returns the hosts that have reported no status in the current phase, each with its last error.
-    pub fn silent_hosts(&self) -> Vec<String> {
+    pub fn hosts_without_status(&self) -> Vec<String> {
         let is_silent = |host: &Name| self.phase_answers.iter().all(|belief| belief.host != *host);
         let error = |host| self.observe_errors.get(&host).map_or("no answer", String::as_str);
         self.hosts_accepting_operations()

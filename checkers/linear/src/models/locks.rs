@@ -256,7 +256,7 @@ struct Hold {
     last_end: u32,
     /// Number of acquisitions minus the number of releases.
     count: u32,
-    /// First acquisition of the interval.
+    /// First lock acquisition in the interval.
     first: u32,
     start: u32,
     token: u32,

@@ -1,7 +1,8 @@
 //! Locks without an owner: a mutex that any process may release, and a semaphore.
 //!
 //! The operations are `acquire` (also called `lock` or `take`) and `release` (also called `unlock` or `give`).
-//! `acquire` is possible while a permit is free. `release` is possible while a permit is taken. A mutex is a semaphore
+//! `acquire` is possible while a permit is free. `release` is possible while a process holds a permit. A mutex is a
+//! semaphore
 //! with one permit. The value of a semaphore operation is its number of permits (`acquire 2`), and nil means one
 //! permit. Values of mutex operations are ignored, because they often contain the owner.
 //!

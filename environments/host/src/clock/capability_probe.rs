@@ -3,7 +3,7 @@
 //! Many settings of a machine can prevent a skew, for example a seccomp filter. Therefore, the check skews the clock of
 //! a test process.
 use super::process::Target;
-use super::skew_params::{SkewParams, TrueTimes};
+use super::skew_params::{SkewParams, UnskewedTimes};
 use super::stub;
 use super::trace::TraceError;
 use nix::unistd::Pid;
@@ -23,7 +23,7 @@ fn attempt() -> Result<(), String> {
         offset: Offset(3_600_000_000_000),
         ..Skew::default()
     };
-    let words = SkewParams::default().with_skew(&skew, &TrueTimes::now());
+    let words = SkewParams::default().with_skew(&skew, &UnskewedTimes::now());
     let tried = Target::from_pid(copy.0).and_then(|target| {
         target.apply_skew(&words, false)?;
         target.restore()

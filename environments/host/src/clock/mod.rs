@@ -33,7 +33,7 @@ pub use host::HostClockUndo;
 
 use nix::unistd::Pid;
 use process::{Identity, Restored, Seen, Target};
-use skew_params::{SkewParams, TrueTimes};
+use skew_params::{SkewParams, UnskewedTimes};
 use splitbrain_core::environment::ClockTarget;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Proof, Skew};
@@ -170,7 +170,7 @@ impl ClockFaults {
                 proofs.push(proof("host", "clocks correct".to_string()));
             }
         } else {
-            self.params = self.params.with_skew(&skew, &TrueTimes::now());
+            self.params = self.params.with_skew(&skew, &UnskewedTimes::now());
             self.skew = skew;
             proofs.extend(self.skew_processes(processes)?);
         }
@@ -410,7 +410,7 @@ fn restore(pid: Pid, known: Option<&Target>) -> Result<Option<Restored>, TraceEr
     }
 }
 
-/// Restores the host's clock after a failed fault. If the clock cannot be restored, returns the error as text.
+/// Restores the host's clock after a failed injection. If the clock cannot be restored, returns the error as text.
 fn restore_error(undo: &HostClockUndo) -> String {
     undo.restore()
         .map_or_else(|why| format!("; and {why}"), |_| String::new())

@@ -297,7 +297,7 @@ impl Target {
         })
     }
 
-    /// Checks that the process still reads the time that `params` defines. The patch is not changed.
+    /// Checks that the process still reads the time that `params` defines.
     pub fn verify_skew(&self, params: &SkewParams) -> Result<(), TraceError> {
         let attempt = || {
             let missing = || TraceError::Other(format!("the vDSO of pid {} has no clock patch", self.pid));

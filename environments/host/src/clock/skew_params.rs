@@ -49,11 +49,11 @@ const fn clock(id: libc::clockid_t, name: &'static str, monotonic: bool) -> Cloc
 
 /// True readings of all clocks, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct TrueTimes(pub [i64; CLOCKS]);
+pub(super) struct UnskewedTimes(pub [i64; CLOCKS]);
 
-impl TrueTimes {
-    pub fn now() -> TrueTimes {
-        TrueTimes(ALL.map(|clock| read(clock.id)))
+impl UnskewedTimes {
+    pub fn now() -> UnskewedTimes {
+        UnskewedTimes(ALL.map(|clock| read(clock.id)))
     }
 }
 
@@ -167,7 +167,7 @@ pub(super) const BYTES: usize = CLOCKS * 5 * 8;
 
 impl SkewParams {
     /// Returns the parameters for a new skew that replaces the current skew.
-    pub fn with_skew(&self, skew: &Skew, now: &TrueTimes) -> SkewParams {
+    pub fn with_skew(&self, skew: &Skew, now: &UnskewedTimes) -> SkewParams {
         let mut words = *self;
         for ((entry, clock), now) in words.0.iter_mut().zip(ALL).zip(now.0) {
             *entry = entry.next(clock, skew, now);
@@ -206,9 +206,9 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
     const HOUR: i64 = 3600 * SECOND;
 
-    fn truth(t: i64) -> TrueTimes {
+    fn truth(t: i64) -> UnskewedTimes {
         // Each clock starts at a different time, as on a real machine.
-        TrueTimes([
+        UnskewedTimes([
             1_700_000_000 * SECOND + t,
             5 * SECOND + t,
             4 * SECOND + t,

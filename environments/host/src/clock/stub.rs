@@ -165,7 +165,7 @@ pub(super) fn jump(from: u64, to: u64) -> Option<[u8; JUMP]> {
 
 #[cfg(all(test, target_arch = "x86_64"))]
 mod tests {
-    use super::super::skew_params::{ALL, CLOCKS, Entry, TrueTimes, read};
+    use super::super::skew_params::{ALL, CLOCKS, Entry, UnskewedTimes, read};
     use super::*;
     use rand::RngExt;
     use splitbrain_core::{Offset, Skew, SkewedClocks};
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_clock_is_read_as_its_words_have_it_and_others_are_true() {
-        let words = SkewParams::default().with_skew(&skew(), &TrueTimes::now());
+        let words = SkewParams::default().with_skew(&skew(), &UnskewedTimes::now());
         let running = Running::with(&words);
         type Gettime = extern "C" fn(libc::clockid_t, *mut libc::timespec) -> i64;
         // SAFETY: the block has a function with this signature at this offset.
@@ -296,7 +296,7 @@ mod tests {
 
     #[test]
     fn the_older_functions_read_the_same_clock() {
-        let words = SkewParams::default().with_skew(&skew(), &TrueTimes::now());
+        let words = SkewParams::default().with_skew(&skew(), &UnskewedTimes::now());
         let running = Running::with(&words);
         type Gettimeofday = extern "C" fn(*mut libc::timeval, *mut [i32; 2]) -> i64;
         type Time = extern "C" fn(*mut i64) -> i64;
@@ -327,7 +327,7 @@ mod tests {
         // The skew sets the monotonic clock back by more than the machine's uptime, so the clock shows a negative
         // time.
         let mut words = SkewParams::default();
-        let now = TrueTimes::now();
+        let now = UnskewedTimes::now();
         let back = Skew {
             clocks: SkewedClocks::Monotonic,
             offset: Offset(-now.0[1] - 10_500_000_000),

@@ -67,7 +67,8 @@ pub struct ProbeReport {
 
 impl NetworkFaults {
     /// Creates the state for a host that has no link faults, and opens the sockets for probes (test packets). `seed`
-    /// determines which packets the netfilter queue drops or changes at random. An error explains how to fix the
+    /// determines which packets the netfilter queue drops or changes at random. The error message explains how to fix
+    /// the
     /// problem.
     pub fn open(sabotage: Option<FaultBypass>, seed: u64) -> Result<NetworkFaults, String> {
         Ok(NetworkFaults {

@@ -19,7 +19,7 @@ pub enum ProcessLookup {
     /// Maps the inode of each network namespace to the name of its host. No processes are found if `/proc` belongs to
     /// another pid namespace.
     Namespaces(BTreeMap<u64, Name>),
-    /// All descendants of the caller belong to this host.
+    /// All descendants of the current process belong to the named host.
     Descendants(Name),
 }
 

@@ -99,7 +99,8 @@ fn look() -> io::Result<Vec<Stat>> {
     Ok(pids.filter_map(|pid| Stat::from_pid(pid).ok()).collect())
 }
 
-/// Returns the running processes in `all` that are descendants of `roots`. Ignores the processes `except` and their
+/// Returns the running processes in `all` that are descendants of `roots`. Ignores the processes in the list `except`
+/// and their
 /// descendants.
 pub fn descendants(all: &[Stat], roots: &BTreeSet<i32>, except: &BTreeSet<i32>) -> Vec<Stat> {
     let mut children: BTreeMap<i32, Vec<&Stat>> = BTreeMap::new();

@@ -88,7 +88,7 @@ pub enum Body {
     Run {
         /// Host that received the operation.
         host: Name,
-        /// Number of the job, counted from 1.
+        /// Id of the job, counted from 1.
         job: u64,
         /// Fencing token of the write. Only `ok` events contain the fencing token.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,7 +101,8 @@ pub enum Body {
     Acquire {
         /// Host that received the operation.
         host: Name,
-        /// Number of the reign in which the candidate holds the lock. Only `ok` events contain the reign number.
+        /// Sequence number of the leadership in which the candidate holds the lock. Only `ok` events contain the reign
+        /// number.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reign: Option<Reign>,
         /// Fencing token of the lock, if the system has fencing tokens. Only `ok` events contain the fencing token.
@@ -128,14 +129,14 @@ pub enum Body {
         /// Fencing token that the leader sends with its writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<Token>,
-        /// Number of the reign: 1 for the first reign of the host.
+        /// Sequence number of the leadership: 1 for the first reign of the host.
         reign: Reign,
     },
     /// A host stopped believing that it is the leader.
     Deposed {
         /// Host that was the leader.
         host: Name,
-        /// Number of the reign that ended.
+        /// Sequence number of the leadership that ended.
         reign: Reign,
         /// Short reason for the end of the reign.
         why: String,
@@ -256,7 +257,7 @@ pub enum Body {
     },
     /// Reports whether the target of a fault had the intended role (`leader` or `non-leader`).
     Aim {
-        /// Number of the fault.
+        /// Id of the fault.
         fault: u32,
         /// Selected target of the fault.
         target: Target,

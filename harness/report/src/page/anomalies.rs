@@ -133,7 +133,7 @@ fn drawing<'a>(
     let marks = evidence.iter().map(|e| AnomalyMark {
         time: e.time,
         host_index: if stored(e) {
-            timeline.storage_index()
+            timeline.storage_host_index()
         } else {
             e.body.host().and_then(|h| timeline.host_index(h))
         },

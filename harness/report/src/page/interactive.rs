@@ -113,7 +113,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup
         "ops": timeline.ops.len(),
         "stores": timeline.storage_writes.len(),
         "operations": OPERATIONS,
-        "storage": timeline.storage_index(),
+        "storage": timeline.storage_host_index(),
         "lanes": timeline.host_timelines.iter().map(lane).collect::<Vec<_>>(),
         "faults": timeline.faults.iter().filter_map(|f| {
             let (from, to) = f.interval(timeline.end)?;

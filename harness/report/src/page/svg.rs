@@ -172,7 +172,7 @@ impl SvgTimeline<'_> {
             text.name x="6" y=(coord(y + if lane.idle { 18.0 } else { 24.0 })) { (lane.host.name) }
             @if !lane.idle && lane.host.role.name() != lane.host.name.as_str() { text.role x="6"
                 y=(coord(y + 38.0)) { (lane.host.role.name()) } }
-            @if self.timeline.storage_index() == Some(index) {
+            @if self.timeline.storage_host_index() == Some(index) {
                 (self.storage(y))
             } @else {
                 @for span in lane.down_spans.iter().filter(|s| self.shows(s.from, s.to)) {
@@ -394,7 +394,8 @@ pub fn tick_label(t: Nanos, span: Nanos) -> String {
 pub fn host_indices(timeline: &Timeline, hosts: &[Name], storage: bool) -> Vec<usize> {
     (0..timeline.host_timelines.len())
         .filter(|i| {
-            hosts.contains(&timeline.host_timelines[*i].host.name) || storage && timeline.storage_index() == Some(*i)
+            hosts.contains(&timeline.host_timelines[*i].host.name)
+                || storage && timeline.storage_host_index() == Some(*i)
         })
         .collect()
 }

@@ -19,7 +19,7 @@ pub struct TargetingResult {
 /// Fault of a run, with its times, targets and proofs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
-    /// Number of the fault, counted from 1.
+    /// Id of the fault, counted from 1.
     pub fault_number: u32,
     /// Kind of the fault. `None` if the fault was not injected, because no host matched its target.
     pub kind: Option<FaultKind>,

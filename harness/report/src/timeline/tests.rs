@@ -284,7 +284,7 @@ fn synthetic_run_has_the_expected_timeline() {
     );
     let missed = &p.faults[7];
     assert_eq!((missed.fault_number, missed.kind, missed.active_since), (8, None, None));
-    let storage = p.storage_index().unwrap();
+    let storage = p.storage_host_index().unwrap();
     assert_eq!(p.host_timelines[storage].host.name, name("storage"));
     assert!(p.storage_writes.windows(2).all(|w| w[0].seq < w[1].seq));
     assert!(

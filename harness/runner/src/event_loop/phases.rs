@@ -2,7 +2,7 @@
 use super::Loop;
 use splitbrain_core::Nanos;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::replicas::COMPARISON_TIMEOUT;
+use splitbrain_core::replicas::COMMON_REVISION_TIMEOUT;
 
 impl Loop<'_> {
     pub(super) fn phase_end(&self) -> Nanos {
@@ -13,7 +13,7 @@ impl Loop<'_> {
             RunPhase::Heal => began + self.input.limits.heal_timeout,
             RunPhase::Recovery => began + self.input.limits.recovery_timeout,
             RunPhase::Final if self.is_finished() => began + self.input.limits.operation_timeout * 2,
-            RunPhase::Final => began + COMPARISON_TIMEOUT,
+            RunPhase::Final => began + COMMON_REVISION_TIMEOUT,
             RunPhase::End => Nanos::MAX,
         }
     }
@@ -28,7 +28,7 @@ impl Loop<'_> {
         if !unready.is_empty() {
             return format!("not ready within {limit} of the start: {unready:?}");
         }
-        match self.state.silent_hosts().join(", ").as_str() {
+        match self.state.hosts_without_status().join(", ").as_str() {
             "" => format!("no leader was elected within {limit}, although there was no fault"),
             silent => format!(
                 "no status was read from {silent} within {limit}; the source of the status is {}",

@@ -62,7 +62,8 @@ pub enum Body {
         entries: Vec<Entry>,
         /// Commit index of the leader.
         commit: u64,
-        /// Number of the leader's heartbeat round. The follower's reply contains the same number. The leader uses the
+        /// Sequence number of the leader's heartbeat round. The follower's reply contains the same number. The leader
+        /// uses the
         /// replies to a heartbeat round to confirm pending reads (ReadIndex, thesis 6.4).
         round: u64,
     },
@@ -70,7 +71,7 @@ pub enum Body {
     InstallSnapshot {
         /// Content of the snapshot.
         state: AppliedState,
-        /// Number of the leader's heartbeat round, as in `AppendEntries`.
+        /// Sequence number of the leader's heartbeat round, as in `AppendEntries`.
         round: u64,
     },
     /// Reply to `AppendEntries` and `InstallSnapshot`.

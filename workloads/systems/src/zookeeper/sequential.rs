@@ -7,7 +7,7 @@
 //! notified.
 //!
 //! **Lost replies.** If the create request has no reply, the candidate lists the nodes and searches for its GUID. The
-//! GUID consists of the session id and the number of the campaign.
+//! GUID consists of the session id and a counter of the election attempts.
 //!
 //! The **epoch** and the **fencing token** are the number of the node plus one, because 0 is not a valid epoch. The
 //! numbers are unique and increase up to 2^31, unless the parent node is deleted and created again (documentation,

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 pub(super) struct SetEncoder<const GROW_ONLY: bool> {
     elements: Interner<Value>,
-    /// Results of `read`, each in ascending order.
+    /// One sorted list for each result of `read`.
     lists: Interner<Vec<u32>>,
 }
 
