@@ -168,8 +168,11 @@ impl ObservedSystem for RedisSentinelSystem {
             format!("sentinel parallel-syncs {MASTER} 1"),
             format!("sentinel config-epoch {MASTER} 1"),
         ];
-        // The shell renames only complete files, so a kill never leaves an incomplete file.
-        let script = r#"[ -e "$0" ] || { printf '%s\n' "$1" > "$0.new" && mv "$0.new" "$0"; }; shift; exec "$@""#;
+        // The shell renames only synced files, so a kill or a power cut never leaves an incomplete file.
+        let script = concat!(
+            r#"[ -e "$0" ] || { printf '%s\n' "$1" > "$0.new" && sync "$0.new" && mv "$0.new" "$0"; }; "#,
+            r#"shift; exec "$@""#
+        );
         let configured = |name: &str, lines: &[String], mode: &[&str]| {
             let (program, file) = (server::binary(plan), path_text(&dir.join(format!("{name}.conf"))));
             let shell = ["/bin/sh", "-c", script, &file, &lines.join("\n"), &program, &file];
