@@ -35,7 +35,7 @@ struct Owner {
 #[derive(Default)]
 struct TokenPerReign {
     owners: BTreeMap<Token, Owner>,
-    reported: BTreeSet<(Token, Name, HostReign)>,
+    reported: BTreeSet<(Token, Name)>,
     findings: Findings,
 }
 
@@ -55,7 +55,7 @@ impl TokenPerReign {
             }
             return;
         }
-        if !self.reported.insert((token, host, reign)) {
+        if !self.reported.insert((token, host)) {
             return;
         }
         let use_of = |host: Name, reign: HostReign, at: Position| match reign {

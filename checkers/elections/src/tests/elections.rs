@@ -133,7 +133,7 @@ fn a_token_belongs_to_one_process() {
         restarted,
         "n1 had token 5 before and after a restart",
     );
-    let stolen = "10 n1 elected 1/1 t5; 40 stored 1 t5 v1 base0 n2; 50 refused t5 h6 v2 n2";
+    let stolen = "10 n1 elected 1/1 t5; 40 stored 1 t5 v1 base0 n2; 50 refused t5 h6 v2 n2; 60 n2 elected 2/1 t5";
     invalid("token-per-reign", stolen, "n1 and n2 both had token 5");
     unknown("token-per-reign", "10..20 n1 follows 5", "no token was recorded");
     // `t0` means that a write has no token, so these writes do not share a token.
