@@ -345,7 +345,7 @@ pub struct CheckArgs {
     /// Ignore operations that the model does not support; without this flag, such operations are an error
     #[arg(long, requires = "model")]
     pub skip_others: bool,
-    /// Ignore reads that return nil, as Knossos does; without this flag, nil is the initial value
+    /// Ignore register reads that return nil, as Knossos does; without this flag, nil is the initial value
     #[arg(long, requires = "model")]
     pub ignore_nil_reads: bool,
     /// Take the order of events from: index, time or line [default: line; indexes and times must agree with it]

@@ -167,16 +167,11 @@ fn sample_cases_have_the_expected_exit_codes() {
         .lines()
         .skip(1)
     {
-        let [file, arguments, codes] = row.split('\t').collect::<Vec<_>>()[..] else {
+        let [file, arguments, code] = row.split('\t').collect::<Vec<_>>()[..] else {
             panic!("{row}")
         };
         let ran = bench.run(&format!("check {CASES}/{file} {arguments}"));
-        assert!(
-            codes.contains(&ran.code.unwrap().to_string()),
-            "{row}: {}{}",
-            ran.out,
-            ran.err
-        );
+        assert!(code == ran.code.unwrap().to_string(), "{row}: {}{}", ran.out, ran.err);
     }
     let check = |line: &str| bench.run(&format!("check --model register {CASES}/{line}"));
     check("nil1.edn --ignore-nil-reads").exits(0);
@@ -207,7 +202,7 @@ fn bad_files_are_named_and_the_others_are_judged() {
     for error in [
         "empty: the file is empty",
         "wide: the file is UTF-16",
-        "late: line 2: time 1",
+        "late: line 2: the time decreases",
         "list-append",
     ] {
         assert!(ran.err.contains(error), "{}", ran.err);
@@ -243,4 +238,76 @@ fn own_history_obeys_the_memory_limit() {
             .err
             .contains("increase --memory")
     );
+}
+
+/// Returns the exit code for a history. Each event has the form `PROCESS TYPE F VALUE TIME`.
+fn exit_code(flags: &str, events: &str) -> i32 {
+    let event = |text: &str| {
+        let fields = ["process ", "type :", "f :", "value ", "time "]
+            .into_iter()
+            .zip(text.split_whitespace());
+        format!(
+            "{{{}}}\n",
+            fields.map(|(key, value)| format!(":{key}{value} ")).collect::<String>()
+        )
+    };
+    let history: String = events.split(';').map(event).collect();
+    with(&[("h", &history)])
+        .run(&format!("check h --model {flags}"))
+        .code
+        .unwrap()
+}
+
+#[test]
+fn status_as_the_value_of_an_update_is_refused() {
+    assert_eq!(
+        exit_code(
+            "set",
+            "0 invoke add 1; 0 ok add true; 0 invoke read nil; 0 ok read #{1}"
+        ),
+        2
+    );
+}
+
+#[test]
+fn nil_is_always_the_empty_set() {
+    assert_eq!(
+        exit_code(
+            "set --ignore-nil-reads",
+            "0 invoke add 1; 0 ok add 1; 0 invoke read nil; 0 ok read nil"
+        ),
+        1
+    );
+}
+
+#[test]
+fn fractional_times_define_an_order() {
+    let stale = "1 invoke read nil 1.3; 1 ok read nil 2; 0 invoke write 1 1.1; 0 ok write 1 1.2";
+    assert_eq!(
+        (
+            exit_code("register", stale),
+            exit_code("register --order-by time", stale)
+        ),
+        (2, 1)
+    );
+}
+
+#[test]
+fn ambiguous_times_are_refused() {
+    let tie = "0 invoke write 1 1; 0 ok write 1 5; 1 invoke read nil 5; 1 ok read nil 6";
+    assert_eq!(exit_code("register --order-by time", tie), 2);
+}
+
+#[test]
+fn keywords_can_be_stored_as_strings() {
+    assert_eq!(exit_code("kv", "0 invoke put [1,:a]; 0 ok put [1,:a]"), 0);
+}
+
+#[test]
+fn log_messages_are_not_operations() {
+    let log = format!(
+        "INFO client - retrying :invoke :write 2\n{}",
+        LOG.replace(":read\t3", ":read\t2")
+    );
+    with(&[("h", &log)]).run("check h --model register").exits(1);
 }

@@ -11,6 +11,8 @@
 //!
 //! Values keep their types and tags, and are equal as in Clojure. For example, a list is equal to a vector with the
 //! same elements, but a keyword is not equal to a string.
+//!
+//! Caveat: tags are not interpreted. Two spellings of one `#inst` differ, and `#:a{:b 1}` differs from `{:a/b 1}`.
 use super::bytes::{Bytes, TRUNCATED};
 use super::fields::{Field, Fields, IndexedEvent};
 use super::lines::ReadError;

@@ -1,8 +1,15 @@
 //! Builds an event from the fields of a map or JSON object.
 use super::{EventKind, OpEvent, Process, Value};
 
-/// An event and the value of its field `index`.
-pub(super) type IndexedEvent = (OpEvent, Option<u64>);
+/// An event and the fields that define its order.
+pub(super) type IndexedEvent = (OpEvent, OrderKeys);
+
+#[derive(Default)]
+pub(super) struct OrderKeys {
+    pub index: Option<i128>,
+    /// The field `time`, multiplied by 10^9 so that fractions can be compared.
+    pub time: Option<i128>,
+}
 
 /// Known field of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +77,11 @@ impl Fields {
             (None | Some(Value::Nil), Process::Client(_)) => return Err("missing field 'f'".to_string()),
             (Some(_), _) => return Err("'f' must be a name".to_string()),
         };
+        let scaled_time = match &time {
+            Some(Value::Int(n)) => Some(i128::from(*n) * 1_000_000_000),
+            Some(Value::Number(text)) => text.parse::<f64>().ok().map(|n| (n * 1e9) as i128),
+            _ => None,
+        };
         let [time, index] = [time, index].map(|field| match field {
             Some(Value::Int(n)) => u64::try_from(n).ok(),
             _ => None,
@@ -89,7 +101,11 @@ impl Fields {
             value: value.unwrap_or_default(),
             error,
         };
-        Ok((event, index))
+        let keys = OrderKeys {
+            index: index.map(i128::from),
+            time: scaled_time.filter(|time| *time >= 0),
+        };
+        Ok((event, keys))
     }
 }
 

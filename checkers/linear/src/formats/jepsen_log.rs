@@ -70,7 +70,11 @@ fn find(text: &[u8]) -> Option<Operation<'_>> {
         };
         let before = &text[..gap];
         let space = before.iter().rposition(|byte| byte.is_ascii_whitespace());
-        let Some(process) = parse_process(&before[space.map_or(0, |at| at + 1)..]) else {
+        let word = &before[space.map_or(0, |at| at + 1)..];
+        // Without tabs, a word in a log message cannot be distinguished from the name of a client.
+        let allows_name = tabs || space.is_none() || word.starts_with(b":");
+        let Some(process) = parse_process(word).filter(|process| allows_name || matches!(process, Process::Client(_)))
+        else {
             continue;
         };
         let end = after.iter().position(is_separator).unwrap_or(after.len());

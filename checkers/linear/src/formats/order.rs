@@ -1,9 +1,10 @@
 //! Checks or restores the order of the events in a file.
 //!
 //! Models take the order of the lines as the real-time order. If the lines were reordered, the verdict may be wrong.
-use super::OpEvent;
+use super::fields::OrderKeys;
 use super::lines::ReadError;
 use super::reader::Reader;
+use super::{EventKind, OpEvent};
 use std::io::BufRead;
 use std::str::FromStr;
 
@@ -14,7 +15,7 @@ pub enum OrderBy {
     Line,
     /// The field `index`, which must be unique.
     Index,
-    /// The field `time`. Events with equal times keep the order of their lines.
+    /// The field `time`. An invocation and a completion of different processes must have different times.
     Time,
 }
 
@@ -36,9 +37,9 @@ pub struct OrderedReader<R> {
     /// Reader of the file.
     pub reader: Reader<R>,
     order: Option<OrderBy>,
-    last_index: Option<u64>,
-    last_time: u64,
-    sorted: Option<std::vec::IntoIter<(u64, OpEvent)>>,
+    last_index: Option<i128>,
+    last_time: i128,
+    sorted: Option<std::vec::IntoIter<(i128, OpEvent)>>,
 }
 
 impl<R: BufRead> OrderedReader<R> {
@@ -54,7 +55,7 @@ impl<R: BufRead> OrderedReader<R> {
     }
 
     fn next_checked(&mut self) -> Result<Option<OpEvent>, ReadError> {
-        let Some((event, index)) = self.reader.next_indexed()? else {
+        let Some((event, OrderKeys { index, time })) = self.reader.next_indexed()? else {
             return Ok(None);
         };
         let error = |what: String| {
@@ -69,10 +70,10 @@ impl<R: BufRead> OrderedReader<R> {
         {
             return error(format!("index {index} follows index {last}"));
         }
-        if let Some(time) = event.time.filter(|_| !event.process.is_nemesis()) {
+        if let Some(time) = time.filter(|_| !event.process.is_nemesis()) {
             let last = std::mem::replace(&mut self.last_time, time);
             if time < last {
-                return error(format!("time {time} follows time {last}"));
+                return error("the time decreases".to_string());
             }
         }
         Ok(Some(event))
@@ -81,11 +82,11 @@ impl<R: BufRead> OrderedReader<R> {
     fn next_sorted(&mut self, order: OrderBy) -> Result<Option<OpEvent>, ReadError> {
         if self.sorted.is_none() {
             let mut events = Vec::new();
-            while let Some((event, index)) = self.reader.next_indexed()? {
+            while let Some((event, OrderKeys { index, time })) = self.reader.next_indexed()? {
                 let (field, key) = if order == OrderBy::Index {
                     ("index", index)
                 } else {
-                    ("time", event.time)
+                    ("time", time)
                 };
                 events.push((
                     key.ok_or_else(|| malformed(&event, format!("missing field '{field}'")))?,
@@ -99,6 +100,9 @@ impl<R: BufRead> OrderedReader<R> {
             {
                 return Err(malformed(second, format!("line {} also has index {index}", first.line)));
             }
+            events
+                .chunk_by(|a, b| a.0 == b.0)
+                .try_for_each(refuse_ambiguous_order)?;
             self.sorted = Some(events.into_iter());
         }
         Ok(self.sorted.as_mut().and_then(Iterator::next).map(|(_, event)| event))
@@ -115,6 +119,26 @@ impl<R: BufRead> Iterator for OrderedReader<R> {
             Some(order) => self.next_sorted(order).transpose(),
         }
     }
+}
+
+/// `events` have the same time. Returns an error if their order can change the verdict.
+fn refuse_ambiguous_order(events: &[(i128, OpEvent)]) -> Result<(), ReadError> {
+    let clients = || {
+        events
+            .iter()
+            .map(|(_, event)| event)
+            .filter(|event| !event.process.is_nemesis() && event.kind != EventKind::Info)
+    };
+    if let Some(invocation) = clients().find(|event| event.kind == EventKind::Invoke)
+        && clients().any(|event| event.kind != EventKind::Invoke)
+        && let Some(other) = clients().find(|event| event.process != invocation.process)
+    {
+        return Err(malformed(
+            invocation,
+            format!("line {} has the same time: set --order-by to index or line", other.line),
+        ));
+    }
+    Ok(())
 }
 
 fn malformed(event: &OpEvent, reason: String) -> ReadError {

@@ -107,7 +107,7 @@ impl<R: BufRead> Reader<R> {
     pub(super) fn next_indexed(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
         match &mut self.0 {
             Inner::Edn(reader) => reader.next_event(),
-            Inner::JepsenLog(reader) => Ok(reader.next_event()?.map(|event| (event, None))),
+            Inner::JepsenLog(reader) => Ok(reader.next_event()?.map(|event| (event, Default::default()))),
             Inner::JsonLines(reader) => reader.next_event(),
         }
     }

@@ -9,6 +9,7 @@ use super::options::Options;
 use crate::formats::{EventKind, OpEvent, Process, ReadError, Value};
 use crate::{Call, NEVER_COMPLETED};
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 
 /// History builder that works with any type of model.
 pub(super) trait Build {
@@ -131,11 +132,20 @@ impl<E: Encoder + 'static> Partitions<E> {
         }
         let completion = match event.kind {
             EventKind::Ok => match (&*event.f, self.result(&invocation, event)?) {
-                ("read" | "get", Value::Nil) if self.options.ignore_nil_reads => Completion::Unknown,
+                ("read", Value::Nil) if self.options.ignore_nil_reads && E::OPERATIONS.contains(&"write") => {
+                    Completion::Unknown
+                }
                 ("write" | "put" | "append" | "add" | "remove" | "enqueue", value)
                 | ("cas", value @ Value::List(_))
                     if *value != Value::Nil && *value != invocation.argument =>
                 {
+                    // A value of another type may be a status such as `true`, and not the written value.
+                    if invocation.argument != Value::Nil && discriminant(value) != discriminant(&invocation.argument) {
+                        return Err(format!(
+                            "{} of {} completes with {value}: expected nil or a value of the same type",
+                            event.f, invocation.argument
+                        ));
+                    }
                     invocation.argument = value.clone();
                     Completion::Ok(value)
                 }

@@ -164,7 +164,9 @@ impl KvEncoder {
     fn string(&mut self, value: &Value) -> Result<u32, String> {
         Ok(match value {
             Value::Nil => self.strings.intern(&"".into()),
-            Value::Text(text) => self.strings.intern(text),
+            Value::Text(text) | Value::Keyword(text) | Value::Literal(text) | Value::Number(text) => {
+                self.strings.intern(text)
+            }
             Value::Int(n) => self.strings.intern(&n.to_string().into()),
             other => return Err(format!("expected a string, found {other}")),
         })

@@ -25,7 +25,7 @@ pub struct Options {
     pub values_have_keys: bool,
     /// Whether to ignore operations that the model does not support.
     pub skip_unsupported_ops: bool,
-    /// Whether a read that returns nil gives no information, as in Knossos. By default, nil is the initial value.
+    /// Whether a register read of nil gives no information, as in Knossos. By default, nil is the initial value.
     pub ignore_nil_reads: bool,
 }
 
