@@ -17,7 +17,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::{Body, Event, Guarantee, Kind, Nanos, Plan, Verdict};
+use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -109,10 +109,7 @@ impl Coverage {
 
 /// Describes a fault that disabled the last leader for longer than the failover bound, if there is such a fault.
 fn missing_election(state: &State) -> Option<String> {
-    let bound = state
-        .header
-        .time_bound(Guarantee::Progress)
-        .or_else(|| state.max_recovery_time())?;
+    let bound = state.failover_bound()?;
     state.faults.leader_faults.values().find_map(|fault| {
         let duration = fault.healed?.time - fault.injected.time;
         let is_missing = duration > bound && fault.reign + 1 == state.beliefs.reigns().len();

@@ -64,13 +64,7 @@ impl Checker for Stability {
         if !state.faults.is_empty() || !state.phases.contains_key(&RunPhase::Faults) {
             return;
         }
-        let bound = || {
-            state
-                .header
-                .time_bound(Guarantee::Progress)
-                .or_else(|| state.max_recovery_time())
-                .unwrap_or(Nanos::MAX)
-        };
+        let bound = || state.failover_bound().unwrap_or(Nanos::MAX);
         let changes = match state.faults.last_change {
             Some(healed) if event.time <= healed.time + bound() => &mut self.after_healing,
             _ => &mut self.fault_free,

@@ -127,6 +127,13 @@ impl State {
         guarantees.into_iter().filter_map(|g| self.promise(g)?.time_bound).max()
     }
 
+    /// Returns the promised maximum duration of a failover, or else the promised recovery time.
+    pub fn failover_bound(&self) -> Option<Nanos> {
+        self.header
+            .time_bound(Guarantee::Progress)
+            .or_else(|| self.max_recovery_time())
+    }
+
     /// Returns `true` during the faults phase.
     pub fn is_faults_phase(&self) -> bool {
         self.phases.keys().next_back() == Some(&RunPhase::Faults)
