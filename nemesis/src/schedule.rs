@@ -2,7 +2,7 @@
 //!
 //! Random faults come in rounds. Each round contains each requested kind once, in random order. The first fault targets
 //! the leader. If a kind had no effect, it is repeated before the next round. Until each kind had an effect, faults
-//! avoid large targets, and short runs use shorter intervals.
+//! may use shorter intervals. While two or more kinds are missing, faults prefer one host or a minority.
 use crate::applicability::FaultScope;
 use crate::catalog::Catalog;
 use crate::faults::{self, Fault, Streams};
@@ -167,7 +167,7 @@ impl Random {
         planned
     }
 
-    /// Sets the time of the next fault. If possible, time remains for `missing` kinds of fault and for two retries.
+    /// Sets the time of the next fault. Tries to leave time for `missing` more faults and two retries.
     fn advance_time(&mut self, missing: usize) {
         let gap = spread(self.every, 50, 150, self.streams.get(Streams::SCHEDULE));
         let share = (self.last.since(self.next_at).0 / (missing as u64 + 2)).max(self.every.0.div_ceil(2));

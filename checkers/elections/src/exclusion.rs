@@ -212,7 +212,7 @@ struct OverlapPeriod<'a> {
     reigns: Vec<&'a Proven<'a>>,
     from: Nanos,
     to: Nanos,
-    /// Highest number of concurrent leaders, and the longest time for which so many hosts led.
+    /// Highest number of concurrent leaders, and the longest time with this number of leaders.
     peak: (usize, Nanos),
 }
 
@@ -256,7 +256,7 @@ impl OverlapPeriod<'_> {
         let hosts: Vec<Name> = self.reigns.iter().map(|p| p.reign.host).collect();
         let mut story: Vec<String> = shown().map(|p| p.describe()).collect();
         story.push(format!(
-            "At least two hosts led for {}, in {} reigns.",
+            "At least two hosts led at the same time for {}. This period involved {} reigns.",
             self.to - self.from,
             self.reigns.len()
         ));

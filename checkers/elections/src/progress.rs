@@ -9,8 +9,7 @@
 //! The checker also measures the time from each fault that disables the leader to the next election.
 //!
 //! Caveats: the checker resets its timer if a host joins or leaves the majority. The search for a majority is greedy
-//! and may
-//! miss a majority. In the workload `lock`, the lock may be free, so the checker does not apply.
+//! and may miss a majority. In the workload `lock`, the lock may be free, so the checker does not apply.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::{figure, percentiles};
 use crate::findings::{anomaly, count};

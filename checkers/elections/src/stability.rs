@@ -20,7 +20,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::<Stability>::default(),
 };
 
-/// An anomaly needs at least this many changes in total, and at least this many changes per minute.
+/// The checker reports an anomaly if both the total changes and the changes per minute reach this number.
 const MIN_CHANGES: usize = 3;
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! Checks that an old leader steps down within the promised time after the election of its successor.
 //!
 //! The bound is the time to live of a lease, or the election timeout with check-quorum (Ongaro's thesis, section 6.2).
-//! A successor is a leader with a higher epoch. In a system without epochs, it is a later leader that still leads. The
+//! A successor is a leader with a higher epoch. Without epochs, it is a current leader that was elected later. The
 //! checker `exclusion` reports shorter overlaps.
 //!
 //! A leader can step down only while its process runs and its clock is correct. The checker therefore counts only

@@ -369,7 +369,7 @@ pub struct CheckArgs {
     /// Time limit for each file; if the check takes longer, the verdict is unknown
     #[arg(long, value_name = "TIME", default_value = "60s", requires = "model")]
     pub timeout: Nanos,
-    /// Memory limit in MB; a larger history is refused, and a check of one key that needs more is unknown
+    /// Memory limit in MB; a larger history is refused, and the verdict is unknown if one key needs more memory
     #[arg(long, value_name = "MB", default_value_t = 1024)]
     pub memory: u32,
     /// Print the verdicts as one JSON object

@@ -192,7 +192,7 @@ static HOST_FLAGS: &[Flag] = &[
         name: "write-back",
         key: "hosts.write-back",
         values: Values::SingleValue("TIME"),
-        help: "Unsynced writes of this age survive a power cut; with 'strict', none survive [default: 30s]",
+        help: "Unsynced writes older than this survive a power cut; with 'strict', none survive [default: 30s]",
     },
 ];
 

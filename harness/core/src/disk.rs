@@ -56,7 +56,7 @@ pub fn disk_layer_file(dir: &Path, name: &str) -> PathBuf {
     dir.join(DISK_LAYER_FOLDER).join(name)
 }
 
-/// Returns the name of the file which shows that the fault of a request has affected the process.
+/// Returns the name of a marker file. This file exists if the requested fault has affected the process.
 pub fn effect_file(request_number: u64) -> String {
     format!("effect-{request_number}")
 }

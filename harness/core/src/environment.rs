@@ -4,7 +4,7 @@
 //! [hosts]
 //! dead-man = "10s"       # after this time without contact to the control host, a host reverts all faults
 //! clock = "auto"         # clock that a clock fault changes: "auto", "process" or "host"
-//! write-back = "30s"     # unsynced writes of this age survive a power cut; "strict": only synced writes survive
+//! write-back = "30s"     # older unsynced writes survive a power cut; "strict": only synced writes survive
 //!
 //! [docker]
 //! base-image = "my-debian:12"

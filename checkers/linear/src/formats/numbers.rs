@@ -7,7 +7,7 @@
 //! Caveat: ratios and non-decimal integers are supported only up to 127 bits.
 use super::Value;
 
-/// A canonical number uses an exponent if it would need more zeros.
+/// Maximum number of padding zeros in a canonical number. Above this limit, the number has an exponent.
 const MAX_ZEROS: i64 = 20;
 
 /// Parses an EDN token that starts with a digit, or with a sign and a digit.

@@ -65,7 +65,7 @@ pub fn detect_format(start: &[u8]) -> Option<Format> {
     }
 }
 
-/// EDN maps can also have strings as keys. In JSON, a colon follows the key, and this colon does not start a keyword.
+/// Returns `true` if a colon follows the first string, unless this colon starts an EDN keyword.
 fn is_json_key(start: &[u8]) -> bool {
     let rest = start.splitn(3, |byte| *byte == b'"').nth(2).unwrap_or(b":");
     match rest.trim_ascii_start() {

@@ -2,9 +2,8 @@
 //!
 //! The operations are `acquire` (also called `lock` or `take`) and `release` (also called `unlock` or `give`).
 //! `acquire` is possible while a permit is free. `release` is possible while a process holds a permit. A mutex is a
-//! semaphore
-//! with one permit. The value of a semaphore operation is its number of permits (`acquire 2`), and nil means one
-//! permit. Values of mutex operations are ignored, because they often contain the owner.
+//! semaphore with one permit. The value of a semaphore operation is its number of permits (`acquire 2`), and nil means
+//! one permit. Values of mutex operations are ignored, because they often contain the owner.
 //!
 //! **Earliest deadline first.** This algorithm checks histories in which every operation takes or returns one permit.
 //! Each operation takes effect as late as possible, at its completion. If no permit is free when an `acquire`

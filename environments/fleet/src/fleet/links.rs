@@ -88,7 +88,7 @@ impl Fleet {
     pub(super) fn verify_blocked(&self, links: &[Link]) -> Result<Vec<Proof>, String> {
         self.verify_rules(links)?;
         let expected: Vec<_> = links.iter().map(|link| (*link, ExpectedLink::Blocked)).collect();
-        // If the rules have changed during the test, their error names the cause more precisely.
+        // The rules may have changed during the test. In this case, `verify_rules` gives a more precise error.
         verify(self, &expected, self.verify_timeout()).map_err(|why| self.verify_rules(links).err().unwrap_or(why))
     }
 

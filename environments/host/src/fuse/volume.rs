@@ -98,7 +98,7 @@ impl Volume {
         }
     }
 
-    /// Makes the volume create `file` when a fault next affects a file other than the test file.
+    /// Sets the marker `file`. The volume creates it when a fault affects any file except the test file.
     pub fn watch_effect(&self, file: PathBuf, probe_inode: Option<u64>) {
         let mut state = self.lock();
         (state.effect_file, state.probe_inode) = (Some(file), probe_inode);

@@ -68,8 +68,7 @@ pub struct ProbeReport {
 impl NetworkFaults {
     /// Creates the state for a host that has no link faults, and opens the sockets for probes (test packets). `seed`
     /// determines which packets the netfilter queue drops or changes at random. The error message explains how to fix
-    /// the
-    /// problem.
+    /// the problem.
     pub fn open(sabotage: Option<FaultBypass>, seed: u64) -> Result<NetworkFaults, String> {
         Ok(NetworkFaults {
             sabotage,

@@ -100,8 +100,7 @@ fn look() -> io::Result<Vec<Stat>> {
 }
 
 /// Returns the running processes in `all` that are descendants of `roots`. Ignores the processes in the list `except`
-/// and their
-/// descendants.
+/// and their descendants.
 pub fn descendants(all: &[Stat], roots: &BTreeSet<i32>, except: &BTreeSet<i32>) -> Vec<Stat> {
     let mut children: BTreeMap<i32, Vec<&Stat>> = BTreeMap::new();
     for stat in all {

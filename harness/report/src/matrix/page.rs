@@ -49,7 +49,8 @@ fn head(matrix: &Matrix, worst: CellResult) -> Markup {
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="referrer" content="no-referrer";
-            title { (worst.symbol()) " " (worst.name()) ": matrix " (show_hidden_chars(&matrix.title)) " – splitbrain" }
+            title { (worst.symbol()) " " (worst.name()) ": matrix "
+                (show_hidden_chars(&matrix.title)) " – splitbrain" }
             link rel="icon" href="data:,";
             style { (PreEscaped(STYLE)) }
         }

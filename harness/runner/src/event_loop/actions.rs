@@ -68,7 +68,7 @@ impl Loop<'_> {
         match result {
             Ok(proofs) => {
                 let fault = pending.fault_step.fault;
-                // The nemesis starts to heal a fault without a confirmation if the injection takes too long.
+                // If an injection is slow, the nemesis may start the healing before the injection is confirmed.
                 let is_healing = self.state.actions.values().any(|other| other.fault_step.fault == fault);
                 if pending.purpose == ActionPurpose::Inject && !is_healing {
                     self.active_faults

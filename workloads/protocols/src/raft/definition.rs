@@ -71,7 +71,7 @@ fn safety_promises() -> Vec<Promise> {
         (
             Exclusion,
             Never,
-            "an isolated or paused leader continues until it receives a higher term or misses its quorum",
+            "an isolated or paused leader continues until it receives a higher term or its quorum check fails",
         ),
         (
             AppliedAgreement,
@@ -104,7 +104,7 @@ fn safety_promises() -> Vec<Promise> {
 
 fn timing_promises(tuning: Tuning) -> Vec<Promise> {
     let timeout = tuning.election_timeout;
-    let elections = "election timeouts are random, so an election needs only a few of them (Raft paper, 9.3)";
+    let elections = "election timeouts are random, so split votes rarely repeat (Raft paper, 9.3)";
     // A clock that was set back delays the timers of a member even after the healing.
     let holds = Holds::Unless(vec![FaultKind::Clock]);
     let step_down = match tuning.check_quorum {

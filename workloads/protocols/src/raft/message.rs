@@ -63,8 +63,7 @@ pub enum Body {
         /// Commit index of the leader.
         commit: u64,
         /// Sequence number of the leader's heartbeat round. The follower's reply contains the same number. The leader
-        /// uses the
-        /// replies to a heartbeat round to confirm pending reads (ReadIndex, thesis 6.4).
+        /// uses the replies to a heartbeat round to confirm pending reads (ReadIndex, thesis 6.4).
         round: u64,
     },
     /// Snapshot from the leader. A snapshot is always sent in one message.

@@ -82,7 +82,7 @@ impl ObservedSystem for EtcdSystem {
                 promise(
                     Guarantee::Linearizable,
                     Holds::Always,
-                    "all operations except watches are linearizable, reads by default (etcd documentation, KV API \
+                    "by default, all operations except watches are linearizable (etcd documentation, KV API \
                  guarantees)",
                 ),
                 recovery(

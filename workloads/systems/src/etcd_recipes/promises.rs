@@ -74,7 +74,7 @@ fn lease_promises(recipe: Recipe, ttl: Nanos) -> Vec<Promise> {
         ),
         step_down: (
             ttl.max(Nanos::secs(5)) + Nanos::secs(3),
-            "a session ends one time to live (at first 5 s) after the last keepalive reply (clientv3/lease.go); an \
+            "a session ends one TTL (5 s for a new lease) after the last keepalive reply (clientv3/lease.go); an \
              isolated server still replies for 2 s",
         ),
     };

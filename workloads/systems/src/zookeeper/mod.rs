@@ -137,7 +137,7 @@ impl ObservedSystem for ZookeeperSystem {
             failure_timeout: tick * server::SYNC_LIMIT,
             failover: (
                 recovery_bound(plan),
-                "the service is available while a majority is up (Administrator's Guide); the time is as for recovery",
+                "the service is available while a majority is up (Administrator's Guide); same bound as for recovery",
             ),
             step_down: (
                 tick * 16,

@@ -86,7 +86,7 @@ pub(crate) fn tick(plan: &Plan) -> Result<Nanos, String> {
 }
 
 /// Returns the maximum time for which a client may still lead after the servers have ended its session. A client
-/// gives up after 1.4 session timeouts without a reply. An isolated server replies for two times `syncLimit` ticks.
+/// gives up after 1.4 session timeouts without a reply. An isolated server still replies for `2 * syncLimit` ticks.
 pub(crate) fn client_step_down_bound(plan: &Plan, session_timeout: Nanos) -> Nanos {
     Nanos(session_timeout.0 / 10 * 14) + tick(plan).unwrap_or(TICK) * (2 * SYNC_LIMIT)
 }

@@ -194,7 +194,7 @@ impl System for RedisLock {
         promises.push(promise(
             Guarantee::LeaseDuration,
             Holds::Unless(vec![FaultKind::Kill, FaultKind::Clock, FaultKind::Disk]),
-            "a key expires by the system time, and a restart can lose the key (redis documentation, EXPIRE)",
+            "key expiry uses the system clock, and a restart can lose the key (redis documentation, EXPIRE)",
         ));
         promises.extend(storage_promises(plan, false));
         promises
