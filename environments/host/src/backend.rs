@@ -2,6 +2,7 @@
 //!
 //! A [`HostBackend`] provides the addresses of the hosts, starts processes on the hosts and carries out actions. Any
 //! thread may call the methods of a [`HostBackend`]. Each method returns within a time limit.
+use crate::logs::{LogConfig, Logs};
 use splitbrain_core::FaultBypass;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Action, ClusterLayout, Name, Proof};
@@ -87,8 +88,9 @@ pub struct ProcessExit {
 pub trait HostBackend: Send + Sync {
     /// Returns the addresses and directories of the hosts.
     fn cluster_layout(&self) -> &ClusterLayout;
-    /// Returns the absolute path of the run's directory on the control machine.
-    fn dir(&self) -> &Path;
+    /// Returns the logs of the run.
+    fn logs(&self) -> &Logs;
+
     /// Writes a file into the directory of `host`. The caller must write all files before it starts a process on the
     /// host. The file name must be a plain name without folders.
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String>;
@@ -116,6 +118,8 @@ pub struct HostBackendConfig {
     pub program: PathBuf,
     /// The run's directory on the control machine. The directory is created if missing.
     pub dir: PathBuf,
+    /// Settings for the logs.
+    pub logs: LogConfig,
     /// Hosts that the backend must provide, in this order.
     pub hosts: Vec<splitbrain_core::HostSpec>,
     /// Seed of the run. The backend uses the seed for random decisions, for example which packet is lost.

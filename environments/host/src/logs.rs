@@ -1,39 +1,220 @@
-//! Manages the process logs of a run on the control machine. In all environments, the log of a process is
-//! `logs/HOST-PROCESS.log` in the run's directory.
+//! Stores the process logs of a run on the control machine, as `logs/HOST-PROCESS.log` in the run's directory.
+//!
+//! **Problem.** A process can print secrets, or more output than the disk can store.
+//!
+//! **Mechanism.** Processes write to a pipe and never to the log file. One thread per log masks secrets and appends the
+//! output to the file. When the file reaches its limit, the middle of the file is replaced with a line that states the
+//! number of omitted bytes. The file always has the first and the latest output, even if the control process is killed.
+//!
+//! Caveat: if the disk is full, output is dropped.
+use crate::threads::spawn_named;
 use anyhow::{Context, Result};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use splitbrain_core::Name;
-use std::fs::{self, File, OpenOptions};
-use std::io::{Read, Seek, SeekFrom};
+use splitbrain_core::environment::HostSettings;
+use splitbrain_core::secrets::Secrets;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, PipeReader, Read, Seek, SeekFrom};
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-/// Returns the log name of a host's process.
-pub fn log_name(host: Name, process: &str) -> String {
-    format!("{host}-{process}")
+/// Number of bytes that are copied at once. This is the default capacity of a pipe.
+const CHUNK: usize = 64 << 10;
+
+/// Settings for all logs of a run.
+#[derive(Clone, Debug)]
+pub struct LogConfig {
+    /// Maximum size of one log in MB, at least 1.
+    pub limit_mb: u32,
+    /// Values that are masked.
+    pub secrets: Secrets,
 }
 
-/// Returns the path of a log in a run's directory. `what` is the name of the log, for example `sandbox` or `n1-member`.
-pub fn log_path(dir: &Path, what: &str) -> PathBuf {
-    dir.join("logs").join(format!("{what}.log"))
+impl Default for LogConfig {
+    fn default() -> LogConfig {
+        LogConfig {
+            limit_mb: HostSettings::default().log_limit,
+            secrets: Secrets::default(),
+        }
+    }
 }
 
-/// Opens the log `what` for appending. Creates the log if it does not exist.
-pub fn open_log(dir: &Path, what: &str) -> Result<File> {
-    let path = log_path(dir, what);
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(&path)
-        .with_context(|| format!("failed to open {file}", file = path.display()))
+/// All logs of a run. Dropping this value writes the remaining output.
+pub struct Logs {
+    dir: PathBuf,
+    config: LogConfig,
+    open: Mutex<BTreeMap<String, Log>>,
 }
 
-/// Returns the length of the log in bytes, or 0 if the log does not exist.
-pub fn log_length(dir: &Path, what: &str) -> u64 {
-    fs::metadata(log_path(dir, what)).map_or(0, |found| found.len())
+impl Logs {
+    /// Creates a run's directory with its `logs` folder.
+    pub fn create(run_dir: &Path, config: LogConfig) -> Result<Logs> {
+        make_dir(&run_dir.join("logs"))?;
+        let dir = fs::canonicalize(run_dir).with_context(|| format!("failed to find {}", run_dir.display()))?;
+        Ok(Logs {
+            dir,
+            config,
+            open: Mutex::default(),
+        })
+    }
+
+    /// Returns the absolute path of the run's directory.
+    pub fn run_dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Returns the values that are masked.
+    pub fn secrets(&self) -> &Secrets {
+        &self.config.secrets
+    }
+
+    /// Returns the log of a process. All incarnations of the process share this log.
+    pub fn process_log(&self, host: Name, process: &str) -> Result<Log> {
+        self.log(&format!("{host}-{process}"))
+    }
+
+    /// Returns the log with this name. Creates the log if it does not exist.
+    pub fn log(&self, name: &str) -> Result<Log> {
+        let mut open = self.open.lock().expect("the mutex is not poisoned");
+        if !open.contains_key(name) {
+            let path = self.dir.join("logs").join(format!("{name}.log"));
+            let log = Log::create(&path, self.config.clone());
+            open.insert(
+                name.to_string(),
+                log.with_context(|| format!("failed to open {}", path.display()))?,
+            );
+        }
+        Ok(open[name].clone())
+    }
 }
 
-/// Returns the last three lines of a log, each with at most 300 characters. Stack traces of Java and Go, and the first
-/// `from` bytes of the log, are ignored. Returns `None` if there are no lines or the log cannot be read.
-pub fn tail(path: &Path, from: u64) -> Option<String> {
+impl Drop for Logs {
+    fn drop(&mut self) {
+        for log in self.open.get_mut().into_iter().flat_map(|open| open.values()) {
+            let mut file = log.flushed();
+            let pending = std::mem::take(&mut file.pending);
+            let rest = file.config.secrets.mask(&String::from_utf8_lossy(&pending));
+            let _ = file.append(rest.as_bytes());
+        }
+    }
+}
+
+/// Handle of one log.
+#[derive(Clone)]
+pub struct Log {
+    pipe: Arc<OwnedFd>,
+    file: Arc<Mutex<LogFile>>,
+}
+
+impl Log {
+    /// Creates a log file and starts its thread. The thread ends after all handles and writers were dropped.
+    pub fn create(path: &Path, config: LogConfig) -> io::Result<Log> {
+        let (reader, writer) = io::pipe()?;
+        fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+        let (reader, length) = (
+            Arc::new(reader),
+            File::options().create(true).append(true).open(path)?.metadata()?.len(),
+        );
+        let file = Arc::new(Mutex::new(LogFile {
+            path: path.to_path_buf(),
+            pipe: reader.clone(),
+            config,
+            pending: Vec::new(),
+            length,
+            total: length,
+        }));
+        let log = Log {
+            pipe: Arc::new(writer.into()),
+            file: file.clone(),
+        };
+        spawn_named("log", move || {
+            while file.lock().expect("the mutex is not poisoned").copy_from_pipe() {
+                let _ = poll(&mut [PollFd::new(reader.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE);
+            }
+        })?;
+        Ok(log)
+    }
+
+    /// Returns a new descriptor for writing to the log.
+    pub fn writer(&self) -> Result<File> {
+        Ok(self.pipe.try_clone().context("failed to open a log")?.into())
+    }
+
+    /// Returns the number of bytes that were logged so far, including omitted bytes.
+    pub fn position(&self) -> u64 {
+        self.flushed().total
+    }
+
+    /// Returns the last three lines after the position `from`, each with at most 300 characters. Stack traces of Java
+    /// and Go are ignored. Returns `None` if there are no lines or the log cannot be read.
+    pub fn tail(&self, from: u64) -> Option<String> {
+        let file = self.flushed();
+        tail(&file.path, file.length.saturating_sub(file.total - from))
+    }
+
+    fn flushed(&self) -> MutexGuard<'_, LogFile> {
+        let mut file = self.file.lock().expect("the mutex is not poisoned");
+        file.copy_from_pipe();
+        file
+    }
+}
+
+/// The file is open only during a write, because a large cluster could exceed the limit of open files.
+struct LogFile {
+    path: PathBuf,
+    pipe: Arc<PipeReader>,
+    config: LogConfig,
+    /// Output that is not written yet, because it may be the start of a secret.
+    pending: Vec<u8>,
+    /// Size of the file.
+    length: u64,
+    /// Number of logged bytes, including omitted bytes.
+    total: u64,
+}
+
+impl LogFile {
+    /// Copies the content of the pipe without waiting. Returns `false` if the pipe is closed.
+    fn copy_from_pipe(&mut self) -> bool {
+        let read = (&*self.pipe).take(CHUNK as u64).read_to_end(&mut self.pending);
+        for chunk in self.config.secrets.mask_stream(&mut self.pending).chunks(CHUNK) {
+            let _ = self.append(chunk);
+        }
+        !matches!(read, Ok(0))
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let file = File::options().read(true).write(true).open(&self.path)?;
+        let (limit, added) = (u64::from(self.config.limit_mb) * 1_000_000, bytes.len() as u64);
+        if self.length + added > limit {
+            self.omit_middle(&file, limit / 2, limit / 4)?;
+        }
+        file.write_all_at(bytes, self.length)?;
+        self.length += added;
+        self.total += added;
+        Ok(())
+    }
+
+    /// Keeps the first `head` bytes and the last `tail` bytes of the file.
+    fn omit_middle(&mut self, file: &File, head: u64, tail: u64) -> io::Result<()> {
+        let omitted = self.total - head - tail;
+        let note = format!("\n[splitbrain: {omitted} bytes omitted; --log-limit sets the size of logs]\n");
+        file.write_all_at(note.as_bytes(), head)?;
+        let (from, to) = (self.length - tail, head + note.len() as u64);
+        for offset in (0..tail).step_by(CHUNK) {
+            let mut chunk = vec![0; CHUNK.min((tail - offset) as usize)];
+            file.read_exact_at(&mut chunk, from + offset)?;
+            file.write_all_at(&chunk, to + offset)?;
+        }
+        self.length = to + tail;
+        file.set_len(self.length)
+    }
+}
+
+fn tail(path: &Path, from: u64) -> Option<String> {
     const LONGEST: u64 = 16 * 1024;
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();
@@ -48,14 +229,35 @@ pub fn tail(path: &Path, from: u64) -> Option<String> {
     (!lines.is_empty()).then(|| lines[lines.len().saturating_sub(3)..].join(" | "))
 }
 
-/// Creates a run's directory with its `logs` folder. Returns the absolute path, because the processes of a run have
-/// other working directories.
-pub fn make_run_dir(dir: &Path) -> Result<PathBuf> {
-    make_dir(&dir.join("logs"))?;
-    fs::canonicalize(dir).with_context(|| format!("failed to find {dir}", dir = dir.display()))
-}
-
 /// Creates a directory and its missing parents.
 pub fn make_dir(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| format!("failed to create the directory {dir}", dir = path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    #[test]
+    fn a_long_log_keeps_its_head_and_tail_and_states_the_loss() {
+        let dir = tempfile::tempdir().unwrap();
+        let logs = Logs::create(
+            dir.path(),
+            LogConfig {
+                limit_mb: 1,
+                ..LogConfig::default()
+            },
+        )
+        .unwrap();
+        let log = logs.log("a").unwrap();
+        let output: String = (0..700_000).map(|n| format!("{n}\n")).collect();
+        log.writer().unwrap().write_all(output.as_bytes()).unwrap();
+        assert_eq!(log.tail(log.position() - 14).unwrap(), "699998 | 699999");
+        let stored = fs::read_to_string(dir.path().join("logs/a.log")).unwrap();
+        let (head, rest) = stored.split_once("\n[splitbrain: ").unwrap();
+        let (note, tail) = rest.split_once("]\n").unwrap();
+        assert!(stored.len() <= 1_000_000 && output.starts_with(head) && output.ends_with(tail));
+        assert!(note.starts_with(&format!("{} bytes", output.len() - head.len() - tail.len())));
+    }
 }

@@ -108,7 +108,7 @@ impl LiveWorld {
 
     /// Returns the absolute path of the run's directory.
     pub fn dir(&self) -> &Path {
-        self.shared.backend.dir()
+        self.shared.backend.logs().run_dir()
     }
 
     fn instant(&self, at: Nanos) -> Instant {

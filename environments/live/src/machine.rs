@@ -4,7 +4,6 @@ use super::mailbox::{Item, Mailbox};
 use super::streams::{StdinWriter, StreamId, read_stdout};
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
-use splitbrain_host::logs;
 use splitbrain_host::threads::{Latch, spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -33,7 +32,7 @@ pub(super) struct Shared {
 
 struct Running {
     incarnation: u32,
-    /// Length of the log file in bytes when the process started. Content before this position was written by earlier
+    /// Position of the log in bytes when the process started. Content before this position was written by earlier
     /// incarnations of the process.
     log_from: u64,
     /// Latch that opens when all output of the process was read.
@@ -78,14 +77,14 @@ impl Shared {
         let running = self.running.lock().expect("the mutex is not poisoned");
         let mut helpers = running.iter().filter(|(key, _)| !self.tested_processes.contains(key));
         let ((_, process), helper) = helpers.find(|(key, _)| key.0 == host)?;
-        let (dir, log, from) = (self.backend.dir(), logs::log_name(host, process), helper.log_from);
+        let (log, from) = (self.backend.logs().process_log(host, process).ok()?, helper.log_from);
         drop(running);
         // The helper does not report when its copy is complete, so this loop waits until the log stops growing.
         let (deadline, mut length) = (Instant::now() + LAST_WORDS, None);
-        while Instant::now() < deadline && length.replace(logs::log_length(dir, &log)) != length {
+        while Instant::now() < deadline && length.replace(log.position()) != length {
             std::thread::sleep(Duration::from_millis(100));
         }
-        logs::tail(&logs::log_path(dir, &log), from)
+        log.tail(from)
     }
 
     /// Ends all processes at the end of the run. After this call, the end of the backend is not reported as a failure.
@@ -307,6 +306,7 @@ impl Machine {
                 host: name,
                 incarnation,
                 invalid_lines: host.garbage.clone(),
+                secrets: self.shared.backend.logs().secrets().clone(),
             };
             let (clock, mailbox) = (self.shared.clock, self.shared.mailbox.clone());
             let reading = read_stdout(stdout, id, clock, mailbox, drained);
@@ -329,9 +329,10 @@ impl Machine {
     fn launch(&self, host: &Host, spec: &ProcessSpec) -> Result<Started, String> {
         let drained = Arc::new(Latch::default());
         let key = (spec.host, spec.name.clone());
+        let log = self.shared.backend.logs().process_log(spec.host, &spec.name);
         let running = Running {
             incarnation: host.incarnation,
-            log_from: logs::log_length(self.shared.backend.dir(), &logs::log_name(spec.host, &spec.name)),
+            log_from: log.map_or(0, |log| log.position()),
             drained: drained.clone(),
         };
         // The process is added to the table before it starts, because it may exit immediately.
@@ -385,10 +386,12 @@ pub(super) fn report_exits(shared: &Arc<Shared>, endings: &Receiver<ProcessExit>
                 known.drained.wait(LAST_WORDS);
                 log_from = known.log_from;
             }
-            let path = logs::log_path(owner.backend.dir(), &logs::log_name(exit.host, &exit.process));
+            let log = owner.backend.logs().process_log(exit.host, &exit.process);
             let mut how = format!("{}: {}", exit.process, exit.exit_reason);
-            if let Some(tail) =
-                logs::tail(&path, log_from).or_else(|| crash.then(|| owner.helper_log_tail(exit.host))?)
+            if let Some(tail) = log
+                .ok()
+                .and_then(|log| log.tail(log_from))
+                .or_else(|| crash.then(|| owner.helper_log_tail(exit.host))?)
             {
                 how = format!("{how}: {tail}");
             }

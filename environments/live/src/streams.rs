@@ -9,6 +9,7 @@
 //! pipe and the queue of a process are full, new requests to this process are dropped and time out.
 use super::Clock;
 use super::mailbox::{Item, Mailbox};
+use splitbrain_core::secrets::Secrets;
 use splitbrain_core::wire::{CandidateLine, MAX_LINE};
 use splitbrain_core::{Name, Nanos, WorldEvent};
 use splitbrain_host::threads::{Latch, spawn_named};
@@ -32,6 +33,8 @@ pub(super) struct StreamId {
     pub incarnation: u32,
     /// Number of invalid lines that the host has written so far.
     pub invalid_lines: Arc<AtomicU32>,
+    /// Values that are masked in the text of the stream.
+    pub secrets: Secrets,
 }
 
 /// Reads the standard output of a process to its end, and then opens the latch `done`.
@@ -44,7 +47,11 @@ pub(super) fn read_stdout(
 ) -> io::Result<()> {
     let name = format!("stdout {}", id.host);
     spawn_named(&name, move || {
-        let mut lines = Lines::new(stream);
+        let mut lines = Lines {
+            secrets: id.secrets.clone(),
+            ..Lines::new(stream)
+        };
+        let parse = |line: &[u8]| CandidateLine::parse_masked(line, &id.secrets).map_err(|error| error.to_string());
         let (mut second, mut said) = (clock.now(), 0);
         while let Some(line) = lines.next_line() {
             let at = clock.now();
@@ -52,7 +59,7 @@ pub(super) fn read_stdout(
                 (second, said) = (at, 0);
             }
             said += 1;
-            let what = match line.and_then(|line| CandidateLine::parse(line).map_err(|garbage| garbage.to_string())) {
+            let what = match line.and_then(parse) {
                 _ if said > FLOOD => WorldEvent::InvalidLine {
                     host: id.host,
                     what: format!("the candidate wrote more than {FLOOD} lines within a second"),
@@ -111,6 +118,7 @@ pub(crate) struct Lines<R> {
     line: Vec<u8>,
     /// Whether the rest of the current line is skipped, because the line is too long.
     skipping: bool,
+    secrets: Secrets,
 }
 
 impl<R: Read> Lines<R> {
@@ -119,6 +127,7 @@ impl<R: Read> Lines<R> {
             input: BufReader::with_capacity(32 * 1024, input),
             line: Vec::new(),
             skipping: false,
+            secrets: Secrets::default(),
         }
     }
 
@@ -152,7 +161,12 @@ impl<R: Read> Lines<R> {
             // This line has reached the limit without a newline, so it is too long.
             if self.line.len() == MAX_LINE {
                 self.skipping = newline.is_none();
-                let start = String::from_utf8_lossy(&self.line[..200]);
+                let start: String = self
+                    .secrets
+                    .mask(&String::from_utf8_lossy(&self.line))
+                    .chars()
+                    .take(200)
+                    .collect();
                 return Some(Err(format!("a line has more than {MAX_LINE} bytes: {start:?}")));
             }
             if newline.is_some() {

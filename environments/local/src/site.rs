@@ -11,7 +11,7 @@ use splitbrain_core::{Action, ClusterLayout, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::fuse;
-use splitbrain_host::logs;
+use splitbrain_host::logs::{self, LogConfig, Logs};
 use splitbrain_host::processes::Spawn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -29,6 +29,8 @@ pub struct LocalConfig {
     /// (`hosts/NAME/`) and the logs (`logs/NAME-PROCESS.log` and `logs/sandbox.log`). If `pcap` is true, the directory
     /// also contains the file `network.pcap`.
     pub dir: PathBuf,
+    /// Settings for the logs.
+    pub logs: LogConfig,
     /// Hosts, in the order of their addresses.
     pub hosts: Vec<HostSpec>,
     /// Seed of the run. The random decisions of the switch depend on this seed.
@@ -50,10 +52,11 @@ pub struct LocalConfig {
 /// The hosts of a running local cluster. New hosts have no processes. Dropping this value ends the hosts.
 pub struct LocalCluster {
     site: ClusterLayout,
-    dir: PathBuf,
     clock: ClockTarget,
     layered_disks: bool,
     sandbox: Sandbox,
+    /// This field is dropped after `sandbox`, so that the logs contain the last output.
+    logs: Logs,
 }
 
 impl LocalCluster {
@@ -71,7 +74,8 @@ impl LocalCluster {
             distinct.len() == names.len(),
             "failed to create the hosts: duplicate name"
         );
-        let dir = logs::make_run_dir(&config.dir)?;
+        let logs = Logs::create(&config.dir, config.logs.clone())?;
+        let dir = logs.run_dir();
         let mut places = BTreeMap::new();
         for (n, name) in names.iter().enumerate() {
             let dir = dir.join("hosts").join(name.as_str());
@@ -84,7 +88,7 @@ impl LocalCluster {
                 },
             );
         }
-        let sandbox = Sandbox::start(&config.program, logs::open_log(&dir, "sandbox")?)?;
+        let sandbox = Sandbox::start(&config.program, logs.log("sandbox")?.writer()?)?;
         let pcap = config.pcap.then(|| create(&dir.join("network.pcap"))).transpose()?;
         let setup = Setup {
             hosts: names,
@@ -104,7 +108,7 @@ impl LocalCluster {
                 host_locations: places,
                 program,
             },
-            dir,
+            logs,
             clock: config.clock,
             layered_disks: config.use_fault_disks,
             sandbox,
@@ -130,8 +134,11 @@ impl LocalCluster {
                 host = launch.host
             )
         };
-        let log =
-            logs::open_log(&self.dir, &logs::log_name(launch.host, &launch.process)).map_err(|e| format!("{e:#}"))?;
+        let log = self
+            .logs
+            .process_log(launch.host, &launch.process)
+            .and_then(|log| log.writer())
+            .map_err(|e| format!("{e:#}"))?;
         match launch.stdio {
             Stdio::Log => {
                 let stdin = File::open("/dev/null").map_err(at)?;
@@ -167,8 +174,8 @@ impl HostBackend for LocalCluster {
         &self.site
     }
 
-    fn dir(&self) -> &Path {
-        &self.dir
+    fn logs(&self) -> &Logs {
+        &self.logs
     }
 
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
@@ -231,7 +238,11 @@ impl HostBackend for LocalCluster {
     }
 
     fn failure_reason(&self) -> String {
-        let why = logs::tail(&logs::log_path(&self.dir, "sandbox"), 0)
+        let why = self
+            .logs
+            .log("sandbox")
+            .ok()
+            .and_then(|log| log.tail(0))
             .unwrap_or_else(|| "the sandbox printed no error".into());
         format!("the sandbox ended unexpectedly: {why}")
     }

@@ -194,6 +194,12 @@ static HOST_FLAGS: &[Flag] = &[
         values: Values::SingleValue("TIME"),
         help: "Unsynced writes older than this survive a power cut; with 'strict', none survive [default: 30s]",
     },
+    Flag {
+        name: "log-limit",
+        key: "hosts.log-limit",
+        values: Values::Number("MB"),
+        help: "Maximum size of the log of one process; the middle of a longer log is omitted [default: 64]",
+    },
 ];
 
 /// Returns the [`Backend`] of an environment.
@@ -207,6 +213,9 @@ pub fn check_host_settings(plan: &Plan) -> Result<(), String> {
     let dead_man = plan.hosts.dead_man;
     if !(Nanos::secs(2)..=Nanos::secs(3600)).contains(&dead_man) {
         return Err(format!("invalid hosts.dead-man {dead_man}: expected 2s to 1h"));
+    }
+    if plan.hosts.log_limit == 0 {
+        return Err("invalid hosts.log-limit 0: expected at least 1".to_string());
     }
     (backend(plan.environment).check_plan)(plan)
 }

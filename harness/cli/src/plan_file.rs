@@ -7,6 +7,7 @@ use crate::{backends, plan_keys, uploads};
 use splitbrain_core::deploy::{Deploy, DeployedProgram};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::plan::{Faults, Storage};
+use splitbrain_core::secrets;
 use splitbrain_core::{Environment, Nanos, Plan};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
 use std::io::Read;
@@ -55,6 +56,10 @@ pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
         plan.name.clone_from(&plan.system);
     }
     check(&plan).map_err(Failure::usage_error)?;
+    for (name, value) in secrets::secrets_mut(&mut plan).filter(|(_, value)| *value == secrets::MASK) {
+        let missing = |_| format!("the plan does not contain the secret {name}: set the environment variable {name}");
+        *value = std::env::var(name).map_err(missing).map_err(Failure::usage_error)?;
+    }
     Ok(plan)
 }
 

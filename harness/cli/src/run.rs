@@ -45,8 +45,11 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         ))?;
     }
     let replay = plan_file::replay_command(&plan, seed, Some(&dir.path));
-    dir.write("plan.toml", &format!("# {replay}\n{}", plan_file::to_toml(&plan)))
-        .map_err(Failure::harness_error)?;
+    dir.write(
+        "plan.toml",
+        &format!("# {replay}\n{}", plan_file::to_toml(&header.plan)),
+    )
+    .map_err(Failure::harness_error)?;
     uploads.save(&dir).map_err(Failure::harness_error)?;
     let recorder =
         Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header).map_err(Failure::harness_error)?;
@@ -78,7 +81,7 @@ fn header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
     Header {
         schema_version: SCHEMA,
         seed,
-        plan: plan.clone(),
+        plan: splitbrain_core::secrets::masked_plan(plan),
         hosts: system.hosts(plan),
         promises: system.promises(plan),
         belief_source: system.manifest().belief_source.to_string(),

@@ -5,6 +5,7 @@
 //! dead-man = "10s"       # after this time without contact to the control host, a host reverts all faults
 //! clock = "auto"         # clock that a clock fault changes: "auto", "process" or "host"
 //! write-back = "30s"     # older unsynced writes survive a power cut; "strict": only synced writes survive
+//! log-limit = 64         # maximum size of the log of one process, in MB
 //!
 //! [docker]
 //! base-image = "my-debian:12"
@@ -58,6 +59,8 @@ pub struct HostSettings {
     pub clock: ClockTarget,
     /// Age at which unsynced writes survive a power cut.
     pub write_back: WriteBack,
+    /// Maximum size of the log of one process, in MB (10^6 bytes).
+    pub log_limit: u32,
 }
 
 impl Default for HostSettings {
@@ -66,6 +69,7 @@ impl Default for HostSettings {
             dead_man: Nanos::secs(10),
             clock: ClockTarget::Auto,
             write_back: WriteBack::default(),
+            log_limit: 64,
         }
     }
 }
@@ -93,9 +97,7 @@ impl TryFrom<String> for WriteBack {
         match text.parse() {
             Ok(age) => Ok(WriteBack::After(age)),
             Err(_) if text == "strict" => Ok(WriteBack::Strict),
-            Err(_) => Err(format!(
-                "invalid write-back '{text}': expected a time such as 30s, or strict"
-            )),
+            Err(_) => Err(format!("expected strict or a time such as 30s, found '{text}'")),
         }
     }
 }

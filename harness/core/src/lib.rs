@@ -46,6 +46,7 @@ pub mod op;
 pub mod plan;
 pub mod promise;
 pub mod replicas;
+pub mod secrets;
 pub mod seed;
 pub mod system;
 pub mod time;

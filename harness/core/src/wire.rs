@@ -18,12 +18,15 @@
 //! `stored`, `rejected`). [`CandidateLine::parse`] must not panic for any input, because a host can send any text.
 use crate::name::Name;
 use crate::op::{Answer, Op, Outcome, Role, Status};
+use crate::secrets::Secrets;
 use crate::world::UnsolicitedEvent;
 use crate::{Epoch, Reign, Token};
 use serde::{Deserialize, Serialize};
 
 /// Maximum length of a line in bytes, including its newline.
 pub const MAX_LINE: usize = 64 * 1024;
+/// Number of characters that are kept of a reason or of an invalid line.
+const MAX_TEXT: usize = 200;
 
 /// A request to a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -193,9 +196,15 @@ impl RawOk {
 impl CandidateLine {
     /// Parses one line without its newline.
     pub fn parse(line: &[u8]) -> Result<CandidateLine, InvalidLine> {
+        CandidateLine::parse_masked(line, &Secrets::default())
+    }
+
+    /// Like [`CandidateLine::parse`], but masks `secrets` in reasons and errors.
+    pub fn parse_masked(line: &[u8], secrets: &Secrets) -> Result<CandidateLine, InvalidLine> {
+        let bounded = |text: &str| secrets.mask(text).chars().take(MAX_TEXT).collect::<String>();
         let garbage = |why: String| InvalidLine {
             why,
-            line: String::from_utf8_lossy(line).chars().take(200).collect(),
+            line: bounded(&String::from_utf8_lossy(line)),
         };
         if line.len() > MAX_LINE {
             return Err(garbage(format!(
@@ -206,6 +215,12 @@ impl CandidateLine {
         let raw: RawLine = serde_json::from_slice(line)
             .map_err(|e| garbage(format!("invalid line of the candidate protocol ({e})")))?;
         match raw {
+            RawLine::Event(UnsolicitedEvent::Deposed { reign, why }) => {
+                Ok(CandidateLine::Event(UnsolicitedEvent::Deposed {
+                    reign,
+                    why: bounded(&why),
+                }))
+            }
             RawLine::Event(event) => Ok(CandidateLine::Event(event)),
             RawLine::Answer(RawAnswer {
                 id,
@@ -226,7 +241,7 @@ impl CandidateLine {
                 info: None,
             }) => Ok(CandidateLine::Answer {
                 id,
-                outcome: Outcome::Fail(bounded(f.reason)),
+                outcome: Outcome::Fail(bounded(&f.reason)),
             }),
             RawLine::Answer(RawAnswer {
                 id,
@@ -235,7 +250,7 @@ impl CandidateLine {
                 info: Some(i),
             }) => Ok(CandidateLine::Answer {
                 id,
-                outcome: Outcome::Info(bounded(i.reason)),
+                outcome: Outcome::Info(bounded(&i.reason)),
             }),
             RawLine::Answer(_) => Err(garbage("an answer must have exactly one of ok, fail and info".into())),
         }
@@ -259,14 +274,6 @@ impl CandidateLine {
             }
         };
         json.expect("plain data always becomes JSON")
-    }
-}
-
-fn bounded(reason: String) -> String {
-    if reason.len() <= 200 {
-        reason
-    } else {
-        reason.chars().take(200).collect()
     }
 }
 

@@ -11,6 +11,7 @@ use crate::follow::FollowReader;
 use splitbrain_core::history::{Header, History, ReadError};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -40,7 +41,8 @@ impl RunDir {
         for n in 1.. {
             let id = if n == 1 { stamp.clone() } else { format!("{stamp}-{n}") };
             let path = parent.join(&id);
-            match fs::create_dir(&path) {
+            // Logs can contain private data, so other users get no access.
+            match fs::DirBuilder::new().mode(0o700).create(&path) {
                 Ok(()) => {
                     fs::create_dir(path.join("logs")).map_err(|e| failed(&path, e))?;
                     return Ok(RunDir { path });

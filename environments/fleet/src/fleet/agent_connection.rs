@@ -15,13 +15,13 @@ use super::process_exits::ProcessExits;
 use super::stream_state::{Received, Streams};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_host::backend::ProcessExit;
+use splitbrain_host::logs::Log;
 use splitbrain_host::proto::{self, AgentCommand, Frame, FromHost, Reply, ToHost};
 use splitbrain_host::threads::spawn_named;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, TryLockError};
 use std::thread::JoinHandle;
@@ -49,7 +49,7 @@ pub(super) struct AgentConnection {
     pub host: Name,
     /// Description of the host in error messages, for example `host n3 (container x)`.
     pub label: String,
-    log: PathBuf,
+    log: Log,
     socket: UnixStream,
     writer: Mutex<UnixStream>,
     watcher: Sender<WatcherEvent>,
@@ -121,7 +121,7 @@ impl AgentConnection {
     pub fn start(
         (host, label): (Name, String),
         stream: UnixStream,
-        log: PathBuf,
+        log: Log,
         exits: Arc<ProcessExits>,
     ) -> io::Result<Arc<AgentConnection>> {
         stream.set_write_timeout(Some(SILENCE_TIMEOUT))?;
@@ -338,7 +338,7 @@ impl AgentConnection {
                     }
                 }
                 Ok(None) => {
-                    break match splitbrain_host::logs::tail(&self.log, 0) {
+                    break match self.log.tail(0) {
                         Some(last_lines) => format!("the agent exited: {last_lines}"),
                         None => "the agent exited without a message".into(),
                     };

@@ -23,7 +23,8 @@ impl Rig {
         let exits = Arc::new(ProcessExits::new(1));
         let receiver = exits.take_receiver();
         let host = ("n1".parse().unwrap(), "host n1 (a test)".to_string());
-        let connection = AgentConnection::start(host, stream, dir.path().join("agent.log"), exits).unwrap();
+        let log = Log::create(&dir.path().join("agent.log"), Default::default()).unwrap();
+        let connection = AgentConnection::start(host, stream, log, exits).unwrap();
         Rig {
             connection,
             agent,
@@ -110,7 +111,7 @@ fn commands_fail_when_the_host_is_lost() {
         first.wait_for_reply(LONG).unwrap_err(),
         "host n1 (a test): no such process"
     );
-    std::fs::write(rig.dir.path().join("agent.log"), "out of memory\n").unwrap();
+    std::io::Write::write_all(&mut rig.connection.log.writer().unwrap(), b"out of memory\n").unwrap();
     rig.agent.shutdown(Shutdown::Both).unwrap();
     let lost = "lost the connection to host n1 (a test): the agent exited: out of memory";
     assert_eq!(second.wait_for_reply(LONG).unwrap_err(), lost);

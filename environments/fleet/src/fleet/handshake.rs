@@ -10,13 +10,12 @@ use super::process_exits::ProcessExits;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use splitbrain_core::Name;
 use splitbrain_host::backend::HostBackendConfig;
-use splitbrain_host::logs;
+use splitbrain_host::logs::Logs;
 use splitbrain_host::proto::{self, Frame, FromHost, Greeting, Hello, ToHost};
-use splitbrain_host::remote::Remote;
+use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -39,7 +38,7 @@ pub(super) fn connect_all(
     config: &HostBackendConfig,
     remotes: &[Arc<dyn Remote>],
     network: Option<&str>,
-    dir: &Path,
+    logs: &Logs,
     exits: &Arc<ProcessExits>,
 ) -> Result<Vec<ConnectedHost>> {
     let network = network.map(str::parse::<Network>).transpose();
@@ -52,7 +51,7 @@ pub(super) fn connect_all(
     let results: Vec<Result<ConnectedHost>> = thread::scope(|scope| {
         let hosts = config.hosts.iter().zip(remotes);
         let threads: Vec<_> = hosts
-            .map(|(spec, remote)| scope.spawn(move || connect(config, spec.name, remote, network, dir, exits)))
+            .map(|(spec, remote)| scope.spawn(move || connect(config, spec.name, remote, network, logs, exits)))
             .collect();
         let joined = threads.into_iter().map(|thread| thread.join());
         joined
@@ -89,13 +88,12 @@ fn connect(
     name: Name,
     remote: &Arc<dyn Remote>,
     network: Option<Network>,
-    dir: &Path,
+    logs: &Logs,
     exits: &Arc<ProcessExits>,
 ) -> Result<ConnectedHost> {
     let label = format!("host {name} ({machine})", machine = remote.describe());
-    let log = logs::log_path(dir, &log_name(name));
-    let log_file = logs::open_log(dir, &log_name(name))?;
-    let mut stream = remote.start_agent(&config.program, &["serve".to_string()], log_file)?;
+    let log = logs.process_log(name, AGENT_SUBCOMMAND)?;
+    let mut stream = remote.start_agent(&config.program, &["serve".to_string()], log.writer()?)?;
     let hello = Hello {
         version: proto::VERSION,
         run_id: config.run_id.clone(),
@@ -105,7 +103,7 @@ fn connect(
         seed: host_seed(config.seed, name),
         fault_bypass: config.fault_bypass,
     };
-    let greeting = exchange_hello(&mut stream, hello).map_err(|error| match logs::tail(&log, 0) {
+    let greeting = exchange_hello(&mut stream, hello).map_err(|error| match log.tail(0) {
         Some(last_lines) => anyhow!("{label}: {error}: {last_lines}"),
         None => anyhow!("{label}: {error}"),
     })?;
@@ -154,11 +152,6 @@ fn host_seed(run: u64, host: Name) -> u64 {
     splitbrain_core::seed::rng_for_label(run, host.as_str()).next_u64()
 }
 
-/// Returns the name of the log file for the agent's own output.
-pub(super) fn log_name(host: Name) -> String {
-    logs::log_name(host, "agent")
-}
-
 /// Fails if two hosts have the same address.
 fn check_distinct(hosts: &[ConnectedHost]) -> Result<()> {
     for (n, one) in hosts.iter().enumerate() {
@@ -201,6 +194,7 @@ pub(super) fn shared_clocks(hosts: &[ConnectedHost]) -> BTreeMap<Name, String> {
 mod tests {
     use super::*;
     use splitbrain_core::{HostSpec, Nanos};
+    use std::path::Path;
     use std::sync::Mutex;
     use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -298,11 +292,12 @@ mod tests {
                 })
                 .into(),
             seed: 0,
+            logs: Default::default(),
             settings: Default::default(),
             use_fault_disks: false,
             fault_bypass: None,
         };
-        let logs = logs::make_run_dir(dir.path()).unwrap();
+        let logs = Logs::create(dir.path(), Default::default()).unwrap();
         let exits = Arc::new(ProcessExits::new(2));
         (connect_all(&config, &remotes, None, &logs, &exits), closed_connections)
     }

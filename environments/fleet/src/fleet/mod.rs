@@ -49,12 +49,11 @@ use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, Link, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
-use splitbrain_host::logs;
+use splitbrain_host::logs::Logs;
 use splitbrain_host::proto::{self, Reply, Spawn};
 use splitbrain_host::remote::Remote;
 use splitbrain_host::threads::Latch;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
@@ -72,7 +71,7 @@ const BYPASS_VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Fleet {
     config: HostBackendConfig,
     site: ClusterLayout,
-    dir: PathBuf,
+    logs: Logs,
     hosts: BTreeMap<Name, Host>,
     exits: Arc<ProcessExits>,
     /// Maps each host with a shared clock to the names of the other machines with this clock.
@@ -109,9 +108,9 @@ impl Fleet {
     }
 
     fn connect(config: HostBackendConfig, remotes: &[Arc<dyn Remote>], network: Option<&str>) -> Result<Fleet> {
-        let dir = logs::make_run_dir(&config.dir)?;
+        let logs = Logs::create(&config.dir, config.logs.clone())?;
         let exits = Arc::new(ProcessExits::new(config.hosts.len()));
-        let connected = handshake::connect_all(&config, remotes, network, &dir, &exits)?;
+        let connected = handshake::connect_all(&config, remotes, network, &logs, &exits)?;
         let mut places = BTreeMap::new();
         let mut addresses = BTreeMap::new();
         for host in &connected {
@@ -138,7 +137,7 @@ impl Fleet {
                 host_locations: places,
                 program: program.unwrap_or_default(),
             },
-            dir,
+            logs,
             hosts: hosts.collect(),
             exits,
             shared_clocks,
@@ -276,8 +275,8 @@ impl HostBackend for Fleet {
         &self.site
     }
 
-    fn dir(&self) -> &Path {
-        &self.dir
+    fn logs(&self) -> &Logs {
+        &self.logs
     }
 
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
@@ -308,7 +307,10 @@ impl HostBackend for Fleet {
     fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
         let host = self.host(launch.host)?;
         let connection = &host.connection;
-        let log = logs::open_log(&self.dir, &logs::log_name(launch.host, &launch.process))
+        let log = self
+            .logs
+            .process_log(launch.host, &launch.process)
+            .and_then(|log| log.writer())
             .map_err(|error| format!("{error:#}"))?;
         let protocol = launch.stdio == Stdio::Protocol;
         let stream = connection.register_process(&launch.process, launch.incarnation, protocol, log);

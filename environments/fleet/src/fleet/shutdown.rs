@@ -1,10 +1,9 @@
 //! Heals all hosts at the end of a run, and releases them.
 use super::heal::{Healed, heal_host};
-use super::{Fleet, Host, handshake};
+use super::{Fleet, Host};
 use anyhow::Result;
-use splitbrain_host::logs;
 use splitbrain_host::proto::AgentCommand;
-use splitbrain_host::remote::Remote;
+use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -49,7 +48,10 @@ impl Fleet {
     fn heal_with_new_agents(&self, hosts: &[(&Host, String)]) -> Vec<String> {
         let heal_lost = |host: &Host, loss: &str| -> Result<Option<String>> {
             let label = &host.connection.label;
-            let log = logs::open_log(&self.dir, &handshake::log_name(host.connection.host))?;
+            let log = self
+                .logs
+                .process_log(host.connection.host, AGENT_SUBCOMMAND)?
+                .writer()?;
             let dead_man = splitbrain_core::time::format_exact(self.config.settings.dead_man);
             Ok(match heal_host(&*host.remote, &self.config.program, log) {
                 Ok(Healed {

@@ -70,6 +70,7 @@ pub fn config(run: &str, dir: &Path, program: &Path, hosts: usize) -> HostBacken
         dir: dir.to_path_buf(),
         hosts: (1..=hosts).map(host).collect(),
         seed: 7,
+        logs: Default::default(),
         settings: Default::default(),
         use_fault_disks: false,
         fault_bypass: None,

@@ -12,6 +12,7 @@ pub fn config(dir: &Path, hosts: usize) -> LocalConfig {
         program: vec![own_program(), "sandbox".into()],
         dir: dir.to_path_buf(),
         hosts: specs(hosts),
+        logs: Default::default(),
         seed: 7,
         pcap: false,
         clock: ClockTarget::Auto,

@@ -27,6 +27,8 @@ pub struct Flag {
 pub enum Values {
     /// The flag has one value.
     SingleValue(&'static str),
+    /// The flag has one value, which is a whole number.
+    Number(&'static str),
     /// The flag has a comma-separated list of values.
     List(&'static str),
     /// The flag has one value and may be repeated.
@@ -51,6 +53,11 @@ impl EnvironmentArgs {
             let value = match flag.values {
                 Values::List(_) | Values::Repeated(_) => values.clone().into(),
                 Values::SingleValue(_) => values.concat().into(),
+                Values::Number(_) => values
+                    .concat()
+                    .parse::<u32>()
+                    .map_err(|_| format!("invalid value for --{}: expected a whole number", flag.name))?
+                    .into(),
                 Values::Fixed(value) => value.into(),
             };
             plan_keys::set(plan, flag.key, value)
@@ -110,7 +117,7 @@ impl clap::Args for EnvironmentArgs {
                 .help(flag.help)
                 .help_heading("Hosts");
             match flag.values {
-                Values::SingleValue(placeholder) => arg.value_name(placeholder),
+                Values::SingleValue(placeholder) | Values::Number(placeholder) => arg.value_name(placeholder),
                 Values::List(placeholder) => arg
                     .value_name(placeholder)
                     .value_delimiter(',')

@@ -5,9 +5,11 @@ use crate::uploads::Uploads;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
+use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{FaultBypass, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
+use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::LiveWorld;
 use splitbrain_local::{LocalCluster, LocalConfig};
@@ -51,6 +53,13 @@ impl RunStartInput<'_> {
         (random || scripted.any(|kind| kind == FaultKind::Disk)) && !self.system.manifest().supports_disk_faults
     }
 
+    fn log_config(&self) -> LogConfig {
+        LogConfig {
+            limit_mb: self.plan.hosts.log_limit,
+            secrets: Secrets::from_plan(self.plan),
+        }
+    }
+
     fn deploy(&self, hosts: Arc<dyn HostBackend>) -> Result<Box<dyn World>, Failure> {
         self.uploads.send(&self.header.hosts, hosts.as_ref())?;
         let processes = self
@@ -91,6 +100,7 @@ pub fn start_local(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
     let config = LocalConfig {
         program: sandbox_program()?,
         dir: launch.dir.path.clone(),
+        logs: launch.log_config(),
         hosts: launch.header.hosts.clone(),
         seed: launch.header.seed,
         pcap: launch.pcap,
@@ -112,6 +122,7 @@ pub fn start_remote(
         run_id: format!("{:08x}", random & 0xffff_ffff),
         program: this_program()?,
         dir: launch.dir.path.clone(),
+        logs: launch.log_config(),
         hosts: launch.header.hosts.clone(),
         seed: launch.header.seed,
         settings: launch.plan.hosts.clone(),

@@ -28,6 +28,7 @@ use crate::frame::{Manifest, System};
 use crate::zookeeper::server as zookeeper;
 use servers::BuiltIn;
 use splitbrain_core::deploy::DeployedProgram;
+use splitbrain_core::secrets::is_secret_name;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{
     ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
@@ -153,12 +154,16 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
             "no command for the {name} hosts: set --candidate 'CMD', or command = \"CMD\" in [deploy.{name}]"
         ));
     }
-    let valid = |key: &str| {
-        let mut bytes = key.bytes();
-        bytes.next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_')
-            && bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_')
-            && !key.starts_with("SPLITBRAIN_")
-    };
+    let mut assignments = part.command.split_whitespace().filter_map(assignment);
+    if let Some((key, _)) =
+        assignments.find(|(key, value)| is_secret_name(key) && !value.trim_matches('"').starts_with('$'))
+    {
+        return Err(format!(
+            "the command contains the secret {key}, and other users can read commands: set {key} in the section \
+             [deploy.{name}.env] of a plan"
+        ));
+    }
+    let valid = |key: &str| is_variable_name(key) && !key.starts_with("SPLITBRAIN_");
     let mut variables = part.env.keys().chain(part.server_list_variables.keys());
     if let Some(invalid) = variables.find(|key| !valid(key)) {
         return Err(format!(
@@ -178,6 +183,28 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
         return Err(format!("two logs of [deploy.{name}] have the same name"));
     }
     Ok(())
+}
+
+fn is_variable_name(name: &str) -> bool {
+    name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+}
+
+/// Splits a shell word of the form `NAME=VALUE`.
+fn assignment(word: &str) -> Option<(&str, &str)> {
+    word.split_once('=').filter(|(name, _)| is_variable_name(name))
+}
+
+/// Splits a shell command into its leading variable assignments and the rest.
+fn split_assignments(command: &str) -> (&str, &str) {
+    let mut rest = command.trim_start();
+    while assignment(rest).is_some() {
+        // The word ends at the first space that is not inside quotes or parentheses.
+        let is_complete =
+            |word: &str| shlex::split(word).is_some() && word.matches("$(").count() <= word.matches(')').count();
+        let mut spaces = rest.match_indices(char::is_whitespace).map(|(at, _)| at);
+        rest = rest[spaces.find(|at| is_complete(&rest[..*at])).unwrap_or(rest.len())..].trim_start();
+    }
+    command.split_at(command.len() - rest.len())
 }
 
 struct Deployment<'a> {
@@ -237,7 +264,8 @@ impl<'a> Deployment<'a> {
         servers: &[SocketAddr],
     ) -> Vec<ProcessSpec> {
         // With `exec`, the command replaces the shell, so that kills and pauses affect the command.
-        let mut script = format!("exec {}", part.command);
+        let (assignments, command) = split_assignments(&part.command);
+        let mut script = format!("{assignments}exec {command}");
         let mut arguments = Vec::new();
         if !servers.is_empty() {
             let wait = wait_for_servers::HELPER.process(self.site, host, name, &servers);
