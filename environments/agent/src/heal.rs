@@ -23,7 +23,7 @@ use serde::Serialize;
 use splitbrain_host::clock::HostClockUndo;
 use splitbrain_host::network::NetworkFaults;
 use splitbrain_host::processes::tree::{self, Process, Stat};
-use splitbrain_host::stderr_note;
+use splitbrain_host::{stderr_note, threads::spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -150,7 +150,7 @@ fn alone(state: &State) -> Result<nix::fcntl::Flock<fs::File>, String> {
     let other = Lock::open(state)?;
     let (done, taken) = channel();
     // A new thread waits for the lock, because `flock` has no timeout.
-    std::thread::spawn(move || drop(done.send(lock.wait_for_lock())));
+    spawn_named("lock", move || drop(done.send(lock.wait_for_lock()))).map_err(|e| e.to_string())?;
     let deadline = Instant::now() + WAIT;
     loop {
         match taken.recv_timeout(LOOK) {

@@ -91,7 +91,8 @@ fn said(program: &Path, ask: &[&str], patience: Duration) -> Option<String> {
     // `command` holds the write end of the pipe, so the reader gets no end-of-file until `command` is dropped.
     drop(command);
     let (send, heard) = mpsc::channel();
-    std::thread::spawn(move || {
+    // If the thread cannot start, the channel closes, and the version is unknown.
+    let _ = crate::threads::spawn_named("version", move || {
         let mut bytes = Vec::new();
         let _ = (&mut ours).take(ENOUGH).read_to_end(&mut bytes);
         let _ = send.send(bytes);

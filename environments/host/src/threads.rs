@@ -1,6 +1,7 @@
 //! Starts threads with blocked signals, and provides a latch to wait for an event.
 use nix::sys::signal::{SigSet, Signal};
 use std::io;
+use std::panic::resume_unwind;
 use std::sync::{Condvar, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -22,7 +23,35 @@ pub fn spawn_named(name: &str, work: impl FnOnce() + Send + 'static) -> io::Resu
         let _ = all.thread_block();
         work();
     };
-    thread::Builder::new().name(name.into()).spawn(quiet)
+    thread::Builder::new().name(name.into()).spawn(quiet).map_err(explain)
+}
+
+/// Runs `work` in a new thread, and waits for the result. Changes of the thread's namespaces do not affect the caller.
+pub fn in_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, work).map_err(explain)?;
+        Ok(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
+}
+
+/// Calls `work` concurrently for all items, and returns the results in the order of the items. If the machine allows no
+/// more threads, the calling thread handles the remaining items.
+pub fn map_concurrently<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = items
+            .iter()
+            .map(|item| thread::Builder::new().spawn_scoped(scope, || work(item)))
+            .collect();
+        let results = threads.into_iter().zip(items).map(|(thread, item)| match thread {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => work(item),
+        });
+        results.collect()
+    })
+}
+
+fn explain(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("failed to start a thread: {error}"))
 }
 
 /// A flag that is set once. Threads can wait until the latch is open.

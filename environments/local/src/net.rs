@@ -8,13 +8,13 @@ use super::netlink::{Mac, Netlink};
 use super::switch::{self, Port};
 use nix::sched::{CloneFlags, setns, unshare};
 use splitbrain_core::Name;
+use splitbrain_host::threads::in_new_thread;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
-use std::thread;
 
 /// Maximum number of hosts. The last byte of a host's address is the number of the host.
 pub(super) const MAX_HOSTS: usize = 250;
@@ -115,12 +115,7 @@ fn new_namespace() -> io::Result<(OwnedFd, Netlink)> {
         }
         Ok((File::open("/proc/thread-self/ns/net")?.into(), Netlink::open()?))
     };
-    thread::scope(|scope| {
-        scope
-            .spawn(make)
-            .join()
-            .expect("the creation of a namespace never panics")
-    })
+    in_new_thread(make)?
 }
 
 /// Runs `work` in a thread that is inside a network namespace.
@@ -129,5 +124,5 @@ pub(super) fn inside<T: Send>(netns: &OwnedFd, work: impl FnOnce() -> io::Result
         setns(netns, CloneFlags::CLONE_NEWNET)?;
         work()
     };
-    thread::scope(|scope| scope.spawn(enter).join().expect("work inside a namespace never panics"))
+    in_new_thread(enter)?
 }

@@ -122,7 +122,7 @@ pub struct RunArgs {
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
     /// Number of servers or members [default: depends on the system]
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub nodes: Option<u32>,
     /// Shell command that starts your program on each candidate's host; the program must implement the candidate
     /// protocol
@@ -135,7 +135,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME", help_heading = "Your own program")]
     pub servers: Option<String>,
     /// Number of candidates, for systems whose candidates run on separate hosts [default: depends on the system]
-    #[arg(long)]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub candidates: Option<u32>,
     /// Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk; or none
     /// [default: partition,kill,pause]

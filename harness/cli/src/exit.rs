@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::{Severity, Validity};
 use splitbrain_runner::run_store::OpenError;
+use std::io::Write;
 use std::process::ExitCode;
 
 /// Exit code if a promise was violated.
@@ -15,6 +16,18 @@ pub const UNKNOWN_VERDICT: u8 = 3;
 pub const HARNESS_ERROR: u8 = 4;
 /// Exit code if the run was interrupted and all faults were healed.
 pub const INTERRUPTED: u8 = 130;
+
+/// Remedies for errors that any step can return when it reaches a resource limit.
+const LIMIT_REMEDIES: [(&str, &str); 2] = [
+    (
+        "(os error 11)",
+        "the limit of processes may be too low: see `ulimit -u`",
+    ),
+    (
+        "Too many open files",
+        "increase the limit of open files with `ulimit -n`",
+    ),
+];
 
 /// Converts the verdict of a run to an exit code.
 pub fn from_validity(validity: Validity) -> u8 {
@@ -96,12 +109,13 @@ impl Failure {
 
     /// Prints the error to standard error and returns the exit code.
     pub fn print_error(self) -> ExitCode {
-        anstream::eprintln!(
-            "{}error:{} {}",
-            anstyle::AnsiColor::Red.on_default().bold(),
-            anstyle::Reset,
-            escape_lines(&self.message)
-        );
+        let style = anstyle::AnsiColor::Red.on_default().bold();
+        let mut text = format!("{style}error:{style:#} {}\n", escape_lines(&self.message));
+        for (_, remedy) in LIMIT_REMEDIES.iter().filter(|(error, _)| self.message.contains(error)) {
+            text += &format!("  {remedy}\n");
+        }
+        // A write error is ignored, because standard error can be a file on a full disk.
+        let _ = anstream::stderr().write_all(text.as_bytes());
         ExitCode::from(self.code)
     }
 }

@@ -36,6 +36,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let header = header(&plan, seed, system.as_ref());
     let nemesis = splitbrain_nemesis::Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
 
+    let interrupted = count_interrupts()?;
     let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::harness_error)?;
     if !args.json {
         let (system, environment) = (&plan.system, plan.environment);
@@ -53,7 +54,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     uploads.save(&dir).map_err(Failure::harness_error)?;
     let recorder =
         Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header).map_err(Failure::harness_error)?;
-    let interrupted = count_interrupts();
+
     dir.update_latest_link().map_err(Failure::harness_error)?;
 
     let launch = RunStartInput {
@@ -150,7 +151,7 @@ fn record(
 
 /// Counts interrupts. After the first interrupt, the run heals all faults and ends. After the second interrupt, the
 /// process exits immediately.
-fn count_interrupts() -> Arc<AtomicU32> {
+fn count_interrupts() -> Result<Arc<AtomicU32>, Failure> {
     let total = Arc::new(AtomicU32::new(0));
     let shared = Arc::clone(&total);
     interrupts::watch_interrupts(move |count| {
@@ -163,8 +164,8 @@ fn count_interrupts() -> Arc<AtomicU32> {
             std::io::stderr(),
             "\ninterrupted: healing all faults (interrupt again to end immediately)"
         );
-    });
-    total
+    })?;
+    Ok(total)
 }
 
 /// Checks the history and writes the files of the run, even if the run failed.

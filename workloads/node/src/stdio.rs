@@ -40,14 +40,14 @@ impl Stdio {
     }
 
     /// Creates a connection that reads requests from `input` and writes lines to `output`. Starts one thread for the
-    /// input and one thread for the output.
+    /// input and one thread for the output. Exits the process if a thread cannot start.
     pub fn from_streams(input: impl Read + Send + 'static, output: impl Write + Send + 'static) -> Stdio {
         let (sender, queue) = mpsc::channel(MAX_LINES);
         let lines = LineSender { sender };
-        std::thread::spawn(move || write_all(queue, output));
+        spawn_or_exit(move || write_all(queue, output));
         let (request_sender, requests) = mpsc::channel(MAX_REQUESTS);
         let refusals = lines.clone();
-        std::thread::spawn(move || read_all(input, request_sender, refusals));
+        spawn_or_exit(move || read_all(input, request_sender, refusals));
         Stdio { requests, lines }
     }
 }
@@ -176,6 +176,13 @@ fn take(line: &[u8], requests: &mpsc::Sender<Request>, refusals: &LineSender) ->
             note(format_args!("standard input: invalid request: {start:?}"));
             Ok(())
         }
+    }
+}
+
+fn spawn_or_exit(work: impl FnOnce() + Send + 'static) {
+    if let Err(error) = std::thread::Builder::new().spawn(work) {
+        eprintln!("failed to start a thread: {error}");
+        std::process::exit(1);
     }
 }
 

@@ -7,17 +7,17 @@
 use super::addresses::{self, Network};
 use super::agent_connection::AgentConnection;
 use super::process_exits::ProcessExits;
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use splitbrain_core::Name;
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::logs::Logs;
 use splitbrain_host::proto::{self, Frame, FromHost, Greeting, Hello, ToHost};
 use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
+use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 /// Maximum time of a handshake. During the handshake, the agent also tests which faults the host's kernel supports.
@@ -48,15 +48,9 @@ pub(super) fn connect_all(
         given >= needed,
         "the cluster needs {needed} hosts, but {given} are given: add hosts, or lower --nodes or --candidates"
     );
-    let results: Vec<Result<ConnectedHost>> = thread::scope(|scope| {
-        let hosts = config.hosts.iter().zip(remotes);
-        let threads: Vec<_> = hosts
-            .map(|(spec, remote)| scope.spawn(move || connect(config, spec.name, remote, network, logs, exits)))
-            .collect();
-        let joined = threads.into_iter().map(|thread| thread.join());
-        joined
-            .map(|result| result.unwrap_or_else(|_| bail!("a thread panicked")))
-            .collect()
+    let pairs: Vec<_> = config.hosts.iter().zip(remotes).collect();
+    let results = map_concurrently(&pairs, |(spec, remote)| {
+        connect(config, spec.name, remote, network, logs, exits)
     });
     let (mut hosts, mut errors) = (Vec::new(), Vec::new());
     for result in results {
@@ -197,6 +191,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Mutex;
     use std::sync::mpsc::{Receiver, Sender, channel};
+    use std::thread;
 
     /// Maximum wait for an expected event.
     const LONG: Duration = Duration::from_secs(30);

@@ -4,8 +4,8 @@ use super::{Fleet, Host};
 use anyhow::Result;
 use splitbrain_host::proto::AgentCommand;
 use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
+use splitbrain_host::threads::map_concurrently;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 /// Maximum time that a running agent may need to heal its host.
@@ -71,33 +71,15 @@ impl Fleet {
                 )),
             })
         };
-        thread::scope(|scope| {
-            let threads: Vec<_> = hosts
-                .iter()
-                .map(|(host, loss)| scope.spawn(move || heal_lost(host, loss)))
-                .collect();
-            let results = threads.into_iter().filter_map(|thread| match thread.join() {
-                Ok(Ok(failure)) => failure,
-                Ok(Err(error)) => Some(format!("{error:#}")),
-                Err(_) => Some("a thread panicked".to_string()),
-            });
-            results.collect()
-        })
+        let results = map_concurrently(hosts, |(host, loss)| {
+            heal_lost(host, loss).unwrap_or_else(|error| Some(format!("{error:#}")))
+        });
+        results.into_iter().flatten().collect()
     }
 }
 
 /// Releases hosts concurrently. Returns a description of each failure.
 pub(super) fn release_all(remotes: &[Arc<dyn Remote>]) -> Vec<String> {
-    thread::scope(|scope| {
-        let threads: Vec<_> = remotes.iter().map(|remote| scope.spawn(|| remote.clean_up())).collect();
-        let results = threads
-            .into_iter()
-            .zip(remotes)
-            .filter_map(|(thread, remote)| match thread.join() {
-                Ok(Ok(())) => None,
-                Ok(Err(error)) => Some(format!("{error:#}")),
-                Err(_) => Some(format!("{host}: a thread panicked", host = remote.describe())),
-            });
-        results.collect()
-    })
+    let errors = map_concurrently(remotes, |remote| remote.clean_up().err());
+    errors.iter().flatten().map(|error| format!("{error:#}")).collect()
 }

@@ -10,11 +10,11 @@ use super::target::Target;
 use anyhow::{Context, Result, bail, ensure};
 use splitbrain_core::environment::Vagrant;
 use splitbrain_host::remote::Remote;
+use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::thread;
 
 /// Time limit of one `vagrant` command in seconds. Vagrant needs several seconds to start.
 const COMMAND_TIMEOUT_SECS: &str = "120";
@@ -41,16 +41,7 @@ pub fn vagrant_hosts(settings: &Vagrant) -> Result<Vec<Arc<dyn Remote>>> {
         "no machine of {file} is running: start the machines with `vagrant up`",
         file = dir.join("Vagrantfile").display()
     );
-    let configs: Vec<Result<String>> = thread::scope(|scope| {
-        let threads: Vec<_> = running
-            .iter()
-            .map(|(name, _)| scope.spawn(|| run_vagrant(&dir, &["ssh-config", name])))
-            .collect();
-        let joined = threads.into_iter().map(|thread| thread.join());
-        joined
-            .map(|result| result.unwrap_or_else(|_| bail!("a thread panicked")))
-            .collect()
-    });
+    let configs = map_concurrently(&running, |(name, _)| run_vagrant(&dir, &["ssh-config", name]));
     let shared = Arc::new(Shared::default());
     let mut hosts: Vec<Arc<dyn Remote>> = Vec::new();
     for ((name, _), config) in running.iter().zip(configs) {

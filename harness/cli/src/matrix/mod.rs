@@ -65,7 +65,7 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
     ));
     let cancellation = Arc::new(Cancellation::new()?);
     let shared = Arc::clone(&cancellation);
-    interrupts::watch_interrupts(move |count| shared.interrupt(count));
+    interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
     let pool = Pool {
         dir: &dir.path,
         plan: &plan,
@@ -137,10 +137,11 @@ fn lock(dir: &Path) -> Result<File, Failure> {
     }
     print("waiting until the runs of the interrupted matrix have healed their faults\n")?;
     let (sender, locked) = mpsc::channel();
-    std::thread::spawn(move || {
+    splitbrain_host::threads::spawn_named("lock", move || {
         let result = file.lock().map(|()| file);
         let _ = sender.send(result);
-    });
+    })
+    .map_err(failed)?;
     match locked.recv_timeout(HEAL_TIMEOUT) {
         Ok(result) => result.map_err(failed),
         Err(_) => Err(Failure::usage_error(format!(

@@ -139,7 +139,7 @@ impl Pool<'_> {
         send: &std::sync::mpsc::Sender<(&'env PlannedCell, Option<Cell>)>,
     ) {
         let send = send.clone();
-        scope.spawn(move || {
+        let work = move || {
             let began = Instant::now();
             let exit = self
                 .run_cell(cell)
@@ -152,7 +152,10 @@ impl Pool<'_> {
                 self.cancellation.was_interrupted(),
             );
             let _ = send.send((cell, cell_ended));
-        });
+        };
+        if std::thread::Builder::new().spawn_scoped(scope, work.clone()).is_err() {
+            work();
+        }
     }
 
     fn run_cell(&self, cell: &PlannedCell) -> anyhow::Result<CellExit> {
