@@ -17,7 +17,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Verdict};
+use splitbrain_core::{Body, Event, Kind, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -65,8 +65,8 @@ impl Coverage {
 
     fn reasons(&self, state: &State) -> Vec<String> {
         let mut why = Vec::new();
-        let absent = &planned(&state.header.plan) - &self.effects.effective_kinds();
-        let planned = !planned(&state.header.plan).is_empty();
+        let absent = &state.header.plan.fault_kinds() - &self.effects.effective_kinds();
+        let planned = !state.header.plan.fault_kinds().is_empty();
         if let Some(aborted) = &state.abort_reason {
             why.push(format!("the run was aborted: {aborted}"));
         }
@@ -120,13 +120,6 @@ fn missing_election(state: &State) -> Option<String> {
             )
         })
     })
-}
-
-fn planned(plan: &Plan) -> BTreeSet<FaultKind> {
-    let random = plan.faults.kinds.iter().copied();
-    random
-        .chain(plan.script.iter().map(|scripted| scripted.fault))
-        .collect()
 }
 
 impl Checker for Coverage {

@@ -114,7 +114,7 @@ pub(super) fn check_command() -> i32 {
             in_use_by: None,
         },
         Ok(lock) => Checked {
-            left: leftovers(&state),
+            left: leftovers(&state).unwrap_or_else(|why| vec![why]),
             in_use_by: lock
                 .filter(|lock| !lock.try_lock().unwrap_or(false))
                 .map(|lock| user(&lock)),
@@ -202,30 +202,13 @@ fn end_if_stopped(owner: Option<Owner>) {
 
 /// Lists all changes to this host that were not undone. If a run uses the host now, the list also contains the
 /// changes of this run.
-pub(super) fn leftovers(state: &State) -> Vec<String> {
-    let mut healed = Healed::default();
-    let entries = entries(state, &mut healed);
-    let mut left = healed.remaining_leftovers;
-    match ours(state, &entries) {
-        Ok(processes) => left.extend(
-            processes
-                .iter()
-                .map(|stat| format!("process {process}", process = words(stat.pid))),
-        ),
-        Err(error) => left.push(format!("failed to list the processes: {error}")),
-    }
-    match mounts_below(state.dir()) {
-        Ok(mounts) => left.extend(
-            mounts
-                .iter()
-                .map(|at| format!("a mount on {path}", path = at.display())),
-        ),
-        Err(error) => left.push(format!("failed to list the mounts: {error}")),
-    }
-    match NetworkFaults::list_leftovers() {
-        Ok(rules) => left.extend(rules),
-        Err(why) => left.push(why),
-    }
+pub(super) fn leftovers(state: &State) -> Result<Vec<String>, String> {
+    let entries = ledger::read(&state.ledger_path())?;
+    let processes = ours(state, &entries).map_err(|e| format!("failed to list the processes: {e}"))?;
+    let mounts = mounts_below(state.dir()).map_err(|e| format!("failed to list the mounts: {e}"))?;
+    let mut left = Vec::from_iter(processes.iter().map(|stat| format!("process {}", words(stat.pid))));
+    left.extend(mounts.iter().map(|at| format!("a mount on {}", at.display())));
+    left.extend(NetworkFaults::list_leftovers().map_err(|why| format!("failed to list the network rules: {why}"))?);
     if skewed(&entries).is_some() {
         left.push("the skewed clock of the host".into());
     }
@@ -235,7 +218,7 @@ pub(super) fn leftovers(state: &State) -> Vec<String> {
     if left.is_empty() && !entries.is_empty() {
         left.push(format!("the ledger file of {run}", run = run(&entries)));
     }
-    left
+    Ok(left)
 }
 
 fn run(entries: &[Entry]) -> String {

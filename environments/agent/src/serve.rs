@@ -107,16 +107,12 @@ fn admit(hello: &Hello, state: &State, lock: &Lock, watchdog: &OwnedFd) -> Resul
         .try_lock()
         .map_err(|e| format!("failed to lock {dir}: {e}", dir = state.dir().display()))?
     {
+        if is_owned_by(lock, &hello.run_id) {
+            return Err("this machine is already another host of this run: list each machine once".into());
+        }
         return Err(format!(
             "the host is in use by {run}: wait until this run ends, or run `splitbrain heal`",
             run = heal::user(lock)
-        ));
-    }
-    let left = heal::leftovers(state);
-    if !left.is_empty() {
-        return Err(format!(
-            "an earlier run has left changes on this host: {changes}; run `splitbrain heal`",
-            changes = left.join(", ")
         ));
     }
     let process = |pid: i32| Stat::from_pid(pid).map(|stat| stat.process());
@@ -129,6 +125,13 @@ fn admit(hello: &Hello, state: &State, lock: &Lock, watchdog: &OwnedFd) -> Resul
         })
     });
     lock.write_owner(&owner.map_err(|e| format!("failed to read /proc: {e}"))?)?;
+    let left = heal::leftovers(state)?;
+    if !left.is_empty() {
+        return Err(format!(
+            "an earlier run has left changes on this host: {changes}; run `splitbrain heal`",
+            changes = left.join(", ")
+        ));
+    }
     // Splitbrain recognises its processes by `SPLITBRAIN_RUN` and `SPLITBRAIN_STATE`, which child processes inherit.
     unsafe {
         std::env::set_var(RUN, &hello.run_id);
@@ -136,6 +139,19 @@ fn admit(hello: &Hello, state: &State, lock: &Lock, watchdog: &OwnedFd) -> Resul
     }
     let armed = Message::HostReserved(hello.heartbeat_timeout.0).send_to(watchdog);
     armed.map_err(|e| format!("failed to send a message to the watchdog: {e}"))
+}
+
+/// Returns whether the run `run_id` has locked the host. An agent writes its run id directly after it has locked the
+/// host, so this function waits up to one second for the id of a running agent.
+fn is_owned_by(lock: &Lock, run_id: &str) -> bool {
+    for _ in 0..100 {
+        match lock.owner() {
+            Some(owner) if owner.run_id == run_id => return true,
+            Some(owner) if Stat::from_pid(owner.agent.pid).is_ok() => return false,
+            _ => std::thread::sleep(std::time::Duration::from_millis(10)),
+        }
+    }
+    false
 }
 
 /// State of the reader thread.

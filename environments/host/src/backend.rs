@@ -5,11 +5,14 @@
 use crate::logs::{LogConfig, Logs};
 use splitbrain_core::FaultBypass;
 use splitbrain_core::system::Stdio;
-use splitbrain_core::{Action, ClusterLayout, Name, Proof};
+use splitbrain_core::{Action, ClusterLayout, FaultKind, Name, Proof};
 use std::io::{Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
+
+/// Incarnation of a process that runs before the start of the run. Its exit is expected.
+pub const PREFLIGHT_INCARNATION: u32 = 0;
 
 /// File that the backend writes to a host before the host's processes start.
 #[derive(Clone, Debug)]
@@ -90,6 +93,9 @@ pub trait HostBackend: Send + Sync {
     fn cluster_layout(&self) -> &ClusterLayout;
     /// Returns the logs of the run.
     fn logs(&self) -> &Logs;
+
+    /// Checks whether the hosts support faults of this kind. Returns all problems, each with its host and its remedy.
+    fn check_fault_support(&self, kind: FaultKind) -> Vec<String>;
 
     /// Writes a file into the directory of `host`. The caller must write all files before it starts a process on the
     /// host. The file name must be a plain name without folders.

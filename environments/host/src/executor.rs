@@ -122,6 +122,12 @@ impl Executor {
         Ok(Proof::new(host, observed.map_err(|why| format!("{host}: {why}"))?))
     }
 
+    /// Returns an error if the clocks of processes cannot be skewed.
+    pub fn check_clock_support(&mut self) -> Result<(), String> {
+        self.skew_clocks(&[], Skew::default(), ClockTarget::Process)?;
+        ClockFaults::missing_capabilities().remove("vdso").map_or(Ok(()), Err)
+    }
+
     fn skew_clocks(&mut self, hosts: &[Name], skew: Skew, of: ClockTarget) -> Result<Vec<Proof>, String> {
         if !self.process_table.can_list_processes() {
             return Err(

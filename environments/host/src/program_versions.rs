@@ -4,7 +4,7 @@
 //! `nats-server: v2.9.10`). In the output of a program, the version is the first word that has two numbers with a dot
 //! between them. If a file is not a program, the version is read from the file name, for example `zookeeper-3.8.0.jar`.
 //!
-//! Caveat: the program runs as an ordinary child, outside any sandbox. If the program prints nothing within
+//! Caveat: the program runs with the rights of the calling process. If the program prints nothing within
 //! [`VERSION_TIMEOUT`], the program is killed, and the version is unknown.
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -35,11 +35,16 @@ pub struct InstalledProgram {
 /// if `what` does not exist.
 pub fn find_installed(what: &str, ask: &[&str]) -> Option<InstalledProgram> {
     if ask.is_empty() {
-        let path = PathBuf::from(what).canonicalize().ok()?;
+        let path = if what.contains('/') {
+            PathBuf::from(what)
+        } else {
+            find_program(what)?
+        };
+        let path = path.canonicalize().ok()?;
         let version = names(&path).iter().find_map(|name| version_in(name));
         return Some(InstalledProgram { path, version });
     }
-    let path = program(what)?;
+    let path = find_program(what)?;
     let version = version_in(&said(&path, ask, VERSION_TIMEOUT).unwrap_or_default());
     Some(InstalledProgram { path, version })
 }
@@ -63,8 +68,8 @@ fn names(file: &Path) -> Vec<String> {
     names
 }
 
-/// The search includes the sbin folders, which are often only on root's PATH.
-fn program(what: &str) -> Option<PathBuf> {
+/// Returns the path of a program. The search includes the sbin folders, which are often only on root's PATH.
+pub fn find_program(what: &str) -> Option<PathBuf> {
     if what.contains('/') {
         return Some(PathBuf::from(what)).filter(|path| is_executable(path));
     }

@@ -17,6 +17,7 @@
 pub mod conformance;
 mod machine;
 mod mailbox;
+pub mod preflight;
 mod streams;
 
 use anyhow::{Context, Result};

@@ -3,7 +3,7 @@ use super::Clock;
 use super::mailbox::{Item, Mailbox};
 use super::streams::{StdinWriter, StreamId, read_stdout};
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
-use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
+use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, PREFLIGHT_INCARNATION, ProcessExit};
 use splitbrain_host::threads::{Latch, spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -369,7 +369,7 @@ struct Started {
 /// Reports the exit of each process that was not killed. An exit is reported after all output of the process was
 /// read. Returns when the backend ends.
 pub(super) fn report_exits(shared: &Arc<Shared>, endings: &Receiver<ProcessExit>) {
-    for exit in endings {
+    for exit in endings.iter().filter(|exit| exit.incarnation != PREFLIGHT_INCARNATION) {
         let known = {
             let mut running = shared.running.lock().expect("the mutex is not poisoned");
             let key = (exit.host, exit.process.clone());

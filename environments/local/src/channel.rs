@@ -45,6 +45,8 @@ pub(crate) enum SandboxCommand {
     Block(Vec<Link>),
     Unblock(Vec<Link>),
     Shape(Vec<Link>, TrafficShape),
+    /// Check that the clocks of processes can be skewed.
+    CheckClockSupport,
     /// Check that this action is still in effect.
     Verify(splitbrain_core::Action),
     #[serde(rename = "Traffic")]

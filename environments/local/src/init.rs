@@ -148,6 +148,7 @@ impl Init {
             },
             SandboxCommand::Spawn(spawn) => self.spawn(spawn, fds),
             SandboxCommand::Host(hosts, command) => self.executor.execute(&hosts, &command),
+            SandboxCommand::CheckClockSupport => self.executor.check_clock_support().map(|()| Vec::new()),
             SandboxCommand::Block(links) => self.block(&links),
             SandboxCommand::Unblock(links) => self.unblock(&links),
             SandboxCommand::Shape(links, shape) => self.shape(&links, shape),

@@ -7,7 +7,7 @@ use splitbrain_core::FaultBypass;
 use splitbrain_core::environment::ClockTarget;
 use splitbrain_core::environment::WriteBack;
 use splitbrain_core::system::{HostLocation, Stdio};
-use splitbrain_core::{Action, ClusterLayout, HostSpec, Name, Proof};
+use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::fuse;
@@ -19,6 +19,9 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
+
+const SHARED_CLOCK: &str = "local hosts share this machine's clock, which must not be changed: \
+    use clock = \"process\" or \"auto\", or an environment of virtual machines";
 
 /// Settings of a local cluster.
 #[derive(Clone, Debug)]
@@ -178,6 +181,15 @@ impl HostBackend for LocalCluster {
         &self.logs
     }
 
+    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
+        Vec::from_iter(match kind {
+            FaultKind::Clock if self.clock == ClockTarget::Host => Some(SHARED_CLOCK.to_string()),
+            FaultKind::Clock => self.sandbox.run_command(&SandboxCommand::CheckClockSupport, &[]).err(),
+            FaultKind::Disk if self.layered_disks => fuse::unavailable_reason(),
+            _ => None,
+        })
+    }
+
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
         let dir = fuse::backing_dir(&self.site.host_locations[&host].dir, self.layered_disks);
         file.write(&dir, false).map_err(|e| {
@@ -213,9 +225,7 @@ impl HostBackend for LocalCluster {
             Action::Pause { hosts } => SandboxCommand::Host(hosts, HostCommand::Pause),
             Action::Resume { hosts } => SandboxCommand::Host(hosts, HostCommand::Resume),
             Action::Clock { .. } if self.clock == ClockTarget::Host => {
-                return Err("local hosts share this machine's clock, which must not be changed: \
-                            use clock = \"process\" or \"auto\", or an environment of virtual machines"
-                    .into());
+                return Err(SHARED_CLOCK.into());
             }
             Action::Clock { hosts, skew } => {
                 SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockTarget::Process))

@@ -19,7 +19,7 @@ const STYLES: Styles = Styles::styled()
 const RUN_HELP: &str = "Exit codes:
   0    valid, or valid with hazards: all promises held
   1    invalid: a promise was violated; or the run has a result that --fail-on lists
-  2    usage error, invalid plan, or a required program is not installed
+  2    usage error, invalid plan, or the hosts cannot run the plan; no run was stored
   3    unknown: the history contains too little information for a verdict
   4    the harness or a host failed
   130  interrupted; all faults were healed

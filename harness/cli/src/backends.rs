@@ -6,12 +6,12 @@ mod flags;
 mod start;
 
 pub use flags::{EnvironmentArgs, flags_for_plan};
-pub use start::{RunStartInput, SANDBOX_COMMAND};
+pub use start::{RunStartInput, SANDBOX_COMMAND, StartedRun};
 
 use crate::exit::Failure;
 use flags::{Flag, Values};
 use splitbrain_core::plan::Plan;
-use splitbrain_core::{Environment, Nanos, World};
+use splitbrain_core::{Environment, Nanos};
 use splitbrain_fleet::{docker, ssh};
 use splitbrain_host::doctor::Check;
 use splitbrain_nemesis::Platform;
@@ -28,8 +28,8 @@ pub struct Backend {
     pub flags: &'static [Flag],
     /// Checks the settings of this environment in a plan. The error message explains how to correct the plan.
     pub check_plan: fn(&Plan) -> Result<(), String>,
-    /// Creates the hosts of a run and starts all processes.
-    pub start: fn(&RunStartInput) -> Result<Box<dyn World>, Failure>,
+    /// Creates the hosts of a run, checks their requirements, and starts all processes.
+    pub start: fn(&RunStartInput) -> Result<StartedRun, Failure>,
     /// Checks whether this machine can use the environment.
     pub check_requirements: fn() -> Result<Vec<Check>, Failure>,
     /// Removes the remaining processes, networks and files of killed runs.
@@ -141,6 +141,12 @@ pub static BACKENDS: &[Backend] = &[
                 key: "ssh.network",
                 values: Values::SingleValue("NETWORK"),
                 help: "ssh, vagrant: network that connects the hosts, for example 10.0.0.0/24",
+            },
+            Flag {
+                name: "remote-dir",
+                key: "ssh.remote-dir",
+                values: Values::SingleValue("DIR"),
+                help: "ssh: folder on the hosts for the splitbrain binary [default: ~/.cache/splitbrain]",
             },
             Flag {
                 name: "accept-new-host-keys",

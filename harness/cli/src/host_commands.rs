@@ -4,13 +4,16 @@ use crate::exit::{self, Failure};
 use splitbrain_core::HostRole;
 use std::process::ExitCode;
 
-/// Runs the local sandbox or a host agent, if the command line selects one of them. Returns `None` for all other
-/// commands. This function must be called before the process starts other threads.
-pub fn run_sandbox_or_agent() -> Option<ExitCode> {
+/// Runs the local sandbox, a host agent or another internal process, if the command line selects one. Returns `None`
+/// for all other commands. This function must be called before the process starts other threads.
+pub fn run_internal_process() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     let main = match args.next()?.to_str()? {
         SANDBOX_COMMAND => splitbrain_local::sandbox::main,
         splitbrain_host::remote::AGENT_SUBCOMMAND => splitbrain_agent::main,
+        splitbrain_live::preflight::SUBCOMMAND => {
+            |_: &[String]| i32::from(splitbrain_live::preflight::serve().is_err())
+        }
         _ => return None,
     };
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();

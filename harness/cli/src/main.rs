@@ -38,7 +38,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     // The sandbox and the agent call fork, which is safe only in a process with a single thread.
-    if let Some(code) = host_commands::run_sandbox_or_agent() {
+    if let Some(code) = host_commands::run_internal_process() {
         return code;
     }
     let result = match Args::parse().command {

@@ -67,8 +67,7 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
 ///
 /// The requirements of remote machines are checked later, when the run connects to the machines.
 fn check_faults(plan: &Plan, system: &dyn System) -> Result<(), String> {
-    let scripted = plan.script.iter().map(|fault| fault.fault);
-    for kind in plan.faults.kinds.iter().copied().chain(scripted) {
+    for kind in plan.fault_kinds() {
         if let InjectionSupport::RequiresDiskLayer { reason, .. } =
             splitbrain_nemesis::injection_support(kind, backend(plan.environment).platform)
             && !system.manifest().supports_disk_faults

@@ -7,7 +7,8 @@ use crate::judge::{self, Outcome};
 use crate::output::{print, print_styled};
 use crate::progress::Progress;
 use crate::uploads::Uploads;
-use crate::{interrupts, list, plan_check, plan_file};
+use crate::{interrupts, plan_check, plan_file};
+use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::{Header, SCHEMA};
 use splitbrain_core::{Guarantee, Nanos, Plan, Validity, World, verdict};
@@ -37,26 +38,8 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let nemesis = splitbrain_nemesis::Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
 
     let interrupted = count_interrupts()?;
-    let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::harness_error)?;
-    if !args.json {
-        let (system, environment) = (&plan.system, plan.environment);
-        print(&format!(
-            "{system} in {environment}, seed {seed}: {dir}\n",
-            dir = dir.path.display()
-        ))?;
-    }
-    let replay = plan_file::replay_command(&plan, seed, Some(&dir.path));
-    dir.write(
-        "plan.toml",
-        &format!("# {replay}\n{}", plan_file::to_toml(&header.plan)),
-    )
-    .map_err(Failure::harness_error)?;
-    uploads.save(&dir).map_err(Failure::harness_error)?;
-    let recorder =
-        Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header).map_err(Failure::harness_error)?;
-
-    dir.update_latest_link().map_err(Failure::harness_error)?;
-
+    let new_folders = run_store::missing_folders(&args.store.join(&plan.name));
+    let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::usage_error)?;
     let launch = RunStartInput {
         plan: &plan,
         system: system.as_ref(),
@@ -66,11 +49,39 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         pcap: args.pcap,
         bypass: args.sabotage,
     };
-    let ended = match (backend(plan.environment).start)(&launch) {
-        Ok(world) => record(args, &launch, world, nemesis, recorder, &interrupted),
-        Err(failure) => RunOutcome::Failed(recorder.close().err().unwrap_or(failure.message().to_string())),
-    };
+    let (world, recorder) = start(&launch).map_err(|why| {
+        dir.remove(&new_folders);
+        Failure::usage_error(why)
+    })?;
+    if !args.json {
+        let (system, environment) = (&plan.system, plan.environment);
+        print(&format!(
+            "{system} in {environment}, seed {seed}: {dir}\n",
+            dir = dir.path.display()
+        ))?;
+    }
+    let ended = record(args, &launch, world, nemesis, recorder, &interrupted);
     conclude(args, &dir, ended)
+}
+
+/// Stores the plan, starts the hosts and creates the history. After an error, no event was recorded.
+fn start(launch: &RunStartInput) -> Result<(Box<dyn World>, Recorder), String> {
+    let RunStartInput { header, dir, .. } = *launch;
+    let replay = plan_file::replay_command(&header.plan, header.seed, Some(&dir.path));
+    let comment: String = escape_lines(&replay)
+        .lines()
+        .map(|line| format!("# {line}\n"))
+        .collect();
+    dir.write("plan.toml", &(comment + &plan_file::to_toml(&header.plan)))?;
+    launch.uploads.save(dir)?;
+    let started = (backend(header.plan.environment).start)(launch).map_err(|failure| failure.message().to_string())?;
+    let header = Header {
+        versions: started.versions,
+        ..header.clone()
+    };
+    let recorder = Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header)?;
+    dir.update_latest_link()?;
+    Ok((started.world, recorder))
 }
 
 /// Returns a random seed with at most 10 digits.
@@ -86,7 +97,7 @@ fn header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
         hosts: system.hosts(plan),
         promises: system.promises(plan),
         belief_source: system.manifest().belief_source.to_string(),
-        versions: list::systems::installed_versions(plan, system),
+        versions: Default::default(),
     }
 }
 

@@ -173,7 +173,7 @@ fn errors_name_a_remedy() {
     let bench = Bench::new();
     let ran = bench
         .run("run --env docker --base-image no-such-image:1 --time-limit 5s")
-        .exits(4);
+        .exits(2);
     assert!(
         ran.err.contains("no-such-image:1") && ran.err.contains("base-image"),
         "{}",
@@ -181,13 +181,13 @@ fn errors_name_a_remedy() {
     );
     let mut command = bench.command("run --env docker --time-limit 5s");
     command.env("DOCKER_HOST", "unix:///nowhere/docker.sock");
-    let ran = Ran::of(command.output().unwrap()).exits(4);
+    let ran = Ran::of(command.output().unwrap()).exits(2);
     assert!(ran.err.contains("/nowhere/docker.sock"), "{}", ran.err);
     let line = format!(
         "run --env docker --base-image {} --nodes 1 --faults clock --clock host --every 1s --time-limit 5s --seed 1",
         base_image()
     );
-    let ran = bench.run(&line).exits(4);
+    let ran = bench.run(&line).exits(2);
     assert!(ran.err.contains("clock"), "{}", ran.err);
     let line = format!(
         "run --env docker --system etcd --base-image {} --faults disk --time-limit 5s",

@@ -162,7 +162,7 @@ fn errors_name_the_host_and_a_remedy() {
         )
     };
     let check = |line: &str, words: &[&str]| {
-        let ran = bench.run(line).exits(4);
+        let ran = bench.run(line).exits(2);
         for word in words {
             assert!(ran.err.contains(word), "{line}\nlacks {word:?}: {}", ran.err);
         }
@@ -211,7 +211,7 @@ fn leftovers_on_a_host_stop_the_next_run() {
         &hosts.names[2],
         "iptables -N SPLITBRAIN-IN && iptables -I INPUT -j SPLITBRAIN-IN && iptables -A INPUT -s 192.0.2.1 -j ACCEPT",
     );
-    let ran = bench.run(&line).exits(4);
+    let ran = bench.run(&line).exits(2);
     assert!(
         ran.err.contains("SPLITBRAIN-IN") && ran.err.contains("splitbrain heal"),
         "{}",

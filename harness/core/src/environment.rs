@@ -165,6 +165,9 @@ pub struct Ssh {
     /// addresses and the SSH port is forwarded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
+    /// Folder on the hosts for the splitbrain binary (default: `~/.cache/splitbrain`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_dir: Option<String>,
 }
 
 /// Policy for unknown SSH host keys. A host key that differs from the known key is always rejected.

@@ -30,7 +30,7 @@ use crate::fault::{FaultKind, Grudge, Target};
 use crate::named::named_enum;
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The plan of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -129,6 +129,12 @@ impl Plan {
             ssh: Ssh::default(),
             vagrant: Vagrant::default(),
         }
+    }
+
+    /// Returns the kinds of all random and scripted faults.
+    pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
+        let scripted = self.script.iter().map(|fault| fault.fault);
+        self.faults.kinds.iter().copied().chain(scripted).collect()
     }
 }
 

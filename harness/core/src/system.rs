@@ -1,5 +1,6 @@
 //! Processes of a run, and the addresses and directories of their hosts.
-use crate::name::Name;
+use crate::{Link, Name};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -49,4 +50,28 @@ pub struct ProcessSpec {
     pub stdio: Stdio,
     /// Whether the process belongs to the tested system. If any other process exits, the run fails.
     pub is_under_test: bool,
+}
+
+/// Programs and connections that a system needs. They are checked before the run starts.
+#[derive(Clone, Debug, Default)]
+pub struct Requirements {
+    /// Programs and files, each with a host that needs it.
+    pub programs: Vec<(Name, ProgramRequirement)>,
+    /// TCP connections, each with the port on the receiving host.
+    pub connections: Vec<(Link, u16)>,
+}
+
+/// Program or file that must exist on a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProgramRequirement {
+    /// Name under which the version is recorded, for example `etcd`. If the name is empty, no version is recorded.
+    pub name: String,
+    /// Name of a program on the PATH, or path of a file.
+    pub path: String,
+    /// Arguments that make the program print its version. If the list is empty, the program is not started.
+    pub version_args: Vec<String>,
+    /// Oldest supported version, as major and minor number.
+    pub min_version: (u32, u32),
+    /// Advice for the user if the program is missing or too old.
+    pub remedy: String,
 }

@@ -37,6 +37,13 @@ impl RunDir {
         let failed = |what: &Path, e: std::io::Error| format!("failed to create {path}: {e}", path = what.display());
         fs::create_dir_all(&parent).map_err(|e| failed(&parent, e))?;
         let parent = parent.canonicalize().map_err(|e| failed(&parent, e))?;
+        let latest = parent.join("latest");
+        if latest.symlink_metadata().is_ok_and(|found| !found.is_symlink()) {
+            return Err(format!(
+                "{} is not a link to a run: rename it, or use another --store",
+                latest.display()
+            ));
+        }
         let stamp = timestamp(SystemTime::now());
         for n in 1.. {
             let id = if n == 1 { stamp.clone() } else { format!("{stamp}-{n}") };
@@ -52,6 +59,12 @@ impl RunDir {
             }
         }
         unreachable!("some number is free")
+    }
+
+    /// Removes the folder of a run that did not start. Also removes each of `new_parents` that is then empty.
+    pub fn remove(&self, new_parents: &[PathBuf]) {
+        let _ = fs::remove_dir_all(&self.path);
+        let _ = new_parents.iter().try_for_each(fs::remove_dir);
     }
 
     /// Changes the link `latest` to this run. The history file must already exist.
@@ -125,6 +138,12 @@ impl RunDir {
             format!("failed to compress {file}: {e}", file = plain.display())
         })
     }
+}
+
+/// Returns `path` and its parents, up to the first folder that exists.
+pub fn missing_folders(path: &Path) -> Vec<PathBuf> {
+    let missing = path.ancestors().take_while(|folder| !folder.exists());
+    missing.map(Path::to_path_buf).collect()
 }
 
 fn same(a: &mut impl Read, b: &mut impl Read) -> std::io::Result<bool> {

@@ -1,6 +1,7 @@
 //! Systems whose members run a protocol of this project. Each run also has a storage server.
 //!
 //! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
+use crate::frame::Ports;
 use crate::frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
 use crate::frame::promises::storage_promises;
 use crate::{Manifest, ParticipantKind, System};
@@ -54,6 +55,10 @@ impl System for MemberSystem {
             options: definition.options,
             supports_disk_faults: definition.writes_to_disk,
             mutants: definition.mutants,
+            ports: Ports {
+                peer: &[NODE_PORT],
+                client: &[NODE_PORT],
+            },
             ..Manifest::OBSERVED_SYSTEM_DEFAULTS
         }
     }

@@ -31,7 +31,7 @@ use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::reign_tracker::ReignTracker;
-use crate::frame::{Helper, Manifest, RequiredProgram, log_pipe};
+use crate::frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe};
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
@@ -46,6 +46,8 @@ const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "nats-server",
     package: "nats-server",
     version_args: &["--version"],
+    min_version: (2, 2),
+    path_option: SERVER_OPTION,
 };
 const SERVER_OPTION: &str = "nats-server-bin";
 /// Timeout of a request to the monitoring port.
@@ -63,6 +65,10 @@ impl ObservedSystem for NatsSystem {
                         confirmed by /jsz; no epoch if a line in between may have changed the term, and none for \
                         followers",
         required_programs: &[SERVER],
+        ports: Ports {
+            peer: &[ROUTE_PORT],
+            client: &[CLIENT_PORT],
+        },
         options: &[(
             SERVER_OPTION,
             "path of the nats-server binary on every host (default: the first 'nats-server' on the PATH)",
@@ -77,7 +83,7 @@ impl ObservedSystem for NatsSystem {
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
-        options::program(plan, SERVER_OPTION, &SERVER).map(drop)
+        options::program(plan, &SERVER).map(drop)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
@@ -129,7 +135,7 @@ impl ObservedSystem for NatsSystem {
             ("--routes", servers.iter().map(route).collect::<Vec<_>>().join(",")),
             ("--log", path_text(&log_pipe::path(&place.dir))),
         ];
-        let mut argv = vec![options::command(plan, SERVER_OPTION, &SERVER)];
+        let mut argv = vec![options::command(plan, &SERVER)];
         argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
         argv.extend(["--jetstream", "--debug"].map(str::to_string));
         vec![installed_process(

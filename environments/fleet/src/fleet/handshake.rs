@@ -62,8 +62,8 @@ pub(super) fn connect_all(
     let checked = match errors.is_empty() {
         true => check_distinct(&hosts),
         false => Err(anyhow!(
-            "failed to connect to the hosts: {errors}",
-            errors = errors.join("; ")
+            "failed to connect to the hosts:\n  {errors}",
+            errors = errors.join("\n  ")
         )),
     };
     match checked {

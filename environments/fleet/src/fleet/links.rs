@@ -16,7 +16,7 @@ pub(super) struct LinkState {
 
 /// The host that injects a fault on a link: the sender or the receiver of the packets.
 #[derive(Clone, Copy, Debug)]
-enum LinkEnd {
+pub(super) enum LinkEnd {
     Sender,
     Receiver,
 }
@@ -94,7 +94,7 @@ impl Fleet {
 
     /// Selects the host that injects delay, loss and similar faults on a link. The sender is selected if its kernel
     /// supports netem, and otherwise the receiver.
-    fn shaping_end(&self, link: Link) -> Result<LinkEnd, String> {
+    pub(super) fn shaping_end(&self, link: Link) -> Result<LinkEnd, String> {
         let (src, dst) = (self.host(link.src)?, self.host(link.dst)?);
         match (
             src.greeting.missing_capabilities.get("netem"),

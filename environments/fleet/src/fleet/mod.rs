@@ -25,6 +25,7 @@
 mod addresses;
 mod agent_connection;
 mod clock_bounds;
+mod fault_support;
 mod handshake;
 mod heal;
 mod links;
@@ -46,7 +47,7 @@ use process_exits::ProcessExits;
 use process_io::{RemoteStdin, RemoteStdout};
 use splitbrain_core::environment::ClockTarget;
 use splitbrain_core::system::{HostLocation, Stdio};
-use splitbrain_core::{Action, ClusterLayout, Link, Name, Proof};
+use splitbrain_core::{Action, ClusterLayout, FaultKind, Link, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::logs::Logs;
@@ -277,6 +278,10 @@ impl HostBackend for Fleet {
 
     fn logs(&self) -> &Logs {
         &self.logs
+    }
+
+    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
+        self.missing_support(kind)
     }
 
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {

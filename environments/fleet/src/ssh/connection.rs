@@ -1,10 +1,11 @@
 //! Manages an SSH session and its socket.
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use nix::sys::socket::{Shutdown, shutdown};
 use ssh2::{Channel, DisconnectCode, ErrorCode, ExtendedData, Session};
 use std::io::Read;
 use std::net::IpAddr;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::time::Duration;
 
 /// Maximum size of the output of [`Connection::run_script`], in bytes.
 const MAX_OUTPUT: usize = 1 << 20;
@@ -47,9 +48,24 @@ impl Connection {
 
     /// Starts a POSIX shell script on the host. The script does not depend on the user's login shell.
     pub fn exec(&self, script: &str) -> Result<Channel> {
-        let mut channel = self.session.channel_session()?;
+        let mut channel = self.open_session(Session::channel_session)?;
         channel.exec(&format!("exec sh -c {}", shlex::try_quote(script)?))?;
         Ok(channel)
+    }
+
+    /// Opens an SSH session channel with `open`. A refused attempt is repeated, because the server may still count the
+    /// previous session, and does not report when it has released this session.
+    pub fn open_session<T>(&self, open: fn(&Session) -> Result<T, ssh2::Error>) -> Result<T> {
+        for _ in 0..10 {
+            match open(&self.session) {
+                // The code -21 is LIBSSH2_ERROR_CHANNEL_FAILURE.
+                Err(error) if error.code() == ErrorCode::Session(-21) && !error.message().contains("subsystem") => {
+                    std::thread::sleep(Duration::from_millis(50))
+                }
+                result => return Ok(result?),
+            }
+        }
+        bail!("the SSH server refuses to open a session: set MaxSessions to at least 2 in /etc/ssh/sshd_config")
     }
 
     /// Shuts the socket down. All later calls on the session fail immediately.

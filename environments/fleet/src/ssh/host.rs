@@ -32,6 +32,8 @@ pub(super) struct SshHost {
     jump: Option<Arc<Route>>,
     /// Whether the cluster uses a different network than the SSH connection.
     pub separate_network: bool,
+    /// Folder for the binary. `None` selects the default folder.
+    pub remote_dir: Option<String>,
     shared: Arc<Shared>,
     state: Mutex<State>,
 }
@@ -67,6 +69,7 @@ impl SshHost {
             route,
             jump,
             separate_network: false,
+            remote_dir: None,
             shared,
             state: Mutex::default(),
         }
@@ -93,6 +96,7 @@ impl Remote for SshHost {
             shared: self.shared.clone(),
             program,
             args: args.to_vec(),
+            remote_dir: self.remote_dir.clone(),
             handle: handle.clone(),
         };
         thread::Builder::new()
@@ -164,6 +168,7 @@ struct AgentStart {
     shared: Arc<Shared>,
     program: Arc<Program>,
     args: Vec<String>,
+    remote_dir: Option<String>,
     handle: Arc<ShutdownHandle>,
 }
 
@@ -193,7 +198,13 @@ impl AgentStart {
         let connection = connect(&self.route, self.jump.as_deref(), &self.handle)?;
         drop(jump_lock);
         enter("checking the host");
-        let installed = install(&connection, &self.route.target, &self.program, &mut || enter(COPYING))?;
+        let installed = install(
+            &connection,
+            &self.route.target,
+            self.remote_dir.as_deref(),
+            &self.program,
+            &mut || enter(COPYING),
+        )?;
         enter("starting the agent");
         let (channel, early_output) = installed.start(&connection, &self.args)?;
         let (near, far) = UnixStream::pair()?;

@@ -15,8 +15,7 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Folder of the binaries, in the user's home directory.
-const CACHE: &str = ".cache/splitbrain/bin";
+const NO_SFTP: &str = "the server has no sftp: add `Subsystem sftp internal-sftp` to /etc/ssh/sshd_config";
 /// Prefix of the lines that the scripts of this module print.
 const MARK: &str = "splitbrain:";
 /// Number of bytes per SFTP write request. Each request waits for the acknowledgement of the previous request, so small
@@ -71,11 +70,12 @@ pub(super) struct Installed {
 pub(super) fn install(
     connection: &Connection,
     target: &Target,
+    remote_dir: Option<&str>,
     program: &Program,
     copied: &mut dyn FnMut(),
 ) -> Result<Installed> {
     let user = &target.user;
-    let facts = Facts::parse(&connection.run_script(&facts_script(program))?)?;
+    let facts = Facts::parse(&connection.run_script(&facts_script(program, remote_dir)?)?)?;
     let machine = facts.get("machine").unwrap_or_default();
     let supported = format!("Linux {}", std::env::consts::ARCH);
     ensure!(
@@ -85,14 +85,30 @@ pub(super) fn install(
     );
     let root = facts.get("uid") == Some("0");
     if let (false, Some(error)) = (root, facts.get("sudo")) {
+        ensure!(
+            !error.contains("not found"),
+            "faults need root rights, but sudo is not installed: apt-get install sudo, or connect as root"
+        );
+        ensure!(
+            !error.contains("must have a tty"),
+            "sudo needs a terminal (requiretty): add the line `Defaults:{user} !requiretty` to /etc/sudoers.d/{user}"
+        );
         bail!(
             "faults need root rights, and user {user} has no sudo without a password ({error}): add the line \
              `{user} ALL=(ALL) NOPASSWD: ALL` to /etc/sudoers.d/{user}, or connect as root"
         );
     }
-    let home = facts.get("home").unwrap_or_default();
-    ensure!(home.starts_with('/'), "user {user} has no home directory on the host");
-    let folder = format!("{home}/{CACHE}/{}", program.sha256);
+    let dir = facts.get("dir").unwrap_or_default();
+    ensure!(
+        dir.starts_with('/'),
+        "user {user} has no home directory on the host: set --remote-dir"
+    );
+    // The binary runs as root, so no other user may be able to replace it.
+    ensure!(
+        facts.get("shared").is_none(),
+        "other users can change {dir}: set --remote-dir to a private folder"
+    );
+    let folder = format!("{dir}/bin/{}", program.sha256);
     if facts.get("size") != Some(&program.bytes.len().to_string()) {
         if let Some(error) = facts.get("mkdir") {
             bail!("failed to create the folder {folder} on the host: {error}");
@@ -105,16 +121,18 @@ pub(super) fn install(
     })
 }
 
-fn facts_script(program: &Program) -> String {
+fn facts_script(program: &Program, remote_dir: Option<&str>) -> Result<String> {
     let hash = &program.sha256;
-    format!(
-        "exec 2>&1; set -f; echo; echo {MARK}machine $(uname -sm); echo {MARK}uid $(id -u); echo \"{MARK}home $HOME\"; \
-         f=\"$HOME/{CACHE}/{hash}/splitbrain\"; \
+    let dir = remote_dir.map_or(Ok("\"${HOME:-.}/.cache/splitbrain\"".into()), try_quote)?;
+    Ok(format!(
+        "exec 2>&1; set -f; umask 022; echo; echo {MARK}machine $(uname -sm); echo {MARK}uid $(id -u); \
+         d={dir}; echo \"{MARK}dir $d\"; f=\"$d/bin/{hash}/splitbrain\"; \
          if [ -x \"$f\" ]; then echo {MARK}size $(wc -c < \"$f\"); fi; \
-         e=$(mkdir -p \"${{f%/*}}\" 2>&1) || echo {MARK}mkdir $e; \
-         if [ \"$(id -u)\" != 0 ]; then e=$(sudo -n true 2>&1) || echo {MARK}sudo $e; fi; \
+         if [ -e \"$d\" ] && {{ [ ! -O \"$d\" ] || ls -dlL \"$d\" | grep -q '^.\\{{8\\}}w'; }}; \
+         then echo {MARK}shared; else e=$(mkdir -p \"${{f%/*}}\" 2>&1) || echo {MARK}mkdir $e; fi; \
+         if [ \"$(id -u)\" != 0 ]; then e=$(LC_ALL=C sudo -n true 2>&1) || echo {MARK}sudo $e; fi; \
          echo {MARK}end"
-    )
+    ))
 }
 
 /// Copies the binary to a temporary file. The file gets its final name when the copy is complete.
@@ -161,9 +179,12 @@ fn copy(connection: &Connection, bytes: &[u8], part: &Path, copied: &mut dyn FnM
         }
         anyhow!("{}", error.message())
     };
-    let sftp = connection.session.sftp().map_err(|error| {
-        explain(error).context("the server has no sftp: add `Subsystem sftp internal-sftp` to /etc/ssh/sshd_config")
-    })?;
+    let sftp = connection
+        .open_session(ssh2::Session::sftp)
+        .map_err(|error| match error.downcast() {
+            Ok(error) => explain(error).context(NO_SFTP),
+            Err(refused) => refused,
+        })?;
     let flags = OpenFlags::WRITE | OpenFlags::CREATE | OpenFlags::EXCLUSIVE;
     let mut file = sftp.open_mode(part, flags, 0o755, OpenType::File).map_err(explain)?;
     for chunk in bytes.chunks(CHUNK) {
@@ -221,6 +242,11 @@ fn wait_for_start(channel: &mut Channel) -> Result<Vec<u8>> {
         Some((_, error)) if error.contains("GLIBC_") => bail!(
             "the binary does not run on the host, because its C library is too old ({error}): use a newer system, or \
              build the binary on a system of the same age",
+            error = excerpt(error)
+        ),
+        Some((_, error)) if error.contains("Permission denied") => bail!(
+            "the binary does not run on the host ({error}): if its file system is mounted with noexec, select another \
+             folder with --remote-dir",
             error = excerpt(error)
         ),
         Some((_, error)) => bail!("the binary does not run on the host: {error}", error = excerpt(error)),

@@ -54,6 +54,10 @@ pub fn hosts(settings: &Ssh) -> Result<Vec<Arc<dyn Remote>>> {
         !settings.hosts.is_empty(),
         "no ssh hosts given: pass --hosts USER@HOST:PORT,... or set `hosts` in the plan's section [ssh]"
     );
+    ensure!(
+        settings.remote_dir.as_ref().is_none_or(|dir| dir.starts_with('/')),
+        "--remote-dir must be an absolute path"
+    );
     let mut identities = Vec::new();
     if let Some(identity) = &settings.identity {
         let path = expand_home(identity)?;
@@ -85,6 +89,7 @@ pub fn hosts(settings: &Ssh) -> Result<Vec<Arc<dyn Remote>>> {
         let name = format!("ssh host {}", route.target);
         let mut host = SshHost::new(name, route, jump.clone(), shared.clone());
         host.separate_network = settings.network.is_some();
+        host.remote_dir.clone_from(&settings.remote_dir);
         hosts.push(Arc::new(host));
     }
     Ok(hosts)

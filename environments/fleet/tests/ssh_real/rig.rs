@@ -124,6 +124,7 @@ impl TestHost {
     pub fn settings(&self, user: &str) -> Ssh {
         let path = |name| self.path(name).display().to_string();
         Ssh {
+            remote_dir: None,
             hosts: vec![self.target(user)],
             identity: Some(path("key")),
             known_hosts: Some(path("known_hosts")),

@@ -12,6 +12,9 @@ type Finding = (Vec<String>, Option<Command>);
 
 fn findings() -> Result<Vec<Finding>, String> {
     let mut all = Vec::new();
+    if lacks_net_admin() {
+        return Ok(all);
+    }
     for family in IpFamily::ALL {
         // Without the `iptables` programs, Splitbrain cannot have created firewall rules.
         if let Some(listing) = run_if_installed(&list_rules(family))? {
@@ -25,6 +28,13 @@ fn findings() -> Result<Vec<Finding>, String> {
         all.push(netem::find_own_interfaces(&listing));
     }
     Ok(all)
+}
+
+/// Without CAP_NET_ADMIN, Splitbrain can neither create nor list network rules.
+fn lacks_net_admin() -> bool {
+    const CAP_NET_ADMIN: libc::c_ulong = 12;
+    // SAFETY: the system call has no pointer arguments.
+    unsafe { libc::prctl(libc::PR_CAPBSET_READ, CAP_NET_ADMIN) == 0 }
 }
 
 /// Lists all rules and interfaces with a Splitbrain mark.

@@ -7,6 +7,7 @@
 //! status.
 use super::scope::{ProcessLookup, proc_matches_pid_namespace};
 use super::{Spawn, UnexpectedExit};
+use crate::backend::PREFLIGHT_INCARNATION;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -135,7 +136,9 @@ impl ProcessTable {
         unsafe { command.pre_exec(enter) };
         let child = command.spawn().map_err(|e| format!("{program}: {e}"))?;
         let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid fits into 32 bits"));
-        self.dirs.insert((spawn.host, spawn.process.clone()), spawn.dir);
+        if spawn.incarnation != PREFLIGHT_INCARNATION {
+            self.dirs.insert((spawn.host, spawn.process.clone()), spawn.dir);
+        }
         self.running.push(ChildProcess {
             host: spawn.host,
             process: spawn.process,

@@ -6,18 +6,20 @@ use splitbrain_core::fault::FaultKind;
 use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::secrets::Secrets;
+use splitbrain_core::system::Requirements;
 use splitbrain_core::{FaultBypass, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
-use splitbrain_live::LiveWorld;
+use splitbrain_live::{LiveWorld, preflight};
 use splitbrain_local::{LocalCluster, LocalConfig};
 use splitbrain_protocols::registry;
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_sim::{SimConfig, SimWorld};
 use splitbrain_systems::System;
 use splitbrain_systems::member::MemberSystem;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -44,13 +46,29 @@ pub struct RunStartInput<'a> {
     pub bypass: Option<FaultBypass>,
 }
 
+/// A run whose processes were started.
+pub struct StartedRun {
+    /// Hosts and processes of the run.
+    pub world: Box<dyn World>,
+    /// Versions of the programs on the hosts, by program name.
+    pub versions: BTreeMap<String, String>,
+}
+
+impl StartedRun {
+    /// Creates a run that uses no installed programs.
+    pub fn new(world: impl World + 'static) -> StartedRun {
+        StartedRun {
+            world: Box::new(world),
+            versions: BTreeMap::new(),
+        }
+    }
+}
+
 impl RunStartInput<'_> {
     /// Returns whether the run needs a FUSE file system to inject disk faults. The protocols of this project inject
     /// disk faults without FUSE.
     fn needs_fuse_disks(&self) -> bool {
-        let mut scripted = self.plan.script.iter().map(|fault| fault.fault);
-        let random = self.plan.faults.kinds.contains(&FaultKind::Disk);
-        (random || scripted.any(|kind| kind == FaultKind::Disk)) && !self.system.manifest().supports_disk_faults
+        self.plan.fault_kinds().contains(&FaultKind::Disk) && !self.system.manifest().supports_disk_faults
     }
 
     fn log_config(&self) -> LogConfig {
@@ -60,17 +78,42 @@ impl RunStartInput<'_> {
         }
     }
 
-    fn deploy(&self, hosts: Arc<dyn HostBackend>) -> Result<Box<dyn World>, Failure> {
+    fn deploy(&self, hosts: Arc<dyn HostBackend>, requirements: &Requirements) -> Result<StartedRun, Failure> {
         self.uploads.send(&self.header.hosts, hosts.as_ref())?;
+        let mut problems = Vec::new();
+        for kind in self.plan.fault_kinds() {
+            let missing = hosts.check_fault_support(kind);
+            problems.extend(missing.iter().map(|why| format!("{} faults: {why}", kind.name())));
+        }
+        let mut versions = BTreeMap::new();
+        match preflight::check(hosts.as_ref(), requirements) {
+            Ok(findings) => {
+                problems.extend(findings.problems);
+                versions.extend(
+                    findings
+                        .versions
+                        .into_iter()
+                        .map(|(name, all)| (name, Vec::from_iter(all).join(", "))),
+                );
+            }
+            Err(why) => problems.push(why),
+        }
+        if !problems.is_empty() {
+            return Err(Failure::usage_error(format!(
+                "the hosts cannot run this plan:\n  {}",
+                problems.join("\n  ")
+            )));
+        }
         let processes = self
             .system
             .process_specs(self.plan, self.header.seed, hosts.cluster_layout());
-        Ok(Box::new(LiveWorld::start(hosts, processes).map_err(Failure::from)?))
+        let world = Box::new(LiveWorld::start(hosts, processes)?);
+        Ok(StartedRun { world, versions })
     }
 }
 
 /// Starts a simulation.
-pub fn start_sim(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
+pub fn start_sim(launch: &RunStartInput) -> Result<StartedRun, Failure> {
     let RunStartInput { plan, header, .. } = *launch;
     let protocol =
         registry::find_protocol(&plan.system).expect("the plan check accepts only systems that can be simulated");
@@ -83,7 +126,7 @@ pub fn start_sim(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
         let rng = splitbrain_core::seed::rng_for_label(seed, &format!("{name}/{incarnation}"));
         registry::build_node(&nodes[&name], records, rng)
     };
-    Ok(Box::new(SimWorld::new(config, Box::new(build))))
+    Ok(StartedRun::new(SimWorld::new(config, Box::new(build))))
 }
 
 /// Returns the command that starts the sandbox of a local run.
@@ -96,7 +139,14 @@ fn this_program() -> Result<PathBuf, Failure> {
 }
 
 /// Starts a run in network namespaces on this machine.
-pub fn start_local(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
+pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
+    // Local hosts have a new network without a firewall, and share their programs.
+    let mut requirements = Requirements::default();
+    for (host, program) in launch.system.requirements(launch.plan).programs {
+        if requirements.programs.iter().all(|(_, known)| *known != program) {
+            requirements.programs.push((host, program));
+        }
+    }
     let config = LocalConfig {
         program: sandbox_program()?,
         dir: launch.dir.path.clone(),
@@ -109,14 +159,14 @@ pub fn start_local(launch: &RunStartInput) -> Result<Box<dyn World>, Failure> {
         use_fault_disks: launch.needs_fuse_disks(),
         fault_bypass: launch.bypass,
     };
-    launch.deploy(Arc::new(LocalCluster::create(config)?))
+    launch.deploy(Arc::new(LocalCluster::create(config)?), &requirements)
 }
 
 /// Starts a run on remote machines or containers. `connect` creates the machines or connects to them.
 pub fn start_remote(
     launch: &RunStartInput,
     connect: impl Fn(&HostBackendConfig) -> anyhow::Result<Vec<Arc<dyn Remote>>>,
-) -> Result<Box<dyn World>, Failure> {
+) -> Result<StartedRun, Failure> {
     let random = std::collections::hash_map::RandomState::new().build_hasher().finish();
     let config = HostBackendConfig {
         run_id: format!("{:08x}", random & 0xffff_ffff),
@@ -130,11 +180,8 @@ pub fn start_remote(
         fault_bypass: launch.bypass,
     };
     let machines = connect(&config)?;
-    launch.deploy(Arc::new(Fleet::start(
-        config,
-        machines,
-        launch.plan.ssh.network.clone(),
-    )?))
+    let fleet = Fleet::start(config, machines, launch.plan.ssh.network.clone())?;
+    launch.deploy(Arc::new(fleet), &launch.system.requirements(launch.plan))
 }
 
 /// Stops the remaining processes of killed local runs.

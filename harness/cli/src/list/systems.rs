@@ -12,8 +12,6 @@ use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan, Promise};
 use splitbrain_host::program_versions::{self, InstalledProgram};
 use splitbrain_systems::{Manifest, RequiredProgram, System};
-use std::collections::BTreeMap;
-use std::path::Path;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
@@ -24,10 +22,7 @@ pub fn systems_as_text(args: &ListArgs) -> Result<String, Failure> {
         return Ok(systems.iter().map(|s| details(s.as_ref()) + "\n").collect());
     }
     let row = |s: &dyn System| {
-        let lines: Vec<_> = Requirement::all(s, &BTreeMap::new())
-            .iter()
-            .map(Requirement::line)
-            .collect();
+        let lines: Vec<_> = Requirement::all(s).iter().map(Requirement::line).collect();
         let needs = or_nothing(lines.join("\n"));
         let Manifest {
             name,
@@ -55,27 +50,13 @@ pub fn systems_as_json(args: &ListArgs) -> Result<Value, Failure> {
             .iter()
             .map(|(name, what)| json!({"name": name, "what": what}))
             .collect();
-        let needs: Vec<_> = Requirement::all(s, &BTreeMap::new())
-            .iter()
-            .map(Requirement::json)
-            .collect();
+        let needs: Vec<_> = Requirement::all(s).iter().map(Requirement::json).collect();
         json!({"name": manifest.name, "what": manifest.description, "layer": manifest.participant_kind.name(),
                "token": manifest.token_source, "beliefs": manifest.belief_source, "needs": needs,
                "storages": manifest.storages, "operations": manifest.operations,
                "workloads": workloads(s), "options": options, "promises": promises, "missing": problem(s)})
     };
     Ok(selected(args)?.iter().map(|s| one(s.as_ref())).collect())
-}
-
-/// Returns the installed versions of the programs that `system` requires. The result is empty for all environments
-/// except `local`.
-pub fn installed_versions(plan: &Plan, system: &dyn System) -> BTreeMap<String, String> {
-    if plan.environment != Environment::Local {
-        return BTreeMap::new();
-    }
-    let version = |r: Requirement| Some((r.name().to_string(), r.version()?.to_string()));
-    let requirements = Requirement::all(system, &plan.options);
-    requirements.into_iter().filter_map(version).collect()
 }
 
 /// Program or file that a system requires, with the installed version.
@@ -85,31 +66,14 @@ struct Requirement {
 }
 
 impl Requirement {
-    fn all(system: &dyn System, options: &BTreeMap<String, String>) -> Vec<Requirement> {
-        let search = |need: &RequiredProgram| {
-            // If an option sets another Java class path, the versions of the files are unknown.
-            let other_class_path = options.keys().any(|key| key.ends_with("-classpath"));
-            if need.version_args.is_empty() && other_class_path {
-                return None;
-            }
-            // The option `NAME-bin` sets the path of the program NAME, for example `etcd-bin`.
-            let other = options.get(&format!("{}-bin", need.program_or_file));
-            program_versions::find_installed(other.map_or(need.program_or_file, String::as_str), need.version_args)
-        };
+    fn all(system: &dyn System) -> Vec<Requirement> {
         let needs = system.manifest().required_programs.iter();
         needs
             .map(|need| Requirement {
                 need: *need,
-                found: search(need),
+                found: program_versions::find_installed(need.program_or_file, need.version_args),
             })
             .collect()
-    }
-
-    fn name(&self) -> &'static str {
-        let stem = Path::new(self.need.program_or_file)
-            .file_stem()
-            .and_then(|name| name.to_str());
-        stem.unwrap_or(self.need.program_or_file)
     }
 
     fn version(&self) -> Option<&str> {
@@ -122,11 +86,11 @@ impl Requirement {
         match (&self.found, self.version()) {
             (None, _) => format!(
                 "no {program}: apt-get install {package}",
-                program = self.name(),
+                program = self.need.name(),
                 package = self.need.package
             ),
-            (Some(_), Some(version)) => format!("{} {version}", self.name()),
-            (Some(_), None) => format!("{program} (unknown version)", program = self.name()),
+            (Some(_), Some(version)) => format!("{} {version}", self.need.name()),
+            (Some(_), None) => format!("{program} (unknown version)", program = self.need.name()),
         }
     }
 
@@ -226,7 +190,7 @@ fn promise_summary(promises: &[Promise]) -> String {
 fn details(system: &dyn System) -> String {
     let problem = problem(system).map_or(String::new(), |why| format!("\n  not available here: {why}"));
     let manifest = system.manifest();
-    let requirements = Requirement::all(system, &BTreeMap::new());
+    let requirements = Requirement::all(system);
     let needs: Vec<_> = requirements
         .iter()
         .map(|r| format!("{} ({})", r.line(), r.need.package))

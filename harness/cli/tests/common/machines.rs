@@ -86,6 +86,11 @@ pub struct SshHosts {
 impl SshHosts {
     /// Starts `count` containers. The SSH key is valid for root and for the user `alice`, who cannot use sudo.
     pub fn start(count: usize) -> SshHosts {
+        SshHosts::start_with(count, &["--cap-add", "NET_ADMIN"])
+    }
+
+    /// Like [`SshHosts::start`], but `docker_flags` sets the capabilities and mounts of the containers.
+    pub fn start_with(count: usize, docker_flags: &[&str]) -> SshHosts {
         static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
         let n = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let mark = format!("sbtest-{}-{n}", std::process::id());
@@ -110,28 +115,11 @@ impl SshHosts {
         );
         for i in 1..=count {
             let name = format!("{mark}-{i}");
-            sh(
-                "docker",
-                &[
-                    "run",
-                    "--detach",
-                    "--init",
-                    "--name",
-                    &name,
-                    "--label",
-                    &hosts.label,
-                    "--network",
-                    &mark,
-                    "--cap-add",
-                    "NET_ADMIN",
-                    "--publish",
-                    "127.0.0.1::22",
-                    base_image(),
-                    "sh",
-                    "-c",
-                    &script,
-                ],
-            );
+            let mut args = vec!["run", "--detach", "--init", "--name", &name, "--label", &hosts.label];
+            args.extend(["--network", &mark, "--publish", "127.0.0.1::22"]);
+            args.extend(docker_flags);
+            args.extend([base_image(), "sh", "-c", &script]);
+            sh("docker", &args);
             hosts.names.push(name);
         }
         let mut known = String::new();

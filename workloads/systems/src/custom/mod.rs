@@ -19,6 +19,7 @@ mod wait_for_servers;
 
 use crate::etcd::server as etcd;
 use crate::frame::client_system::{self, candidate_hosts};
+use crate::frame::manifest::cluster_requirements;
 use crate::frame::options;
 use crate::frame::processes::{
     count, installed_process, numbered_hosts, path_text, storage_address, storage_host, storage_process,
@@ -29,7 +30,7 @@ use crate::zookeeper::server as zookeeper;
 use servers::BuiltIn;
 use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::secrets::is_secret_name;
-use splitbrain_core::system::Stdio;
+use splitbrain_core::system::{ProgramRequirement, Requirements, Stdio};
 use splitbrain_core::{
     ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
 };
@@ -113,6 +114,26 @@ impl System for CustomSystem {
         }
     }
 
+    fn requirements(&self, plan: &Plan) -> Requirements {
+        let (hosts, server) = (self.hosts(plan), plan.deploy.server.as_ref());
+        let mut all = match built_in_servers(plan) {
+            Some(BuiltIn { programs, ports, .. }) => {
+                cluster_requirements(plan, &hosts, programs, ports.peer, ports.client)
+            }
+            None => cluster_requirements(plan, &hosts, &[], &[], server.map_or(&[], |server| &server.ports)),
+        };
+        for host in hosts {
+            let part = match host.role {
+                HostRole::Candidate => Some(&plan.deploy.candidate),
+                HostRole::Server => server,
+                _ => None,
+            };
+            all.programs
+                .extend(part.and_then(program_of).map(|program| (host.name, program)));
+        }
+        all
+    }
+
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let deployment = Deployment::new(plan, site);
         let servers = &deployment.servers;
@@ -124,7 +145,7 @@ impl System for CustomSystem {
                     .iter()
                     .map(|&server| (built_in.create_process)(plan, site, servers, server)),
             );
-            ports.push(built_in.port);
+            ports.extend(built_in.ports.client);
         } else if let Some(part) = &plan.deploy.server {
             let start = |&server: &Name| deployment.processes(part, server, "server", Stdio::Log, &[]);
             processes.extend(servers.iter().flat_map(start));
@@ -140,6 +161,20 @@ impl System for CustomSystem {
         processes.extend(deployment.candidates.iter().flat_map(start));
         processes
     }
+}
+
+/// Returns the program that the command starts. Returns `None` if only a shell can determine the program.
+fn program_of(part: &DeployedProgram) -> Option<ProgramRequirement> {
+    let (assignments, command) = split_assignments(&part.command);
+    let path = shlex::Shlex::new(command).next()?;
+    let sets_path =
+        part.env.contains_key("PATH") || assignments.split_whitespace().any(|word| word.starts_with("PATH="));
+    let needs_shell = path.contains(['$', '`', '~', '*', '<', '>', ';']) || (sets_path && !path.contains('/'));
+    (!needs_shell).then(|| ProgramRequirement {
+        path,
+        remedy: "install the program, or upload it with --file and start it as ./NAME".to_string(),
+        ..ProgramRequirement::default()
+    })
 }
 
 /// Returns the built-in servers that the plan selects, or `None`. Panics if the plan is invalid.

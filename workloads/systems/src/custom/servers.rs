@@ -1,12 +1,13 @@
 //! Built-in servers that the user's candidates can use.
 use crate::etcd::server as etcd;
+use crate::frame::{Ports, RequiredProgram};
 use crate::zookeeper::server as zookeeper;
 use splitbrain_core::{ClusterLayout, Name, Plan, ProcessSpec};
 
 pub(super) struct BuiltIn {
     name: &'static str,
-    /// Port for client connections.
-    pub port: u16,
+    pub ports: Ports,
+    pub programs: &'static [RequiredProgram],
     /// Returns an error if the servers cannot be started with this plan.
     pub check_plan: fn(&Plan) -> Result<(), String>,
     /// Returns the specification of the process that runs one server of the cluster.
@@ -16,13 +17,15 @@ pub(super) struct BuiltIn {
 const ALL: &[BuiltIn] = &[
     BuiltIn {
         name: "etcd",
-        port: etcd::CLIENT_PORT,
+        ports: etcd::PORTS,
+        programs: etcd::NEEDS,
         check_plan: etcd::check,
         create_process: etcd::process,
     },
     BuiltIn {
         name: "zookeeper",
-        port: zookeeper::CLIENT_PORT,
+        ports: zookeeper::PORTS,
+        programs: zookeeper::NEEDS,
         check_plan: zookeeper::check,
         create_process: zookeeper::process,
     },

@@ -48,6 +48,7 @@ impl ObservedSystem for EtcdSystem {
         description: "the Raft election of an etcd cluster, observed at every member",
         belief_source: "each member's log line 'became ROLE at term N', confirmed by its status",
         required_programs: server::NEEDS,
+        ports: server::PORTS,
         operations: &["observe", "get", "set", "cas", "digest"],
         options: &[server::BINARY_OPTION],
         helpers: &[EtcdSystem::OBSERVER],

@@ -3,11 +3,11 @@
 //! The heartbeat interval and the election timeout have the default values of etcd. The flag `--logger` selects the
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
 use crate::etcd_json::parse_u64;
-use crate::frame::RequiredProgram;
 use crate::frame::log_pipe;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::replicas::ServerStates;
+use crate::frame::{Ports, RequiredProgram};
 use anyhow::{Context, Result};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Plan, ProcessSpec, Promise};
 use std::net::{IpAddr, SocketAddr};
@@ -19,15 +19,21 @@ pub(crate) const BINARY_OPTION: (&str, &str) = (
 );
 pub(crate) const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
+pub(crate) const PORTS: Ports = Ports {
+    peer: &[PEER_PORT],
+    client: &[CLIENT_PORT],
+};
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "etcd",
     package: "etcd-server",
     version_args: &["--version"],
+    min_version: (3, 4),
+    path_option: BINARY_OPTION.0,
 }];
 
 /// Returns an error if the etcd binary does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
-    options::program(plan, BINARY_OPTION.0, &NEEDS[0]).map(drop)
+    options::program(plan, &NEEDS[0]).map(drop)
 }
 
 pub(crate) fn client_url(ip: IpAddr) -> String {
@@ -104,7 +110,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         ("--logger", "zap".to_string()),
         ("--log-outputs", log.to_string()),
     ];
-    let mut argv = vec![options::command(plan, BINARY_OPTION.0, &NEEDS[0])];
+    let mut argv = vec![options::command(plan, &NEEDS[0])];
     argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
     argv
 }

@@ -110,6 +110,7 @@ impl System for Recipe {
             token_source: "the create revision of the leader's key",
             belief_source: "each candidate's own answer, which depends on whether its session has ended",
             required_programs: server::NEEDS,
+            ports: server::PORTS,
             storages: &[Storage::Fenced, Storage::Unfenced, Storage::Guarded],
             options: &[TTL_OPTION, WORK_OPTION, server::BINARY_OPTION],
             helpers: &[candidate::HELPER, mirror::HELPER],

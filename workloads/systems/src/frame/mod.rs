@@ -32,4 +32,4 @@ pub(crate) mod testing;
 mod toy;
 
 pub use helper::{Helper, HelperFuture};
-pub use manifest::{Manifest, ParticipantKind, RequiredProgram, System};
+pub use manifest::{Manifest, ParticipantKind, Ports, RequiredProgram, System};

@@ -82,13 +82,14 @@ pub(crate) fn switch(plan: &Plan, name: &str, default: bool) -> Result<bool, Str
     }
 }
 
-/// Returns the path of an installed program. The plan can set this path with the option `option`. Without this option,
+/// Returns the path of an installed program. The plan can set this path with an option. Without this option,
 /// the function searches the PATH. In environments other than `local`, each host searches its own PATH when the program
 /// starts.
 ///
 /// # Errors
 /// Returns an error if the program does not exist. The error text names the Debian package that contains the program.
-pub(crate) fn program(plan: &Plan, option: &str, need: &RequiredProgram) -> Result<PathBuf, String> {
+pub(crate) fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
+    let option = need.path_option;
     let path = plan.options.get(option).map(PathBuf::from);
     if plan.environment != Environment::Local {
         return Ok(path.unwrap_or_else(|| need.program_or_file.into()));
@@ -98,6 +99,7 @@ pub(crate) fn program(plan: &Plan, option: &str, need: &RequiredProgram) -> Resu
         package = need.package
     );
     match path {
+        Some(path) if path.is_relative() => Err(format!("option {option} must be an absolute path")),
         Some(path) if is_executable(&path) => Ok(path),
         Some(path) => Err(format!(
             "option {option} = '{path}' is not an executable file: {remedy}",
@@ -120,10 +122,10 @@ pub(crate) fn program(plan: &Plan, option: &str, need: &RequiredProgram) -> Resu
 
 /// Returns the path of an installed program as a command-line argument. This function returns no errors, so the caller
 /// must check the plan first.
-pub(crate) fn command(plan: &Plan, option: &str, need: &RequiredProgram) -> String {
-    match plan.options.get(option) {
+pub(crate) fn command(plan: &Plan, need: &RequiredProgram) -> String {
+    match plan.options.get(need.path_option) {
         Some(path) => path.clone(),
-        None => program(plan, option, need).map_or_else(|_| need.program_or_file.to_string(), |path| path_text(&path)),
+        None => program(plan, need).map_or_else(|_| need.program_or_file.to_string(), |path| path_text(&path)),
     }
 }
 

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 /// Port of the storage server.
-const STORAGE_PORT: u16 = 7100;
+pub(super) const STORAGE_PORT: u16 = 7100;
 
 /// Returns the number of hosts in the plan (`planned`), or `default` if `planned` is 0.
 pub(crate) fn count(planned: u32, default: usize) -> usize {

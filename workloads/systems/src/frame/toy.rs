@@ -17,6 +17,8 @@ const SHELL: RequiredProgram = RequiredProgram {
     program_or_file: "sh",
     package: "dash",
     version_args: &[],
+    min_version: (0, 0),
+    path_option: "sh-bin",
 };
 const SCRIPT: &str = r#"cd "$0" && echo >>starts && echo "$1 $(wc -l <starts)" >state && exec sleep 60"#;
 
@@ -39,7 +41,7 @@ impl ObservedSystem for ToySystem {
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
-        options::program(plan, "sh-bin", &SHELL).map(drop)
+        options::program(plan, &SHELL).map(drop)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
@@ -51,7 +53,7 @@ impl ObservedSystem for ToySystem {
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let role = if host == servers[0] { "leader" } else { "follower" };
-        let shell = options::command(plan, "sh-bin", &SHELL);
+        let shell = options::command(plan, &SHELL);
         let argv = [&shell, "-c", SCRIPT, &path_text(&site.host_locations[&host].dir), role];
         vec![installed_process(host, "toy", argv.map(str::to_string).to_vec())]
     }

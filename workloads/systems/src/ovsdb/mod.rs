@@ -23,7 +23,7 @@ use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
-use crate::frame::{Helper, Manifest, RequiredProgram};
+use crate::frame::{Helper, Manifest, Ports, RequiredProgram};
 use control::{Control, ControlError};
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use std::net::{IpAddr, SocketAddr};
@@ -60,9 +60,12 @@ const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "ovsdb-server",
     package: "openvswitch-common",
     version_args: &["--version"],
+    min_version: (2, 9),
+    path_option: SERVER_OPTION,
 };
 const TOOL: RequiredProgram = RequiredProgram {
     program_or_file: "ovsdb-tool",
+    path_option: TOOL_OPTION,
     ..SERVER
 };
 const SERVER_OPTION: &str = "ovsdb-server-bin";
@@ -80,6 +83,10 @@ impl ObservedSystem for OvsdbSystem {
         description: "the Raft election of a clustered OVSDB, observed at every server",
         belief_source: "each server's reply to cluster/status, whose role and term belong to one instant",
         required_programs: &[SERVER, TOOL],
+        ports: Ports {
+            peer: &[RAFT_PORT],
+            client: &[CLIENT_PORT],
+        },
         options: &[
             (
                 SERVER_OPTION,
@@ -100,8 +107,8 @@ impl ObservedSystem for OvsdbSystem {
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
-        options::program(plan, SERVER_OPTION, &SERVER)?;
-        options::program(plan, TOOL_OPTION, &TOOL).map(drop)
+        options::program(plan, &SERVER)?;
+        options::program(plan, &TOOL).map(drop)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
@@ -154,12 +161,12 @@ impl ObservedSystem for OvsdbSystem {
             "-c",
             SCRIPT,
             &path_text(&place.dir),
-            &options::command(plan, TOOL_OPTION, &TOOL),
+            &options::command(plan, &TOOL),
             SCHEMA,
             DATABASE,
             &raft_address(host),
             &joins_at,
-            &options::command(plan, SERVER_OPTION, &SERVER),
+            &options::command(plan, &SERVER),
             "-vconsole:info",
             "-vsyslog:off",
             &format!("--unixctl={}", path_text(&place.dir.join(control::SOCKET))),

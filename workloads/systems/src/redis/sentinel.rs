@@ -33,7 +33,7 @@ use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::promises::{promise, recovery, restart};
 use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
-use crate::frame::{Helper, Manifest};
+use crate::frame::{Helper, Manifest, Ports};
 use redis::Value;
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
@@ -63,6 +63,10 @@ impl ObservedSystem for RedisSentinelSystem {
         token_source: "none: clients write without the configuration epoch",
         belief_source: "the host's sentinel names its redis with an epoch, and that redis is a master before and after",
         required_programs: server::NEEDS,
+        ports: Ports {
+            peer: &[server::PORT, SENTINEL_PORT],
+            client: &[],
+        },
         options: &[
             (
                 DOWN_AFTER.0,

@@ -3,9 +3,9 @@
 //! Redis runs with its default settings for persistence: it writes snapshots, but no append-only file. Redis writes
 //! the first snapshot at least one minute after the first change. A killed server therefore loses all locks that
 //! clients acquired in the last minute.
-use crate::frame::RequiredProgram;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
+use crate::frame::{Ports, RequiredProgram};
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use std::net::{IpAddr, SocketAddr};
@@ -14,21 +14,27 @@ pub(crate) const BINARY_OPTION: (&str, &str) = (
     "redis-bin",
     "path of the redis-server binary, 6.2 or later, on every host (default: the first 'redis-server' on the PATH)",
 );
-const PORT: u16 = 6379;
+pub(crate) const PORT: u16 = 6379;
+pub(crate) const PORTS: Ports = Ports {
+    peer: &[],
+    client: &[PORT],
+};
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "redis-server",
     package: "redis-server",
     version_args: &["--version"],
+    min_version: (6, 2),
+    path_option: BINARY_OPTION.0,
 }];
 
 /// Returns an error if the redis binary does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
-    options::program(plan, BINARY_OPTION.0, &NEEDS[0]).map(drop)
+    options::program(plan, &NEEDS[0]).map(drop)
 }
 
 /// Returns the path of the redis binary as a command-line argument.
 pub(crate) fn binary(plan: &Plan) -> String {
-    options::command(plan, BINARY_OPTION.0, &NEEDS[0])
+    options::command(plan, &NEEDS[0])
 }
 
 pub(crate) fn address(ip: IpAddr) -> SocketAddr {

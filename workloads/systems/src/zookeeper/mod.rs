@@ -68,6 +68,7 @@ impl ObservedSystem for ZookeeperSystem {
         belief_source: "each server's log line 'Have quorum of supporters ... zxid: 0xEPOCH00000000', confirmed by its \
                         srvr command",
         required_programs: server::NEEDS,
+        ports: server::PORTS,
         operations: &["observe", "get", "set", "cas", "digest"],
         options: &[server::TICK_OPTION, server::JAVA_OPTION, server::CLASSPATH_OPTION],
         helpers: &[ZookeeperSystem::OBSERVER],

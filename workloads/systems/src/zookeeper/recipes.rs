@@ -58,6 +58,7 @@ impl System for ZookeeperRecipe {
         let common = Manifest {
             belief_source: "each candidate's own answer, which depends on its recipe and the state of its session",
             required_programs: server::NEEDS,
+            ports: server::PORTS,
             options: OPTIONS,
             operations: client_system::OPERATIONS_WITH_DIGEST,
             helpers: &[candidate::HELPER],

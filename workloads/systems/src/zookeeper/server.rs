@@ -11,10 +11,10 @@
 //!
 //! **Jars.** Debian's `zookeeper.jar` loads all required jars except a logger. This module adds the logger
 //! slf4j-simple, which writes complete lines without a buffer ([`super`]).
-use crate::frame::RequiredProgram;
 use crate::frame::log_pipe;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
+use crate::frame::{Ports, RequiredProgram};
 use splitbrain_core::{ClusterLayout, Environment, Name, Nanos, Plan, ProcessSpec};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -43,25 +43,35 @@ const JAVA: RequiredProgram = RequiredProgram {
     program_or_file: "java",
     package: "default-jre-headless",
     version_args: &["-version"],
+    min_version: (1, 8),
+    path_option: JAVA_OPTION.0,
 };
 const JARS: [RequiredProgram; 2] = [
     RequiredProgram {
         program_or_file: "/usr/share/java/zookeeper.jar",
         package: "zookeeper",
         version_args: &[],
+        min_version: (3, 6),
+        path_option: CLASSPATH_OPTION.0,
     },
     RequiredProgram {
         program_or_file: "/usr/share/java/slf4j-simple.jar",
         package: "libslf4j-java",
         version_args: &[],
+        min_version: (0, 0),
+        path_option: CLASSPATH_OPTION.0,
     },
 ];
+pub(crate) const PORTS: Ports = Ports {
+    peer: &[QUORUM_PORT, ELECTION_PORT],
+    client: &[CLIENT_PORT],
+};
 pub(crate) const NEEDS: &[RequiredProgram] = &[JAVA, JARS[0], JARS[1]];
 
 /// Returns an error if the tick is invalid, or if the java binary or a jar does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     tick(plan)?;
-    options::program(plan, JAVA_OPTION.0, &JAVA)?;
+    options::program(plan, &JAVA)?;
     if plan.environment != Environment::Local {
         return Ok(());
     }
@@ -139,7 +149,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         &path_text(&dir),
         &config(site, servers, name, &path_text(&dir), tick),
         &id.to_string(),
-        &options::command(plan, JAVA_OPTION.0, &JAVA),
+        &options::command(plan, &JAVA),
         // The memory limits are small, because several servers may run on one machine.
         "-Xmx64m",
         "-XX:+UseSerialGC",

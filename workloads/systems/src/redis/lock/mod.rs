@@ -120,6 +120,7 @@ impl System for RedisLock {
             token_source: "none: the lock is a random value, and random values have no order",
             belief_source: "each candidate's own answer, which depends on the validity time of its lock",
             required_programs: server::NEEDS,
+            ports: server::PORTS,
             helpers: &[candidate::HELPER],
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
