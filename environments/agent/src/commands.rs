@@ -78,13 +78,14 @@ impl Worker {
             program,
             missing_capabilities: missing,
         };
-        let executor = Executor::new(
+        let mut executor = Executor::new(
             ProcessLookup::Descendants(hello.host),
             hello.seed,
             hello.write_back,
             hello.fault_bypass,
         )
         .map_err(|e| format!("failed to block SIGCHLD: {e}"))?;
+        executor.process_table.isolation = hello.isolation.clone();
         let worker = Worker {
             host: hello.host,
             run: hello.run_id.clone(),

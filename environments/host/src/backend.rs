@@ -7,7 +7,7 @@ use splitbrain_core::FaultBypass;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Name, Proof};
 use std::io::{Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
@@ -37,6 +37,9 @@ impl HostFile {
             .append(append)
             .mode(mode)
             .open(dir.join(&self.name))?;
+        // The processes of the host run as the owner of the directory.
+        let owner = dir.metadata()?;
+        std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid())).ok();
         file.write_all(&self.content)
     }
 }

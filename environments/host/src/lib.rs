@@ -6,6 +6,7 @@
 //!
 //! - [`executor`]: carries out process, clock and disk actions;
 //! - [`processes`]: starts, kills, pauses and resumes processes, and verifies each action;
+//! - [`isolation`]: restricts the rights of the started processes;
 //! - [`network`]: injects link faults with iptables, tc and a netfilter queue;
 //! - [`clock`]: skews the clocks of single processes or of a whole host;
 //! - [`fuse`]: mounts a disk that injects disk faults;
@@ -24,6 +25,7 @@ pub mod clock;
 pub mod doctor;
 pub mod executor;
 pub mod fuse;
+pub mod isolation;
 pub mod link_shaper;
 pub mod logs;
 pub mod network;

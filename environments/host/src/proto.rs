@@ -12,6 +12,7 @@
 //! agent receives no message for the time [`Hello::heartbeat_timeout`], the agent heals its host. If the runner
 //! receives no message for some time, it reports the host as lost.
 use crate::executor::HostCommand;
+use crate::isolation::ProcessIsolation;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultBypass;
@@ -49,6 +50,8 @@ pub struct Hello {
     pub fault_bypass: Option<FaultBypass>,
     /// Age at which unsynced writes survive a power cut.
     pub write_back: WriteBack,
+    /// Isolation of the processes that the agent starts.
+    pub isolation: ProcessIsolation,
 }
 
 /// First message from the agent, with a description of its machine.

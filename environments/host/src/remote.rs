@@ -2,6 +2,7 @@
 //!
 //! Each backend (docker, SSH, Vagrant) implements [`Remote`]. The runner controls the machine through a stream that is
 //! connected to the agent.
+use crate::isolation::ProcessIsolation;
 use anyhow::Result;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
@@ -27,6 +28,11 @@ pub trait Remote: Send + Sync {
     /// Returns the machine's address in the cluster's network. If the value is `None`, the runner uses an address that
     /// the agent has reported.
     fn address(&self) -> Option<IpAddr>;
+
+    /// Returns how the agent must isolate the tested processes.
+    fn isolation(&self) -> ProcessIsolation {
+        ProcessIsolation::None
+    }
 
     /// Closes connections and removes everything that the backend has created. The caller must call this method after
     /// the agent has ended. Calling this method again is not an error.

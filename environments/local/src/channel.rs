@@ -12,6 +12,7 @@ use splitbrain_core::FaultBypass;
 use splitbrain_core::environment::WriteBack;
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::executor::HostCommand;
+use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::processes::{Spawn, UnexpectedExit};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
@@ -31,6 +32,10 @@ pub(crate) struct Setup {
     pub fault_bypass: Option<FaultBypass>,
     /// Age at which unsynced writes survive a power cut.
     pub write_back: WriteBack,
+    /// Isolation of init and of the processes that init starts.
+    pub isolation: ProcessIsolation,
+    /// Whether the control process runs as root. Init cannot test this, because it always starts with user id 0.
+    pub started_by_root: bool,
 }
 
 /// Command from the control process to init.

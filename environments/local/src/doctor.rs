@@ -35,6 +35,8 @@ pub fn check_requirements(program: &[String]) -> Vec<Check> {
         seed: 0,
         pcap: false,
         fault_bypass: None,
+        isolation: Default::default(),
+        started_by_root: false,
         write_back: Default::default(),
     };
     let network = "veth pairs and packet sockets";

@@ -3,11 +3,14 @@
 //! Init has one thread and handles one command at a time. If a process exits without a kill command, init reports the
 //! exit between two commands. Init exits when the socket closes or its parent process ends.
 use super::channel::{self, Report, SandboxCommand, Setup, Traffic};
+use super::isolation::isolate_init;
 use super::net::{self, Host};
 use super::probe::{Expect, Prober};
 use super::switch::{Health, Switch};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::stat::fstat;
+use nix::unistd::{fchown, geteuid};
 use splitbrain_core::Action;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
@@ -159,6 +162,8 @@ impl Init {
 
     fn set_up(&mut self, setup: Setup, mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
         let pcap = setup.pcap.then(|| fds.pop().map(File::from)).flatten();
+        self.executor.process_table.isolation = isolate_init(setup.isolation, setup.started_by_root)
+            .map_err(|e| format!("{e:#}; a trusted system can run with --isolation off"))?;
         let (hosts, ports) = net::build(&setup.hosts)?;
         let switch = Switch::start(ports, setup.seed, pcap).map_err(|e| format!("failed to start the switch: {e}"))?;
         let inodes = hosts.iter().map(|(name, host)| (host.netns_inode, *name)).collect();
@@ -182,6 +187,11 @@ impl Init {
         let fds: [OwnedFd; 3] = fds
             .try_into()
             .map_err(|_| format!("failed to start {what}: its standard streams are missing"))?;
+        // Only the owner of a pipe can open it again, for example as /dev/stderr.
+        let is_pipe = |fd: &&OwnedFd| fstat(fd).is_ok_and(|stat| stat.st_mode & libc::S_IFMT == libc::S_IFIFO);
+        for pipe in fds.iter().filter(is_pipe) {
+            let _ = fchown(pipe, Some(geteuid()), None);
+        }
         let (host, process) = (spawn.host, spawn.process.clone());
         let hosts = &self.cluster.as_ref().ok_or("the cluster is not set up")?.hosts;
         let netns = &hosts

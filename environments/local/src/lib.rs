@@ -16,13 +16,13 @@
 //! **Cleanup.** The sandbox always ends when the control process ends. When init ends, the kernel kills all other
 //! processes of the sandbox.
 //!
-//! Caveats: the hosts share the kernel, the clock and the file system. A process can leave the network of its host, but
-//! it cannot leave the sandbox.
+//! Caveat: the hosts share the kernel and the clock. `SECURITY.md` lists what the sandbox isolates.
 pub(crate) mod channel;
 pub(crate) mod control;
 mod doctor;
 mod effects;
 mod init;
+mod isolation;
 mod leftovers;
 mod namespaces;
 mod net;

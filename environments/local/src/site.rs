@@ -4,13 +4,14 @@ use super::control::Sandbox;
 use super::net;
 use anyhow::{Context, Result, ensure};
 use splitbrain_core::FaultBypass;
-use splitbrain_core::environment::ClockTarget;
 use splitbrain_core::environment::WriteBack;
+use splitbrain_core::environment::{ClockTarget, Isolation};
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::fuse;
+use splitbrain_host::isolation::{Mount, ProcessIsolation};
 use splitbrain_host::logs::{self, LogConfig, Logs};
 use splitbrain_host::processes::Spawn;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,10 @@ pub struct LocalConfig {
     pub fault_bypass: Option<FaultBypass>,
     /// Age at which unsynced writes survive a power cut.
     pub write_back: WriteBack,
+    /// Whether the processes are isolated from this machine.
+    pub isolation: Isolation,
+    /// Files and folders that isolated processes can use, in addition to the system folders and `program`.
+    pub mounts: Vec<Mount>,
 }
 
 /// The hosts of a running local cluster. New hosts have no processes. Dropping this value ends the hosts.
@@ -66,11 +71,11 @@ impl LocalCluster {
     /// Creates the hosts. If user namespaces are forbidden, the error explains how to allow them.
     pub fn create(config: LocalConfig) -> Result<LocalCluster> {
         let names: Vec<Name> = config.hosts.iter().map(|host| host.name).collect();
-        let most = net::MAX_HOSTS;
         ensure!(
-            names.len() <= most,
-            "failed to create {n} hosts: at most {most} are supported",
-            n = names.len()
+            names.len() <= net::MAX_HOSTS,
+            "failed to create {} hosts: at most {} are supported",
+            names.len(),
+            net::MAX_HOSTS
         );
         let distinct: BTreeSet<&Name> = names.iter().collect();
         ensure!(
@@ -83,6 +88,7 @@ impl LocalCluster {
         for (n, name) in names.iter().enumerate() {
             let dir = dir.join("hosts").join(name.as_str());
             logs::make_dir(&dir)?;
+            logs::make_dir(&fuse::backing_dir(&dir, config.use_fault_disks))?;
             places.insert(
                 *name,
                 HostLocation {
@@ -93,19 +99,21 @@ impl LocalCluster {
         }
         let sandbox = Sandbox::start(&config.program, logs.log("sandbox")?.writer()?)?;
         let pcap = config.pcap.then(|| create(&dir.join("network.pcap"))).transpose()?;
+        let program = config.program.first().map(PathBuf::from).unwrap_or_default();
+        let program = std::path::absolute(&program).unwrap_or(program);
         let setup = Setup {
             hosts: names,
             seed: config.seed,
             pcap: pcap.is_some(),
             fault_bypass: config.fault_bypass,
             write_back: config.write_back,
+            isolation: process_isolation(&config, &program, dir),
+            started_by_root: nix::unistd::geteuid().is_root(),
         };
         let fds: Vec<_> = pcap.iter().map(AsRawFd::as_raw_fd).collect();
         sandbox
             .run_command(&SandboxCommand::Setup(setup), &fds)
             .map_err(|why| anyhow::anyhow!("failed to create the hosts: {why}"))?;
-        let program = config.program.first().map(PathBuf::from).unwrap_or_default();
-        let program = std::path::absolute(&program).unwrap_or(program);
         Ok(LocalCluster {
             site: ClusterLayout {
                 host_locations: places,
@@ -144,7 +152,7 @@ impl LocalCluster {
             .map_err(|e| format!("{e:#}"))?;
         match launch.stdio {
             Stdio::Log => {
-                let stdin = File::open("/dev/null").map_err(at)?;
+                let stdin = io::pipe().map_err(at)?.0;
                 let stdout = log.try_clone().map_err(at)?;
                 Ok(Streams {
                     theirs: [stdin.into(), stdout.into(), log.into()],
@@ -255,6 +263,16 @@ impl HostBackend for LocalCluster {
             .and_then(|log| log.tail(0))
             .unwrap_or_else(|| "the sandbox printed no error".into());
         format!("the sandbox ended unexpectedly: {why}")
+    }
+}
+
+fn process_isolation(config: &LocalConfig, program: &Path, run_dir: &Path) -> ProcessIsolation {
+    match config.isolation {
+        Isolation::Off => ProcessIsolation::None,
+        Isolation::On => ProcessIsolation::Namespaces {
+            mounts: [&[Mount::read_only(program)], &config.mounts[..]].concat(),
+            run_dir: run_dir.to_path_buf(),
+        },
     }
 }
 

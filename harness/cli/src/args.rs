@@ -1,8 +1,11 @@
 //! Defines the command line: commands, flags and their help texts.
+mod help;
+
 use crate::backends::EnvironmentArgs;
 use crate::exit::FailOn;
 use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
+use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, RUN_HELP};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::{Environment, Name, Nanos};
@@ -15,45 +18,6 @@ const STYLES: Styles = Styles::styled()
     .usage(AnsiColor::Green.on_default().bold())
     .literal(AnsiColor::Cyan.on_default().bold())
     .placeholder(AnsiColor::Cyan.on_default());
-
-const RUN_HELP: &str = "Exit codes:
-  0    valid, or valid with hazards: all promises held
-  1    invalid: a promise was violated; or the run has a result that --fail-on lists
-  2    usage error, invalid plan, or the hosts cannot run the plan; no run was stored
-  3    unknown: the history contains too little information for a verdict
-  4    the harness or a host failed
-  130  interrupted; all faults were healed
-
-Examples:
-  splitbrain run                                   5 Raft members, random faults for 30 s
-  splitbrain run --system etcd-election --faults pause --seed 7
-  splitbrain run --env sim --mutant ignore-log --time-limit 60s --seed 9
-                                                   simulate a Raft implementation with a planted bug
-  splitbrain check store/raft/latest               check a stored history again
-  splitbrain check history.edn --model cas-register
-                                                   check a history from another tool";
-
-const MATRIX_HELP: &str = "Exit codes (if several codes apply, the first one in this list is used):
-  2    usage error, or a run is impossible on this machine; no run was started
-  130  interrupted; all faults were healed; use --continue to start the remaining runs
-  1    a run violated a promise, or has a result that --fail-on lists
-  4    a run failed or exceeded its time limit
-  3    a run has an unknown verdict, or all runs were skipped
-  0    all completed runs are valid, or valid with hazards
-
-Examples:
-  splitbrain matrix --systems raft --env sim --seeds 10
-  splitbrain matrix --systems etcd,etcd-election --faults partition,kill,pause --faults clock --seeds 3
-  splitbrain matrix --systems raft --env sim --seeds 5 -- --mutant ignore-log --nodes 3
-  splitbrain matrix --continue store/matrix/latest";
-
-const CONFORM_HELP: &str = "Exit codes:
-  0    the program conforms to the protocol
-  1    the program does not conform
-  2    usage error, or the program cannot be started
-
-Example:
-  SPLITBRAIN_SERVERS=s1=127.0.0.1 splitbrain conform -- python3 workloads/examples/etcd_lease.py";
 
 /// Fault-injection tests for leader election
 ///
@@ -70,7 +34,7 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one experiment: deploy a system, inject faults, record a history, check the history and write a report
-    #[command(after_help = RUN_HELP)]
+    #[command(after_help = format!("{RUN_HELP}\n\n{ISOLATION_HELP}"))]
     Run(Box<RunArgs>),
     /// Test whether a program implements the candidate protocol
     #[command(after_help = CONFORM_HELP)]

@@ -92,12 +92,6 @@ pub static BACKENDS: &[Backend] = &[
                 values: Values::SingleValue("IMAGE"),
                 help: "docker: base image of the Dockerfile [default: debian:bookworm-slim]",
             },
-            Flag {
-                name: "mount",
-                key: "docker.mounts",
-                values: Values::Repeated("PATH"),
-                help: "docker: mount a folder read-only, as PATH or PATH:PATH_INSIDE; may be repeated",
-            },
         ],
         check_plan: |plan| match (&plan.docker.image, &plan.docker.base_image) {
             (Some(_), Some(_)) => Err("--image and --base-image cannot be combined: remove one of them".to_string()),
@@ -182,6 +176,18 @@ pub static BACKENDS: &[Backend] = &[
 
 /// Flags that all environments except the simulator have.
 static HOST_FLAGS: &[Flag] = &[
+    Flag {
+        name: "mount",
+        key: "hosts.mounts",
+        values: Values::Repeated("PATH"),
+        help: "local, docker: let the tested processes read a folder, as PATH[:PATH_INSIDE][:rw]; may be repeated",
+    },
+    Flag {
+        name: "isolation",
+        key: "hosts.isolation",
+        values: Values::SingleValue("on|off"),
+        help: "local, docker: isolate the tested processes from this machine [default: on]",
+    },
     Flag {
         name: "clock",
         key: "hosts.clock",

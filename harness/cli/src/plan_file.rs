@@ -271,7 +271,7 @@ fn fits_in_flags(plan: &Plan) -> bool {
         },
         ..Deploy::default()
     };
-    plan.script.is_empty() && plan.deploy == deploy
+    plan.script.is_empty() && plan.deploy == deploy && plan.docker.mounts.is_empty()
 }
 
 #[cfg(test)]

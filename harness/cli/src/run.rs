@@ -8,6 +8,7 @@ use crate::output::{print, print_styled};
 use crate::progress::Progress;
 use crate::uploads::Uploads;
 use crate::{interrupts, plan_check, plan_file};
+use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::{Header, SCHEMA};
@@ -24,6 +25,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+/// Errors of a tested program that the isolation can cause.
+const ACCESS_ERRORS: [&str; 7] = [
+    "No such file",
+    "not found",
+    "No module",
+    "Unable to access",
+    "Permission denied",
+    "not permitted",
+    "Read-only",
+];
 /// Time limit of the recovery phase if the system promises no recovery time.
 const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);
 
@@ -193,6 +204,16 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             "the run failed: {why}\n  process logs: {logs}",
             logs = logs.display()
         ));
+        let plan = &history.header.plan;
+        let is_isolated = plan.hosts.isolation == Isolation::On
+            && matches!(
+                backend(plan.environment).platform,
+                Platform::Sandbox | Platform::Container
+            );
+        if is_isolated && ACCESS_ERRORS.iter().any(|error| why.contains(error)) {
+            failures
+                .push("the processes are isolated: --mount PATH adds a folder (see `splitbrain run --help`)".into());
+        }
     }
     let files = [
         dir.write("verdicts.json", &outcome.to_json()),

@@ -6,10 +6,11 @@
 //! clock = "auto"         # clock that a clock fault changes: "auto", "process" or "host"
 //! write-back = "30s"     # older unsynced writes survive a power cut; "strict": only synced writes survive
 //! log-limit = 64         # maximum size of the log of one process, in MB
+//! isolation = "on"       # "off": tested processes keep their access to the machine or container
+//! mounts = ["/srv/etcd"] # additional folders that isolated processes can read
 //!
 //! [docker]
 //! base-image = "my-debian:12"
-//! mounts = ["/opt/etcd"]
 //!
 //! [ssh]
 //! hosts = ["root@10.0.0.1", "admin@10.0.0.2:2222", "admin@10.0.0.3"]
@@ -61,6 +62,11 @@ pub struct HostSettings {
     pub write_back: WriteBack,
     /// Maximum size of the log of one process, in MB (10^6 bytes).
     pub log_limit: u32,
+    /// Whether the environments `local` and `docker` isolate the tested processes from the machine.
+    pub isolation: Isolation,
+    /// Additional files and folders of the machine that isolated processes can use, each as `PATH[:PATH_INSIDE][:rw]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub mounts: Vec<String>,
 }
 
 impl Default for HostSettings {
@@ -70,8 +76,20 @@ impl Default for HostSettings {
             clock: ClockTarget::Auto,
             write_back: WriteBack::default(),
             log_limit: 64,
+            isolation: Isolation::On,
+            mounts: Vec::new(),
         }
     }
+}
+
+/// Selects whether the tested processes are isolated from the machine (see `SECURITY.md`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Isolation {
+    /// Processes have no capabilities, and can change only their own files.
+    On,
+    /// Processes have the rights of the user in `local`, and the rights of the container in `docker`.
+    Off,
 }
 
 /// Defines when a simulated disk persists writes that the program has not synced.
@@ -136,8 +154,7 @@ pub struct Docker {
     /// Base image for the Dockerfile. Set this option if the machine cannot access a Docker registry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base_image: Option<String>,
-    /// Folders of the Docker host that are mounted read-only in the containers. Each entry has the form `PATH` or
-    /// `PATH:PATH_INSIDE`.
+    /// Additional entries of [`HostSettings::mounts`] that apply only to containers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
 }

@@ -91,6 +91,7 @@ pub fn hello() -> Hello {
         heartbeat_timeout: Nanos::secs(60),
         seed: 7,
         fault_bypass: None,
+        isolation: Default::default(),
         write_back: Default::default(),
     }
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 /// Size of one upload chunk in bytes.
 const CHUNK: usize = 1 << 20;
-/// The archive contains the agent's state folder, so that the folder exists in the container.
-const STATE: &str = "var/lib/splitbrain";
+/// Folder of the container in which the engine extracts the archive.
+pub(super) const PROGRAM_FOLDER: &str = "/usr/local/lib/splitbrain";
 
 pub(super) struct Archive {
     /// The program's path in the container.
@@ -27,18 +27,15 @@ impl Archive {
     /// Reads the program file `source` and packs it into an archive.
     pub fn pack(source: &Path) -> Result<Archive> {
         let program = Program::read(source)?;
-        let folder = format!("usr/local/lib/splitbrain/{}", &program.sha256[..16]);
+        let folder = &program.sha256[..16];
         let path = format!("{folder}/splitbrain");
         let mut tar = tar::Builder::new(Vec::with_capacity(program.bytes.len() + 8192));
-        for folder in ["usr/local/lib/splitbrain", &folder, STATE] {
-            let mut header = header(tar::EntryType::Directory, 0);
-            tar.append_data(&mut header, format!("{folder}/"), &[][..])?;
-        }
+        tar.append_data(&mut header(tar::EntryType::Directory, 0), format!("{folder}/"), &[][..])?;
         let mut header = header(tar::EntryType::Regular, program.bytes.len());
         tar.append_data(&mut header, &path, &program.bytes[..])?;
         let loader = elf_interpreter(&program.bytes);
         Ok(Archive {
-            program_path: format!("/{path}"),
+            program_path: format!("{PROGRAM_FOLDER}/{path}"),
             dynamic_loader: loader.with_context(|| {
                 format!(
                     "failed to read the ELF headers of {program}",
@@ -116,7 +113,7 @@ mod tests {
         let mut paths = Vec::new();
         for entry in archive.entries().unwrap() {
             let mut entry = entry.unwrap();
-            let path = format!("/{}", entry.path().unwrap().display());
+            let path = format!("{PROGRAM_FOLDER}/{}", entry.path().unwrap().display());
             assert_eq!(entry.header().mode().unwrap(), 0o755, "{path}");
             let mut content = Vec::new();
             entry.read_to_end(&mut content).unwrap();
@@ -125,9 +122,6 @@ mod tests {
             }
             paths.push(path);
         }
-        assert!(
-            paths.contains(&packed.program_path) && paths.contains(&format!("/{STATE}/")),
-            "{paths:?}"
-        );
+        assert!(paths.contains(&packed.program_path), "{paths:?}");
     }
 }

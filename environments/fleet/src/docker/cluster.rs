@@ -4,10 +4,11 @@ use super::cleanup;
 use super::engine::{Engine, explain};
 use super::labels::{Control, run_labels};
 use crate::program::PerProgram;
-use anyhow::{Context, Result, ensure};
-use bollard::models::{Mount, MountType, NetworkCreateRequest};
+use anyhow::{Context, Result};
+use bollard::models::NetworkCreateRequest;
 use splitbrain_core::{Name, environment};
 use splitbrain_host::backend::HostBackendConfig;
+use splitbrain_host::isolation::Mount;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(super) struct Cluster {
     pub network: String,
     pub labels: HashMap<String, String>,
     pub mounts: Vec<Mount>,
+    pub isolation: environment::Isolation,
     /// The splitbrain binary as a tar archive.
     pub archive: PerProgram<Archive>,
     /// Hosts that the run still uses.
@@ -43,7 +45,12 @@ impl Cluster {
     ) -> Result<Cluster> {
         let labels = run_labels(&config.run_id, &Control::for_current_process()?);
         let name = format!("splitbrain-{}", config.run_id);
-        let mounts = parse_mounts(&settings.mounts)?;
+        let mounts = settings
+            .mounts
+            .iter()
+            .chain(&config.settings.mounts)
+            .map(|text| Mount::parse(text))
+            .collect::<Result<_>>()?;
         let network = create_network(&engine, &name, &labels)?;
         Ok(Cluster {
             engine,
@@ -53,6 +60,7 @@ impl Cluster {
             network,
             labels,
             mounts,
+            isolation: config.settings.isolation,
             archive: PerProgram::default(),
             unreleased: Mutex::new(config.hosts.iter().map(|host| host.name).collect()),
         })
@@ -89,6 +97,8 @@ fn create_network(engine: &Engine, name: &str, labels: &HashMap<String, String>)
         name: name.to_string(),
         driver: Some("bridge".to_string()),
         internal: Some(true),
+        // The machine gets no address on the bridge, so containers cannot connect to its services.
+        options: Some([("com.docker.network.bridge.inhibit_ipv4".into(), "true".into())].into()),
         labels: Some(labels.clone()),
         ..Default::default()
     };
@@ -99,48 +109,4 @@ fn create_network(engine: &Engine, name: &str, labels: &HashMap<String, String>)
     Ok(created
         .with_context(|| format!("failed to create the network {name}"))?
         .id)
-}
-
-/// Parses the mounts in the plan's settings. Each mount is a folder on the engine's machine that all containers can
-/// read. A mount has the format `PATH` or `PATH:PATH_IN_CONTAINER`.
-fn parse_mounts(texts: &[String]) -> Result<Vec<Mount>> {
-    let parse = |text: &String| {
-        let (source, target) = text.split_once(':').unwrap_or((text, text));
-        ensure!(
-            source.starts_with('/') && target.starts_with('/') && target != "/" && !target.contains(':'),
-            "invalid mount '{text}': expected PATH or PATH:PATH_INSIDE with absolute paths (mounts are always \
-             read-only)"
-        );
-        Ok(Mount {
-            source: Some(source.to_string()),
-            target: Some(target.to_string()),
-            typ: Some(MountType::BIND),
-            read_only: Some(true),
-            ..Default::default()
-        })
-    };
-    texts.iter().map(parse).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mounts_are_read_only_and_absolute() {
-        let texts = ["/opt/etcd", "/srv/x:/opt/x"].map(String::from);
-        let mounts = parse_mounts(&texts).unwrap();
-        let paths: Vec<_> = mounts
-            .iter()
-            .map(|mount| (mount.source.as_deref(), mount.target.as_deref()))
-            .collect();
-        assert_eq!(
-            paths,
-            [(Some("/opt/etcd"), Some("/opt/etcd")), (Some("/srv/x"), Some("/opt/x"))]
-        );
-        assert!(mounts.iter().all(|mount| mount.read_only == Some(true)));
-        for invalid in ["opt", "/opt:here", "/opt:/", "/opt:/x:rw", ""] {
-            assert!(parse_mounts(&[invalid.to_string()]).is_err(), "{invalid}");
-        }
-    }
 }

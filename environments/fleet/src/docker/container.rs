@@ -3,7 +3,7 @@
 //! Docker needs the agent's arguments to create the container, so the container is created when the agent starts.
 //! Docker's init process (`--init`) runs as pid 1 and reaps orphans. When the agent exits, the engine ends all
 //! processes of the container and removes the container.
-use super::archive::Archive;
+use super::archive::{Archive, PROGRAM_FOLDER};
 use super::cluster::Cluster;
 use super::engine::{explain, is_conflict, is_not_found};
 use super::{cleanup, pump};
@@ -12,13 +12,16 @@ use bollard::Docker;
 use bollard::body_stream;
 use bollard::container::AttachContainerResults;
 use bollard::models::{
-    ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, NetworkingConfig,
+    ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountType,
+    NetworkingConfig,
 };
 use bollard::query_parameters::{
     AttachContainerOptionsBuilder, ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
     InspectContainerOptions, StartContainerOptions, UploadToContainerOptionsBuilder,
 };
 use splitbrain_core::Name;
+use splitbrain_core::environment::Isolation;
+use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -27,6 +30,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// Folders that remain writable although the image is read-only. The engine removes them with the container.
+const VOLUMES: [&str; 2] = [PROGRAM_FOLDER, "/var/lib/splitbrain"];
 /// Maximum time to create and start a container.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Memory limit of a container in bytes. The programs under test need less memory than this limit (a JVM needs about
@@ -84,13 +89,30 @@ impl Container {
     }
 
     fn host_config(&self) -> HostConfig {
+        let volumes = VOLUMES.map(|target| Mount {
+            target: Some(target.to_string()),
+            typ: Some(MountType::VOLUME),
+            ..Default::default()
+        });
+        let binds = self.cluster.mounts.iter().map(|mount| Mount {
+            source: Some(mount.source.display().to_string()),
+            target: Some(mount.target.display().to_string()),
+            typ: Some(MountType::BIND),
+            read_only: Some(!mount.is_writable),
+            ..Default::default()
+        });
+        let is_isolated = self.cluster.isolation == Isolation::On;
         HostConfig {
+            cap_drop: is_isolated.then(|| vec!["ALL".to_string()]),
+            security_opt: is_isolated.then(|| vec!["no-new-privileges".to_string()]),
+            readonly_rootfs: Some(is_isolated),
+            tmpfs: is_isolated.then(|| ["/tmp", "/run"].map(|dir| (dir.into(), "exec,size=256m".into())).into()),
             auto_remove: Some(true),
             init: Some(true),
             cap_add: Some(vec!["NET_ADMIN".to_string()]),
             memory: Some(MEMORY_LIMIT),
             pids_limit: Some(PROCESS_LIMIT),
-            mounts: Some(self.cluster.mounts.clone()),
+            mounts: Some(binds.chain(volumes).collect()),
             network_mode: Some(self.cluster.network.clone()),
             // Disables the engine's log files. By default, the engine would copy the agent's complete output to these
             // files.
@@ -145,6 +167,16 @@ impl Remote for Container {
         *self.address.lock().expect("the mutex is not poisoned")
     }
 
+    fn isolation(&self) -> ProcessIsolation {
+        let writable = self.cluster.mounts.iter().filter(|mount| mount.is_writable);
+        match self.cluster.isolation {
+            Isolation::Off => ProcessIsolation::None,
+            Isolation::On => ProcessIsolation::Container {
+                writable: writable.map(|mount| mount.target.clone()).collect(),
+            },
+        }
+    }
+
     fn clean_up(&self) -> Result<()> {
         let engine = &self.cluster.engine;
         let (docker, name, run) = (engine.docker(), self.name.clone(), self.cluster.run_id.clone());
@@ -170,7 +202,7 @@ impl ContainerStart {
     async fn run(self) -> Result<(Option<IpAddr>, AttachContainerResults)> {
         let id = self.create().await?;
         self.check_loader(&id).await?;
-        let options = UploadToContainerOptionsBuilder::default().path("/").build();
+        let options = UploadToContainerOptionsBuilder::default().path(PROGRAM_FOLDER).build();
         let uploaded = self
             .docker
             .upload_to_container(&id, Some(options), body_stream(self.archive.chunks()))

@@ -5,7 +5,7 @@
 //!                      '-- private bridge network with all hosts of the run
 //! ```
 //!
-//! Faults are injected inside the container, which has docker's default capabilities and `NET_ADMIN`. The control
+//! Faults are injected inside the container, whose only capability is `NET_ADMIN`. The control
 //! process communicates with the agent over the standard streams of the container. Network faults do not affect the
 //! container's standard streams, because the docker engine forwards them.
 //!

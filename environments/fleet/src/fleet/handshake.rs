@@ -93,6 +93,7 @@ fn connect(
         run_id: config.run_id.clone(),
         host: name,
         heartbeat_timeout: config.settings.dead_man,
+        isolation: remote.isolation(),
         write_back: config.settings.write_back,
         seed: host_seed(config.seed, name),
         fault_bypass: config.fault_bypass,

@@ -81,9 +81,11 @@ pub fn containers_have_the_needed_rights_only() {
     assert_eq!(shell("iptables -N OURS && iptables -w -S OURS"), "-N OURS");
     assert_eq!(shell("for it in tc etcd; do command -v $it; done | wc -l"), "2");
     // The test does not set the container's clock, because the container shares this clock with the test machine.
-    let capabilities = "grep CapEff /proc/self/status";
-    let reference = ["run", "--rm", "--cap-add", "NET_ADMIN", BASE, "sh", "-c", capabilities];
-    assert_eq!(shell(capabilities), docker(&reference));
+    assert_eq!(
+        shell("grep CapBnd /proc/self/status"),
+        "CapBnd:\t0000000000001000",
+        "only NET_ADMIN"
+    );
     assert!(shell("tr '\\0' ' ' </proc/1/cmdline").contains("docker-init"));
 }
 

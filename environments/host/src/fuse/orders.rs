@@ -3,6 +3,7 @@
 //! A thread waits for files with new commands (inotify). To verify a command, the thread writes and syncs a test file
 //! on the mounted disk.
 use super::volume::Volume;
+use crate::isolation::{open_untrusted, read_untrusted, write_untrusted};
 use crate::processes::tree::{Process, Stat};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
@@ -91,17 +92,17 @@ pub(super) fn watch(backing: &Path, at: &Path, volume: Arc<Volume>) -> Result<Wa
 
 impl Orders {
     fn look(&mut self) {
-        let Ok(text) = fs::read(self.folder.join(REQUEST_FILE)) else {
+        let Ok(text) = read_untrusted(&self.folder.join(REQUEST_FILE)) else {
             return;
         };
-        let Ok(order) = serde_json::from_slice::<DiskRequest>(&text) else {
+        let Ok(order) = serde_json::from_str::<DiskRequest>(&text) else {
             return;
         };
         if order.request_number <= self.generation {
             return;
         }
         self.generation = order.request_number;
-        let probe = File::options().create(true).append(true).open(self.at.join(PROBE));
+        let probe = open_untrusted(File::options().create(true).append(true), &self.at.join(PROBE));
         let probe_inode = probe.and_then(|file| file.metadata()).ok().map(|found| found.ino());
         let effect_file = self
             .folder
@@ -120,7 +121,7 @@ impl Orders {
         // The result is written to the mounted disk, because the harness waits for new files on the mounted disk.
         let folder = self.at.join(DISK_LAYER_FOLDER);
         let (new, place) = (folder.join("proof.new"), folder.join(RESPONSE_FILE));
-        if let Err(e) = fs::write(&new, json).and_then(|()| fs::rename(&new, &place)) {
+        if let Err(e) = write_untrusted(&new, &json).and_then(|()| fs::rename(&new, &place)) {
             stderr_note!("failed to write the result of a disk command: {e}");
         }
     }
@@ -158,7 +159,8 @@ impl Orders {
 
     fn probe(&self, disk: Disk) -> Result<String, String> {
         let path = self.at.join(PROBE);
-        let written = File::create(&path).and_then(|mut file| file.write_all(&[0x5b; 64]).map(|()| file));
+        let written = open_untrusted(File::options().create(true).write(true).truncate(true), &path)
+            .and_then(|mut file| file.write_all(&[0x5b; 64]).map(|()| file));
         if disk.disk_full {
             return match written {
                 Err(e) if e.raw_os_error() == Some(libc::ENOSPC) => Ok("a test write failed: no space left".into()),

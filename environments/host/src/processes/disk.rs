@@ -9,6 +9,7 @@
 //! directory, this module assumes that the disk layer belongs to the first running process.
 use super::kill::end_rest;
 use super::members::{KilledProcess, ProcessTable};
+use crate::isolation::{read_untrusted, write_untrusted};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
@@ -213,8 +214,7 @@ impl Target {
             dir: dir.to_path_buf(),
             pid,
             order: order(next),
-            outlives: fs::read_to_string(disk::disk_layer_file(dir, READY_FILE))
-                .is_ok_and(|name| name == FUSE_LAYER_NAME),
+            outlives: read_untrusted(&disk::disk_layer_file(dir, READY_FILE)).is_ok_and(|name| name == FUSE_LAYER_NAME),
             watch,
         })
     }
@@ -222,7 +222,7 @@ impl Target {
     fn give(&self) -> io::Result<()> {
         let draft = disk::disk_layer_file(&self.dir, "order.draft");
         let text = serde_json::to_vec(&self.order).expect("plain data always becomes JSON");
-        fs::write(&draft, text)?;
+        write_untrusted(&draft, &text)?;
         fs::rename(&draft, disk::disk_layer_file(&self.dir, REQUEST_FILE))
     }
 
@@ -331,10 +331,10 @@ impl Target {
 
 /// Reads a JSON file from the folder of a disk layer. Returns `None` if the file does not exist.
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<Option<T>, String> {
-    match fs::read(path) {
+    match read_untrusted(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("failed to read {file}: {error}", file = path.display())),
-        Ok(bytes) => serde_json::from_slice(&bytes)
+        Ok(text) => serde_json::from_str(&text)
             .map(Some)
             .map_err(|e| format!("{file} is invalid: {e}", file = path.display())),
     }

@@ -8,6 +8,7 @@
 use super::scope::{ProcessLookup, proc_matches_pid_namespace};
 use super::{Spawn, UnexpectedExit};
 use crate::backend::PREFLIGHT_INCARNATION;
+use crate::isolation::ProcessIsolation;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
@@ -48,6 +49,8 @@ pub struct ProcessTable {
     pub running: Vec<ChildProcess>,
     /// Unexpected exits that were not reported to the runner yet.
     pub unexpected_exits: Vec<UnexpectedExit>,
+    /// Isolation of new processes.
+    pub isolation: ProcessIsolation,
     /// Working directory of each process that was ever started.
     dirs: BTreeMap<(Name, String), PathBuf>,
     signals: SignalFd,
@@ -65,6 +68,7 @@ impl ProcessTable {
         Ok(ProcessTable {
             running: Vec::new(),
             unexpected_exits: Vec::new(),
+            isolation: ProcessIsolation::None,
             dirs: BTreeMap::new(),
             signals,
             scope,
@@ -134,7 +138,10 @@ impl ProcessTable {
         };
         // SAFETY: the closure makes three system calls and allocates nothing.
         unsafe { command.pre_exec(enter) };
-        let child = command.spawn().map_err(|e| format!("{program}: {e}"))?;
+        let child = self
+            .isolation
+            .spawn(command, &spawn.dir)
+            .map_err(|e| format!("{program}: {e:#}"))?;
         let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid fits into 32 bits"));
         if spawn.incarnation != PREFLIGHT_INCARNATION {
             self.dirs.insert((spawn.host, spawn.process.clone()), spawn.dir);

@@ -1,7 +1,7 @@
 //! Creates the cluster that all cases use: three test candidates in a sandbox.
 pub use crate::world::*;
 use splitbrain_core::FaultBypass;
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::{ClockTarget, Isolation};
 use splitbrain_live::LiveWorld;
 use splitbrain_local::{LocalCluster, LocalConfig};
 use std::path::Path;
@@ -13,6 +13,8 @@ pub fn config(dir: &Path, hosts: usize) -> LocalConfig {
         dir: dir.to_path_buf(),
         hosts: specs(hosts),
         logs: Default::default(),
+        isolation: Isolation::On,
+        mounts: Vec::new(),
         seed: 7,
         pcap: false,
         clock: ClockTarget::Auto,

@@ -10,6 +10,7 @@ use splitbrain_core::system::Requirements;
 use splitbrain_core::{FaultBypass, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
+use splitbrain_host::isolation::{Mount, program_mounts};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::{LiveWorld, preflight};
@@ -147,6 +148,15 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
             requirements.programs.push((host, program));
         }
     }
+    let mut mounts = Vec::from_iter(
+        requirements
+            .programs
+            .iter()
+            .flat_map(|(_, program)| program_mounts(&program.path)),
+    );
+    for text in &launch.plan.hosts.mounts {
+        mounts.push(Mount::parse(text)?);
+    }
     let config = LocalConfig {
         program: sandbox_program()?,
         dir: launch.dir.path.clone(),
@@ -154,6 +164,8 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
         hosts: launch.header.hosts.clone(),
         seed: launch.header.seed,
         pcap: launch.pcap,
+        isolation: launch.plan.hosts.isolation,
+        mounts,
         clock: launch.plan.hosts.clock,
         write_back: launch.plan.hosts.write_back,
         use_fault_disks: launch.needs_fuse_disks(),

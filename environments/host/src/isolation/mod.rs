@@ -1,0 +1,89 @@
+//! Restricts the rights of the tested processes. `SECURITY.md` describes the threat model.
+//!
+//! **Problem.** Fault injection needs privileges, and a child process inherits them. A tested program with these
+//! privileges could damage the machine, or undo a fault.
+//!
+//! **Mechanism.** Each process loses all capabilities before `exec`, and gets a seccomp filter and Landlock rules
+//! ([`restrictions`]). In the local sandbox, each process also gets its own user namespace and its own root file system
+//! ([`root`]). A container cannot create namespaces, so there Landlock restricts the access to files.
+//!
+//! Caveats: the root file system needs Linux 5.12. Landlock restricts files since Linux 5.19, and signals since Linux
+//! 6.12. Rules that the kernel does not support are skipped.
+mod mounts;
+mod restrictions;
+mod root;
+
+pub use mounts::{Mount, program_mounts};
+pub use restrictions::NOBODY;
+pub use root::enter_root;
+
+use crate::threads::in_new_thread;
+use anyhow::{Context, Result};
+use restrictions::Restrictions;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+/// Method that isolates the processes of a host.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub enum ProcessIsolation {
+    /// Processes have the rights of their parent.
+    #[default]
+    None,
+    /// Each process gets new namespaces. The parent must have CAP_SYS_ADMIN.
+    Namespaces {
+        /// Files and folders that a process can use, in addition to the system folders and its working directory.
+        mounts: Vec<Mount>,
+        /// Folder of the run. A process sees only its working directory in this folder.
+        run_dir: PathBuf,
+    },
+    /// Processes run in the container of their parent.
+    Container {
+        /// Folders that a process can change, in addition to `/tmp` and its working directory.
+        writable: Vec<PathBuf>,
+    },
+}
+
+impl ProcessIsolation {
+    /// Starts an isolated process whose working directory is `dir`.
+    pub(crate) fn spawn(&self, mut command: Command, dir: &Path) -> Result<Child> {
+        let restrictions = match self {
+            ProcessIsolation::None => return Ok(command.spawn()?),
+            ProcessIsolation::Namespaces { .. } => Restrictions::for_namespaces()?,
+            ProcessIsolation::Container { writable } => Restrictions::for_container(dir, writable)?,
+        };
+        // SAFETY: `apply` only makes system calls, and allocates nothing.
+        unsafe { command.pre_exec(move || restrictions.apply()) };
+        let ProcessIsolation::Namespaces { mounts, run_dir } = self else {
+            return Ok(command.spawn()?);
+        };
+        in_new_thread(|| {
+            let mounts = [&mounts[..], &[Mount::writable(dir)]].concat();
+            enter_root(&mounts, run_dir).context("failed to isolate the process")?;
+            command.spawn().map_err(|e| match e.kind() {
+                io::ErrorKind::PermissionDenied => anyhow::anyhow!("{e}: allow all users to run it (chmod a+rx)"),
+                _ => e.into(),
+            })
+        })?
+    }
+}
+
+/// Opens a file that a tested process can replace. Does not follow a symbolic link, and does not wait for a pipe.
+pub(crate) fn open_untrusted(options: &mut std::fs::OpenOptions, path: &Path) -> io::Result<File> {
+    options.custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)
+}
+
+/// Reads at most 64 KiB of a file that a tested process can replace.
+pub(crate) fn read_untrusted(path: &Path) -> io::Result<String> {
+    io::read_to_string(open_untrusted(File::options().read(true), path)?.take(64 << 10))
+}
+
+/// Writes a file that a tested process can replace.
+pub(crate) fn write_untrusted(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = open_untrusted(File::options().create(true).write(true).truncate(true), path)?;
+    io::Write::write_all(&mut file, content)
+}

@@ -1,0 +1,177 @@
+//! Removes the privileges of a process between `fork` and `exec`.
+//!
+//! The child of a process with several threads must not allocate memory. The parent therefore prepares all filters and
+//! rules, and the child only makes system calls.
+use anyhow::Result;
+use landlock::{ABI, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, Scope, path_beneath_rules};
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, open};
+use nix::sched::{CloneFlags, unshare};
+use nix::sys::prctl;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::stat::Mode;
+use nix::unistd::{getegid, geteuid, write};
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
+};
+use std::ffi::CStr;
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// User id and group id of `nobody`. A process with its own user namespace has this id inside the namespace.
+pub const NOBODY: u32 = 65534;
+/// Maximum number of processes and threads in the user namespace of one started process.
+const MAX_PROCESSES: u64 = 1024;
+/// System calls that fail with EPERM.
+const DENIED: &[libc::c_long] = &[
+    libc::SYS_ptrace,
+    libc::SYS_process_vm_writev,
+    libc::SYS_pidfd_getfd,
+    libc::SYS_unshare,
+    libc::SYS_setns,
+    libc::SYS_mount,
+    libc::SYS_fsopen,
+    libc::SYS_init_module,
+    libc::SYS_finit_module,
+    libc::SYS_bpf,
+    libc::SYS_perf_event_open,
+    libc::SYS_userfaultfd,
+    libc::SYS_keyctl,
+    libc::SYS_add_key,
+    libc::SYS_request_key,
+    libc::SYS_syslog,
+];
+/// System calls whose arguments a filter cannot read. They fail with ENOSYS, so that programs use older system calls.
+const HIDDEN: &[libc::c_long] = &[libc::SYS_clone3, libc::SYS_io_uring_setup];
+/// On x86-64, each system call has a second number with this bit (seccomp(2)).
+const X32_BIT: libc::c_long = 0x4000_0000;
+
+pub(super) struct Restrictions {
+    /// Paths and contents of the id maps, if the process gets its own user namespace.
+    id_maps: Option<[(&'static CStr, String); 3]>,
+    /// `None` if the kernel does not support the rules.
+    landlock: Option<OwnedFd>,
+    filters: Vec<BpfProgram>,
+}
+
+impl Restrictions {
+    /// The kernel counts processes per user namespace, so a fork bomb does not affect the limit of other hosts.
+    pub fn for_namespaces() -> Result<Restrictions> {
+        Ok(Restrictions {
+            id_maps: Some([
+                (c"/proc/self/setgroups", "deny".to_string()),
+                (c"/proc/self/uid_map", format!("{NOBODY} {} 1", geteuid())),
+                (c"/proc/self/gid_map", format!("{NOBODY} {} 1", getegid())),
+            ]),
+            landlock: Ruleset::default().scope(Scope::Signal)?.create()?.into(),
+            filters: filters()?,
+        })
+    }
+
+    /// A container without CAP_SETUID cannot change the user. Landlock therefore denies what the file permissions would
+    /// deny to an ordinary user.
+    pub fn for_container(dir: &Path, writable: &[PathBuf]) -> Result<Restrictions> {
+        let mut readable = Vec::new();
+        add_public_files(Path::new("/"), &mut readable)?;
+        let writable = writable
+            .iter()
+            .map(PathBuf::as_path)
+            .chain([dir])
+            .chain(["/tmp", "/dev"].map(Path::new));
+        let all = AccessFs::from_write(ABI::V3) | AccessFs::ReadFile;
+        let rules = Ruleset::default()
+            .scope(Scope::Signal)?
+            .handle_access(all)?
+            .create()?
+            .add_rules(path_beneath_rules(readable, AccessFs::ReadFile))?
+            .add_rules(path_beneath_rules(writable, all))?;
+        // Version 1 of Landlock forbids all renames between folders, which many servers need.
+        // SAFETY: with the flag 1 (LANDLOCK_CREATE_RULESET_VERSION), the system call accepts a null pointer.
+        let version = unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, 0_usize, 0_usize, 1) };
+        Ok(Restrictions {
+            id_maps: None,
+            landlock: Option::from(rules).filter(|_| version >= 2),
+            filters: filters()?,
+        })
+    }
+
+    /// Restricts the calling process, which must have only one thread.
+    pub fn apply(&self) -> io::Result<()> {
+        if let Some(maps) = &self.id_maps {
+            unshare(CloneFlags::CLONE_NEWUSER)?;
+            for (file, content) in maps {
+                write(open(*file, OFlag::O_WRONLY, Mode::empty())?, content.as_bytes())?;
+            }
+            let limit = getrlimit(Resource::RLIMIT_NPROC)?.0.min(MAX_PROCESSES);
+            setrlimit(Resource::RLIMIT_NPROC, limit, limit)?;
+        }
+        prctl::set_no_new_privs()?;
+        // The header selects version 3 and the calling thread. All capability sets are empty (capset(2)).
+        let (mut header, sets) = ([0x2008_0522_u32, 0], [0_u32; 6]);
+        // SAFETY: both pointers are valid during the system call.
+        Errno::result(unsafe { libc::syscall(libc::SYS_capset, &raw mut header, &sets) })?;
+        if let Some(rules) = &self.landlock {
+            // SAFETY: the system call has no pointer arguments.
+            Errno::result(unsafe { libc::syscall(libc::SYS_landlock_restrict_self, rules.as_raw_fd(), 0) })?;
+        }
+        for filter in &self.filters {
+            seccompiler::apply_filter(filter).map_err(|_| io::Error::last_os_error())?;
+        }
+        Ok(())
+    }
+}
+
+/// Adds paths that together contain all files, except the files in `/etc` that only root can read.
+fn add_public_files(folder: &Path, paths: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in folder.read_dir()? {
+        let path = entry?.path();
+        let found = path.symlink_metadata()?;
+        if found.is_symlink() || (path.starts_with("/etc") && found.mode() & libc::S_IROTH == 0) {
+            continue;
+        }
+        match found.is_dir() && path.starts_with("/etc") {
+            true => add_public_files(&path, paths)?,
+            false => paths.push(path),
+        }
+    }
+    Ok(())
+}
+
+/// Returns no filters if the kernel or the processor architecture does not support seccomp.
+fn filters() -> Result<Vec<BpfProgram>> {
+    // SAFETY: the system call has no pointer arguments.
+    let (Ok(arch), 0..) = (std::env::consts::ARCH.try_into(), unsafe {
+        libc::prctl(libc::PR_GET_SECCOMP)
+    }) else {
+        return Ok(Vec::new());
+    };
+    let first_argument =
+        |test, value| SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, test, value)?]);
+    let always = |calls: &[libc::c_long]| Vec::from_iter(calls.iter().map(|call| (*call, Vec::new())));
+    let (mut denied, new_user) = (always(DENIED), libc::CLONE_NEWUSER as u64);
+    denied.push((
+        libc::SYS_clone,
+        vec![first_argument(SeccompCmpOp::MaskedEq(new_user), new_user)?],
+    ));
+    // Network namespaces do not restrict vsock, which connects a virtual machine to its hypervisor.
+    denied.push((
+        libc::SYS_socket,
+        vec![first_argument(SeccompCmpOp::Eq, libc::AF_VSOCK as u64)?],
+    ));
+    let mut filters = Vec::new();
+    for (calls, error) in [(denied, libc::EPERM), (always(HIDDEN), libc::ENOSYS)] {
+        let calls = calls
+            .into_iter()
+            .flat_map(|(call, rules)| [(call | X32_BIT, rules.clone()), (call, rules)]);
+        let filter = SeccompFilter::new(
+            calls.collect(),
+            SeccompAction::Allow,
+            SeccompAction::Errno(error as u32),
+            arch,
+        )?;
+        filters.push(filter.try_into()?);
+    }
+    Ok(filters)
+}

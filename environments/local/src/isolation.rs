@@ -1,0 +1,46 @@
+//! Isolates the init process of the sandbox.
+//!
+//! Init opens files in folders that the tested processes can change. Init therefore gets a restricted root file system
+//! too. If root started the run, init also becomes the user `nobody`. Init keeps its capabilities in the user namespace
+//! of the sandbox, because it needs them to inject faults.
+use anyhow::{Context, Result};
+use nix::errno::Errno;
+use nix::sys::prctl;
+use nix::sys::signal::Signal;
+use nix::unistd::{Gid, Uid, chown, setgid, setgroups, setuid};
+use splitbrain_host::isolation::{Mount, NOBODY, ProcessIsolation, enter_root};
+use std::path::Path;
+
+/// Isolates the calling process, which must have only one thread. Returns the isolation of its child processes.
+pub(super) fn isolate_init(isolation: ProcessIsolation, started_by_root: bool) -> Result<ProcessIsolation> {
+    let ProcessIsolation::Namespaces { mut mounts, run_dir } = isolation else {
+        return Ok(isolation);
+    };
+    let hosts = run_dir.join("hosts");
+    if started_by_root {
+        become_nobody(&hosts).context("failed to change to the user nobody")?;
+    }
+    let mut own = mounts.clone();
+    own.push(Mount::writable(hosts));
+    own.extend(Some(Mount::writable("/dev/fuse")).filter(|fuse| fuse.source.exists()));
+    enter_root(&own, &run_dir)?;
+    mounts
+        .iter_mut()
+        .for_each(|mount| mount.source.clone_from(&mount.target));
+    Ok(ProcessIsolation::Namespaces { mounts, run_dir })
+}
+
+fn become_nobody(hosts: &Path) -> Result<()> {
+    let (uid, gid) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+    for folder in hosts.read_dir()? {
+        chown(&folder?.path(), Some(uid), Some(gid))?;
+    }
+    // SAFETY: the system call has no pointer arguments.
+    Errno::result(unsafe { libc::prctl(libc::PR_SET_SECUREBITS, libc::SECBIT_NO_SETUID_FIXUP as libc::c_ulong) })?;
+    setgroups(&[])?;
+    setgid(gid)?;
+    setuid(uid)?;
+    // A change of the user resets both settings.
+    prctl::set_pdeathsig(Signal::SIGKILL)?;
+    Ok(prctl::set_dumpable(true)?)
+}

@@ -1,0 +1,49 @@
+//! Texts that `--help` and the man page show after the list of flags.
+
+pub(super) const RUN_HELP: &str = "Exit codes:
+  0    valid, or valid with hazards: all promises held
+  1    invalid: a promise was violated; or the run has a result that --fail-on lists
+  2    usage error, invalid plan, or the hosts cannot run the plan; no run was stored
+  3    unknown: the history contains too little information for a verdict
+  4    the harness or a host failed
+  130  interrupted; all faults were healed
+
+Examples:
+  splitbrain run                                   5 Raft members, random faults for 30 s
+  splitbrain run --system etcd-election --faults pause --seed 7
+  splitbrain run --env sim --mutant ignore-log --time-limit 60s --seed 9
+                                                   simulate a Raft implementation with a planted bug
+  splitbrain check store/raft/latest               check a stored history again
+  splitbrain check history.edn --model cas-register
+                                                   check a history from another tool";
+
+pub(super) const MATRIX_HELP: &str = "Exit codes (if several codes apply, the first one in this list is used):
+  2    usage error, or a run is impossible on this machine; no run was started
+  130  interrupted; all faults were healed; use --continue to start the remaining runs
+  1    a run violated a promise, or has a result that --fail-on lists
+  4    a run failed or exceeded its time limit
+  3    a run has an unknown verdict, or all runs were skipped
+  0    all completed runs are valid, or valid with hazards
+
+Examples:
+  splitbrain matrix --systems raft --env sim --seeds 10
+  splitbrain matrix --systems etcd,etcd-election --faults partition,kill,pause --faults clock --seeds 3
+  splitbrain matrix --systems raft --env sim --seeds 5 -- --mutant ignore-log --nodes 3
+  splitbrain matrix --continue store/matrix/latest";
+
+pub(super) const CONFORM_HELP: &str = "Exit codes:
+  0    the program conforms to the protocol
+  1    the program does not conform
+  2    usage error, or the program cannot be started
+
+Example:
+  SPLITBRAIN_SERVERS=s1=127.0.0.1 splitbrain conform -- python3 workloads/examples/etcd_lease.py";
+
+pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (details: SECURITY.md):
+  local         No capabilities, no access to the network of this machine. If root starts the run, they
+                run as the user nobody. They can read the system folders, the programs of the plan and
+                each --mount. They can write only to their own folder, to private temporary folders and
+                to mounts with :rw. Memory, processor time and the size of their folder are not limited.
+  docker        No capabilities, a read-only image, no connections to this machine, 2 GB of memory.
+  ssh, vagrant  Not isolated: the processes run as root. Use machines that you can discard.
+A plan file can run any command and can disable the isolation. `conform` does not isolate its program.";
