@@ -3,11 +3,10 @@
 # base image has all packages, the build needs no network. The script `base-image` in this folder builds such a base
 # image.
 #
-# The image has a label instead of a name. The label is `unfinished` until the build succeeds. Later runs of
-# splitbrain find the image by its final label.
+# A run removes the image that it has built. To keep an image, run `docker build --tag NAME environments/docker`, and
+# pass `--image NAME` to splitbrain.
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
-LABEL splitbrain.image=unfinished
 RUN set -eu; \
     missing=""; \
     for need in ip:iproute2 iptables:iptables etcd:etcd-server; do \
@@ -20,5 +19,3 @@ RUN set -eu; \
         apt-get install -y -qq --no-install-recommends $missing; \
         rm -rf /var/lib/apt/lists/*; \
     fi
-ARG MARK
-LABEL splitbrain.image=${MARK}

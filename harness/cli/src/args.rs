@@ -251,7 +251,7 @@ pub struct HealArgs {
     /// Environment of the remote machines to clean: ssh or vagrant [default: ssh if --hosts is given]
     #[arg(long, visible_alias = "environment")]
     pub env: Option<Environment>,
-    /// Also remove the container images that splitbrain has built
+    /// Also remove the container images that earlier versions of splitbrain have cached
     #[arg(long)]
     pub images: bool,
     #[command(flatten)]

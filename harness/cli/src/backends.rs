@@ -97,7 +97,7 @@ pub static BACKENDS: &[Backend] = &[
             (Some(_), Some(_)) => Err("--image and --base-image cannot be combined: remove one of them".to_string()),
             _ => Ok(()),
         },
-        start: |launch| start::start_remote(launch, |config| docker::hosts(config, &launch.plan.docker)),
+        start: |launch| start::start_remote(launch, |config| docker::guarded_hosts(config, &launch.plan.docker)),
         check_requirements: || Ok(vec![docker::check_requirements()]),
         remove_leftovers: start::heal_docker,
     },

@@ -4,33 +4,17 @@ mod common;
 mod machines;
 
 use common::{Bench, Ran, elections, faults, verdict};
-use machines::{base_image, eventually, labelled, sh};
+use machines::{base_image, eventually, labelled};
 use splitbrain_core::event::{Body, Kind};
 use splitbrain_core::fault::FaultKind;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Returns the containers, networks and image tags that still exist after a run.
+/// Returns the containers, networks and images that still exist after a run.
 fn left() -> Vec<String> {
     let mut left = labelled("container", "splitbrain.run");
     left.extend(labelled("network", "splitbrain.run"));
-    let images = sh(
-        "docker",
-        &[
-            "image",
-            "ls",
-            "--filter",
-            "label=splitbrain.image",
-            "--format",
-            "{{.Repository}}:{{.Tag}}",
-        ],
-    );
-    left.extend(
-        images
-            .lines()
-            .filter(|tag| !tag.starts_with("<none>"))
-            .map(str::to_string),
-    );
+    left.extend(labelled("image", "splitbrain.run"));
     left
 }
 
@@ -158,12 +142,11 @@ fn containers_are_removed_after_a_kill_of_control() {
         "it ended before it was killed: {}\n{}",
         ran.out, ran.err
     );
-    eventually("containers", Duration::from_secs(60), || {
-        let left = labelled("container", "splitbrain.run");
+    eventually("containers, networks and images", Duration::from_secs(60), || {
+        let left = left();
         left.is_empty().then_some(()).ok_or(format!("{left:?}"))
     });
-    bench.run("heal").exits(0);
-    assert_eq!(left(), Vec::<String>::new());
+
     bench.run("heal").exits(0);
 }
 
@@ -178,6 +161,13 @@ fn errors_name_a_remedy() {
         ran.err.contains("no-such-image:1") && ran.err.contains("base-image"),
         "{}",
         ran.err
+    );
+    assert!(
+        bench
+            .run("run --env docker --image ../../x")
+            .exits(2)
+            .err
+            .contains("invalid image name")
     );
     let mut command = bench.command("run --env docker --time-limit 5s");
     command.env("DOCKER_HOST", "unix:///nowhere/docker.sock");

@@ -1,4 +1,4 @@
-//! Finds and removes the containers and networks of ended runs.
+//! Finds and removes the containers, networks and images of ended runs.
 //!
 //! The control process is the `splitbrain` process that controls a run. If the control process ends normally, all
 //! containers and networks of the run are removed. If the control process was killed, the docker engine removes the
@@ -8,13 +8,14 @@
 //! control process, so that [`heal`] can check whether this process still runs. A run that was started on another
 //! machine counts as ended if none of its containers is running.
 use super::engine::{Engine, explain, is_conflict, is_not_found};
+use super::image::{is_unnamed, short_id};
 use super::labels::{CONTROL, Control, ControlStatus, RUN, label_filter};
 use anyhow::{Context, Result, bail, ensure};
 use bollard::Docker;
 use bollard::models::ContainerSummaryStateEnum;
 use bollard::query_parameters::{
-    InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder, RemoveContainerOptionsBuilder,
-    WaitContainerOptionsBuilder,
+    InspectContainerOptions, ListContainersOptionsBuilder, ListImagesOptionsBuilder, ListNetworksOptionsBuilder,
+    RemoveContainerOptionsBuilder, RemoveImageOptionsBuilder, WaitContainerOptionsBuilder,
 };
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -26,7 +27,7 @@ pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum time to wait for a removal that is already in progress.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A container or network with the labels of splitbrain.
+/// A container, network or image with the labels of splitbrain.
 #[derive(Clone, Debug)]
 struct Resource {
     kind: ResourceKind,
@@ -42,6 +43,7 @@ struct Resource {
 enum ResourceKind {
     Container,
     Network,
+    Image,
 }
 
 impl fmt::Display for Resource {
@@ -49,6 +51,7 @@ impl fmt::Display for Resource {
         let kind = match self.kind {
             ResourceKind::Container => "container",
             ResourceKind::Network => "network",
+            ResourceKind::Image => "image",
         };
         write!(f, "{kind} {}", self.name)
     }
@@ -137,6 +140,7 @@ async fn remove_all(docker: &Docker, mut resources: Vec<Resource>) -> Result<Vec
         match resource.kind {
             ResourceKind::Container => remove_container(docker, &resource.id).await,
             ResourceKind::Network => remove_network(docker, &resource.id).await,
+            ResourceKind::Image => remove_image(docker, &resource.id).await,
         }
         .with_context(|| format!("failed to remove the {resource}"))?;
         removed.push(resource.to_string());
@@ -172,6 +176,40 @@ async fn remove_network(docker: &Docker, id: &str) -> Result<()> {
     }
 }
 
+async fn remove_image(docker: &Docker, id: &str) -> Result<()> {
+    // Without `noprune`, the engine would also remove a base image that has no name.
+    let options = RemoveImageOptionsBuilder::default().noprune(true).build();
+    match docker.remove_image(id, Some(options), None).await {
+        Err(error) if !is_not_found(&error) => Err(explain(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Lists the images with this label, each before its parent. Images that a named image needs are not listed.
+async fn list_images(docker: &Docker, label: &str) -> Result<Vec<Resource>> {
+    let options = ListImagesOptionsBuilder::default()
+        .all(true)
+        .filters(&label_filter(label))
+        .build();
+    let images = docker.list_images(Some(options)).await.map_err(explain);
+    let (mut images, mut found) = (images.context("failed to list the docker engine's images")?, Vec::new());
+    while let Some(at) = images
+        .iter()
+        .position(|image| is_unnamed(image) && images.iter().all(|other| other.parent_id != image.id))
+    {
+        let image = images.swap_remove(at);
+        let name = short_id(&image.id).to_string();
+        found.extend(resource(
+            ResourceKind::Image,
+            Some(image.id),
+            Some(name),
+            Some(image.labels),
+            false,
+        ));
+    }
+    Ok(found)
+}
+
 async fn list_resources(docker: &Docker, label: &str) -> Result<Vec<Resource>> {
     let filters = label_filter(label);
     let options = ListContainersOptionsBuilder::default()
@@ -183,6 +221,7 @@ async fn list_resources(docker: &Docker, label: &str) -> Result<Vec<Resource>> {
     let options = ListNetworksOptionsBuilder::default().filters(&filters).build();
     let networks = docker.list_networks(Some(options)).await.map_err(explain);
     let networks = networks.context("failed to list the docker engine's networks")?;
+    let images = list_images(docker, label).await?;
     let containers = containers.into_iter().filter_map(|it| {
         let names = it.names.unwrap_or_default();
         let name = names.first().map(|name| name.trim_start_matches('/').to_string());
@@ -192,7 +231,7 @@ async fn list_resources(docker: &Docker, label: &str) -> Result<Vec<Resource>> {
     let networks = networks
         .into_iter()
         .filter_map(|it| resource(ResourceKind::Network, it.id, it.name, it.labels, false));
-    Ok(containers.chain(networks).collect())
+    Ok(containers.chain(networks).chain(images).collect())
 }
 
 /// Converts a container or network from the engine's list to a [`Resource`]. Returns `None` if the label [`RUN`] is

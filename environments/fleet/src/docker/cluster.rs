@@ -1,8 +1,9 @@
 //! Manages what all containers of a run share: the docker engine, the image and the network.
 use super::archive::Archive;
-use super::cleanup;
 use super::engine::{Engine, explain};
+use super::guard::Guard;
 use super::labels::{Control, run_labels};
+use super::{cleanup, image};
 use crate::program::PerProgram;
 use anyhow::{Context, Result};
 use bollard::models::NetworkCreateRequest;
@@ -33,15 +34,16 @@ pub(super) struct Cluster {
     pub archive: PerProgram<Archive>,
     /// Hosts that the run still uses.
     unreleased: Mutex<BTreeSet<Name>>,
+    _guard: Option<Guard>,
 }
 
 impl Cluster {
-    /// Creates the network of a run.
+    /// Creates the image and the network of a run.
     pub fn create(
         engine: Arc<Engine>,
         config: &HostBackendConfig,
         settings: &environment::Docker,
-        image: String,
+        guard: Option<Guard>,
     ) -> Result<Cluster> {
         let labels = run_labels(&config.run_id, &Control::for_current_process()?);
         let name = format!("splitbrain-{}", config.run_id);
@@ -52,18 +54,22 @@ impl Cluster {
             .map(|text| Mount::parse(text))
             .collect::<Result<_>>()?;
         let network = create_network(&engine, &name, &labels)?;
-        Ok(Cluster {
+        let mut cluster = Cluster {
+            _guard: guard,
             engine,
             run_id: config.run_id.clone(),
             name,
-            image,
+            image: String::new(),
             network,
             labels,
             mounts,
             isolation: config.settings.isolation,
             archive: PerProgram::default(),
             unreleased: Mutex::new(config.hosts.iter().map(|host| host.name).collect()),
-        })
+        };
+        // If the build fails, dropping `cluster` removes the network and the incomplete image.
+        cluster.image = image::find_or_build(&cluster.engine, settings, &cluster.labels)?;
+        Ok(cluster)
     }
 
     /// Records that the run no longer uses `host`. If `host` was the last host, removes the network and verifies that

@@ -1,14 +1,12 @@
 //! Selects or builds the image of the containers.
 //!
 //! If the plan names an image, this image is used without changes. Otherwise, this module builds an image from
-//! `environments/docker/Dockerfile`, once per base image. A built image has no name. Later runs find the image by its
-//! label, which is a hash of the Dockerfile and the base image's id. `splitbrain heal --images` removes built images.
+//! `environments/docker/Dockerfile`. A built image has the labels of its run, and is removed with the containers.
 //!
 //! Caveats: a pulled base image is not removed. The build uses the network of the engine's machine, because an
 //! isolated network may not reach a package mirror.
 use super::engine::{Engine, explain, is_not_found};
-use super::labels::{IMAGE, label_filter};
-use crate::program::hex;
+use super::labels::{IMAGE, RUN, label_filter};
 use anyhow::{Context, Result, anyhow, bail};
 use bollard::Docker;
 use bollard::body_full;
@@ -18,7 +16,6 @@ use bollard::query_parameters::{
     ListImagesOptionsBuilder, RemoveImageOptions,
 };
 use futures::StreamExt;
-use sha2::{Digest, Sha256};
 use splitbrain_core::environment;
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -32,7 +29,11 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 const OUTPUT_LINES: usize = 12;
 
 /// Returns the id of the image for the containers. Pulls or builds the image if necessary.
-pub(super) fn find_or_build(engine: &Engine, settings: &environment::Docker) -> Result<String> {
+pub(super) fn find_or_build(
+    engine: &Engine,
+    settings: &environment::Docker,
+    labels: &HashMap<String, String>,
+) -> Result<String> {
     match (&settings.image, &settings.base_image) {
         (Some(_), Some(_)) => {
             bail!("the settings contain both an image and a base image for the containers: remove one of them")
@@ -44,39 +45,28 @@ pub(super) fn find_or_build(engine: &Engine, settings: &environment::Docker) -> 
         ),
         (None, base) => {
             let base = base.as_deref().unwrap_or(DEFAULT_BASE);
-            let id = find_or_pull(
+            find_or_pull(
                 engine,
                 base,
                 "without a registry, build a base image with `environments/docker/base-image NAME` and pass \
                  `--base-image NAME`",
             )?;
-            let hash = build_hash(&id);
-            match find_built(engine, &hash)? {
-                Some(image) => Ok(image),
-                None => build(engine, base, &hash),
-            }
+            build(engine, base, labels)
         }
     }
 }
 
-/// Whether [`find_or_build`] can return without pulling or building an image.
-pub(super) fn is_ready(engine: &Engine, settings: &environment::Docker) -> Result<bool> {
-    match &settings.image {
-        Some(image) => Ok(find(engine, image)?.is_some()),
-        None => match find(engine, settings.base_image.as_deref().unwrap_or(DEFAULT_BASE))? {
-            Some(base) => Ok(find_built(engine, &build_hash(&base))?.is_some()),
-            None => Ok(false),
-        },
-    }
-}
-
-/// Returns the value of the label [`IMAGE`]: a hash of the Dockerfile and the base image's id.
-fn build_hash(base_id: &str) -> String {
-    let hash = Sha256::new().chain_update(DOCKERFILE).chain_update(base_id).finalize();
-    hex(&hash[..16])
+/// The name of an image becomes a part of a URL, so other characters could select another function of the engine.
+fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-:@".contains(c);
+    name.split('/')
+        .all(|part| part.starts_with(|c: char| c.is_ascii_alphanumeric()) && part.chars().all(is_allowed))
 }
 
 fn find_or_pull(engine: &Engine, name: &str, remedy: &str) -> Result<String> {
+    if !is_valid_name(name) {
+        bail!("invalid image name '{name}': expected [REGISTRY/]NAME[:TAG]");
+    }
     if let Some(id) = find(engine, name)? {
         return Ok(id);
     }
@@ -135,9 +125,9 @@ fn own_architecture() -> &'static str {
     }
 }
 
-/// Returns the newest built image with this hash.
-fn find_built(engine: &Engine, hash: &str) -> Result<Option<String>> {
-    let (docker, options) = (engine.docker(), list_options(&format!("{IMAGE}={hash}")));
+/// Returns the image that this run has built.
+fn find_built(engine: &Engine, run: &str) -> Result<Option<String>> {
+    let (docker, options) = (engine.docker(), list_options(&format!("{RUN}={run}")));
     engine.run(FIND_TIMEOUT, async move {
         let images = docker.list_images(Some(options)).await.map_err(explain);
         let images = images.context("failed to list the docker engine's images")?;
@@ -154,9 +144,9 @@ fn list_options(label: &str) -> ListImagesOptions {
         .build()
 }
 
-fn build(engine: &Engine, base: &str, hash: &str) -> Result<String> {
-    splitbrain_host::stderr_note!("building the container image from {base}; later runs reuse it");
-    let (docker, options, context) = (engine.docker(), build_options(base, hash), build_context()?);
+fn build(engine: &Engine, base: &str, labels: &HashMap<String, String>) -> Result<String> {
+    splitbrain_host::stderr_note!("building the container image from {base}; --image NAME uses an existing image");
+    let (docker, options, context) = (engine.docker(), build_options(base), build_context(labels)?);
     let failure = engine.run(BUILD_TIMEOUT, async move {
         let mut output = VecDeque::new();
         let mut steps = docker.build_image(options, None, Some(body_full(context.into())));
@@ -176,12 +166,12 @@ fn build(engine: &Engine, base: &str, hash: &str) -> Result<String> {
             output = output.join("\n  ")
         );
     }
-    find_built(engine, hash)?
+    find_built(engine, &labels[RUN])?
         .ok_or_else(|| anyhow!("the docker engine built an image from {base}, but does not list it"))
 }
 
-fn build_options(base: &str, hash: &str) -> BuildImageOptions {
-    let arguments = HashMap::from([("BASE", base), ("MARK", hash)]);
+fn build_options(base: &str) -> BuildImageOptions {
+    let arguments = HashMap::from([("BASE", base)]);
     BuildImageOptionsBuilder::default()
         .buildargs(&arguments)
         .networkmode("host")
@@ -191,12 +181,15 @@ fn build_options(base: &str, hash: &str) -> BuildImageOptions {
 }
 
 /// Creates the build context: a tar archive with the Dockerfile.
-fn build_context() -> Result<Vec<u8>> {
+fn build_context(labels: &HashMap<String, String>) -> Result<Vec<u8>> {
+    // The labels are the first step, so that the image of an interrupted build also has them.
+    let labels: String = labels.iter().map(|(key, value)| format!(" {key}={value}")).collect();
+    let dockerfile = DOCKERFILE.replacen("\nRUN ", &format!("\nLABEL {IMAGE}=1{labels}\nRUN "), 1);
     let mut tar = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
-    header.set_size(DOCKERFILE.len() as u64);
+    header.set_size(dockerfile.len() as u64);
     header.set_mode(0o644);
-    tar.append_data(&mut header, "Dockerfile", DOCKERFILE.as_bytes())?;
+    tar.append_data(&mut header, "Dockerfile", dockerfile.as_bytes())?;
     Ok(tar.into_inner()?)
 }
 
@@ -209,7 +202,7 @@ fn keep_last_lines(kept: &mut VecDeque<String>, output: &str) {
     }
 }
 
-/// Removes images that splitbrain has built, and returns a description of each removed image. An image is not removed
+/// Removes the images that earlier versions have cached, and returns their descriptions. An image is not removed
 /// if it has a name, or if a container or another image uses it.
 pub(super) fn remove_unused(engine: &Engine) -> Result<Vec<String>> {
     let docker = engine.docker();
@@ -233,15 +226,23 @@ pub(super) fn remove_unused(engine: &Engine) -> Result<Vec<String>> {
 async fn unnamed_images(docker: &Docker) -> Result<Vec<String>> {
     let images = docker.list_images(Some(list_options(IMAGE))).await.map_err(explain);
     let images = images.context("failed to list the docker engine's images")?;
-    // Older engines return the tag `<none>:<none>` instead of an empty list.
-    let unnamed = |image: &ImageSummary| image.repo_tags.iter().all(|tag| tag == "<none>:<none>");
-    Ok(images.into_iter().filter(unnamed).map(|image| image.id).collect())
+    Ok(images
+        .into_iter()
+        .filter(|image| is_unnamed(image) && !image.labels.contains_key(RUN))
+        .map(|image| image.id)
+        .collect())
 }
 
 /// Returns the first twelve digits of an image id, as docker prints them.
-fn short_id(id: &str) -> &str {
+pub(super) fn short_id(id: &str) -> &str {
     let digits = id.strip_prefix("sha256:").unwrap_or(id);
     digits.get(..12).unwrap_or(digits)
+}
+
+/// An image with a name belongs to the user.
+pub(super) fn is_unnamed(image: &ImageSummary) -> bool {
+    // Older engines return the tag `<none>:<none>` instead of an empty list.
+    image.repo_tags.iter().all(|tag| tag == "<none>:<none>")
 }
 
 #[cfg(test)]
@@ -265,12 +266,16 @@ mod tests {
     }
 
     #[test]
-    fn build_hash_depends_on_the_base_image() {
-        assert_eq!(build_hash("sha256:1"), build_hash("sha256:1"));
-        assert_ne!(build_hash("sha256:1"), build_hash("sha256:2"));
+    fn names_cannot_change_the_url() {
         assert!(
-            DOCKERFILE.trim_end().ends_with("LABEL splitbrain.image=${MARK}"),
-            "the label must be in the last line, so that only a complete build has it"
+            ["debian", "host:5000/a/b_c:1.2", "sha256:00"]
+                .into_iter()
+                .all(is_valid_name)
+        );
+        assert!(
+            !["../../x", "a/../b", "a?b", "a%2f", "/a", ""]
+                .into_iter()
+                .any(is_valid_name)
         );
     }
 }

@@ -12,7 +12,7 @@ use std::process;
 pub(super) const RUN: &str = "splitbrain.run";
 /// Docker label that identifies the run's control process.
 pub(super) const CONTROL: &str = "splitbrain.control";
-/// Label of images. The value of this label is a hash of the Dockerfile and the base image's id.
+/// Label of the images that splitbrain has built.
 pub(super) const IMAGE: &str = "splitbrain.image";
 
 /// Identity of the `splitbrain` process that controls a run.

@@ -11,9 +11,7 @@
 //!
 //! **Cleanup.** When the control process ends, its connection to the engine closes, and the agent's standard input
 //! ends. The agent exits when its input ends, and the container exits with the agent. The engine removes the container
-//! with all its processes, files and network rules. The docker network of the run remains, and the next run or
-//! `splitbrain heal` removes it ([`remove_leftovers`]). Built images remain until [`remove_leftovers`] is called with
-//! `images`.
+//! with all its processes, files and network rules. A [`guard`] process removes the network and the image.
 //!
 //! **Ownership.** All containers, networks and images of splitbrain have labels ([`labels`]). Containers, networks
 //! and images without these labels are never removed.
@@ -26,15 +24,19 @@ mod cleanup;
 mod cluster;
 mod container;
 mod engine;
+mod guard;
 mod image;
 mod labels;
 mod pump;
+
+pub use guard::{GUARD_SUBCOMMAND, run_guard};
 
 use anyhow::{Context, Result};
 use cleanup::Scope;
 use cluster::Cluster;
 use container::Container;
 use engine::Engine;
+use guard::Guard;
 use splitbrain_core::environment;
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::doctor::Check;
@@ -44,15 +46,30 @@ use std::sync::Arc;
 /// Creates the image and the network of a run, and returns one [`Remote`] per host. A host has no container and no IP
 /// address until its agent starts.
 ///
-/// The first call can take minutes, because it builds an image. Error messages contain the address of the engine and
+/// This call can take minutes if it builds an image. Error messages contain the address of the engine and
 /// explain how to fix the problem.
 pub fn hosts(config: &HostBackendConfig, settings: &environment::Docker) -> Result<Vec<Arc<dyn Remote>>> {
+    create_hosts(config, settings, None)
+}
+
+/// Like [`hosts`], but also starts a process that cleans up if this process is killed. `config.program` must implement
+/// [`GUARD_SUBCOMMAND`].
+pub fn guarded_hosts(config: &HostBackendConfig, settings: &environment::Docker) -> Result<Vec<Arc<dyn Remote>>> {
+    let guard = Guard::start(&config.program, &config.run_id).context("failed to start the cleanup process")?;
+    create_hosts(config, settings, Some(guard))
+}
+
+fn create_hosts(
+    config: &HostBackendConfig,
+    settings: &environment::Docker,
+    guard: Option<Guard>,
+) -> Result<Vec<Arc<dyn Remote>>> {
     let context = "failed to prepare the containers";
     let engine = Engine::connect().context(context)?;
     // An error is ignored, because old networks do not affect this run.
     let _ = cleanup::heal(&engine, Scope::EndedRuns);
-    let image = image::find_or_build(&engine, settings).context(context)?;
-    let cluster = Arc::new(Cluster::create(engine, config, settings, image).context(context)?);
+
+    let cluster = Arc::new(Cluster::create(engine, config, settings, guard).context(context)?);
     let remote =
         |host: &splitbrain_core::HostSpec| -> Arc<dyn Remote> { Arc::new(Container::new(cluster.clone(), host.name)) };
     Ok(config.hosts.iter().map(remote).collect())
@@ -74,14 +91,7 @@ pub fn remove_leftovers(images: bool) -> Result<Vec<String>> {
 /// Checks whether a docker engine can be used.
 pub fn check_requirements() -> Check {
     const NAME: &str = "docker engine";
-    let status = Engine::connect().and_then(|engine| {
-        let image = match image::is_ready(&engine, &environment::Docker::default())? {
-            true => "the container image exists",
-            false => "the first run builds the container image",
-        };
-        Ok(format!("{}; {image}", engine.describe()))
-    });
-    match status {
+    match Engine::connect().map(|engine| engine.describe()) {
         Ok(detail) => Check::passed(NAME, &detail),
         Err(error) => {
             let text = format!("{error:#}");

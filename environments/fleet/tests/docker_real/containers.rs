@@ -1,6 +1,6 @@
 //! Tests containers as hosts: streams, capabilities, network, image and removal.
 use crate::common::ECHO;
-use crate::rig::{BASE, Run, docker, wait_until};
+use crate::rig::{Run, docker, wait_until};
 use splitbrain_fleet::docker;
 use std::fs;
 use std::io::{Read, Write};
@@ -178,35 +178,25 @@ pub fn agents_start_concurrently() {
     );
 }
 
-pub fn an_image_is_built_once() {
-    // When the base image changes, splitbrain must build a new container image.
-    let base = format!("splitbrain-test-base-{}", std::process::id());
-    let id = docker(&["create", "--label", "splitbrain-test", BASE, "true"]);
-    docker(&["commit", "--change", &format!("LABEL test={base}"), &id, &base]);
-    docker(&["rm", &id]);
-    let images = || docker(&["images", "-q", "--no-trunc", "--filter", "label=splitbrain.image"]);
-    let before = images();
-    let mut run = Run::new();
-    run.settings.base_image = Some(base.clone());
-    run.create(1);
-    let after = images();
-    let new: Vec<&str> = after.lines().filter(|id| !before.contains(id)).collect();
-    assert_eq!(new.len(), 1, "{new:?}");
-    assert_eq!(docker(&["inspect", "--format", "{{.RepoTags}}", new[0]]), "[]");
-    run.create(1);
-    assert_eq!(images(), after, "the second run uses the same image");
-    // An image with a name belongs to the user, so splitbrain must not remove the image.
-    let name = format!("{base}-kept");
-    docker(&["tag", new[0], &name]);
-    let removed = docker::remove_leftovers(true).unwrap();
-    let digits = &new[0]["sha256:".len()..][..12];
-    assert!(!removed.iter().any(|image| image.contains(digits)), "{removed:?}");
-    // Docker removes an image when its last name is removed. The next run then builds the image again.
-    docker(&["rmi", "--no-prune", &name]);
+pub fn only_a_named_image_remains() {
+    let run = Run::new();
+    let images = || {
+        docker(&[
+            "images",
+            "-aq",
+            "--filter",
+            &format!("label=splitbrain.run={}", run.name),
+        ])
+    };
     let hosts = run.create(1);
-    let removed = docker::remove_leftovers(true).unwrap();
-    assert!(!removed.is_empty());
-    assert!(!images().lines().any(|id| !before.contains(id)));
+    assert_ne!(images(), "");
     drop(hosts);
-    docker(&["rmi", &base]);
+    assert_eq!(images(), "");
+    // An image with a name belongs to the user, so splitbrain must not remove the image.
+    let hosts = run.create(1);
+    docker(&["tag", images().lines().next().unwrap(), &run.name]);
+    hosts[0].clean_up().unwrap();
+    docker::remove_leftovers(true).unwrap();
+    docker(&["rmi", &run.name]);
+    assert_eq!(images(), "");
 }

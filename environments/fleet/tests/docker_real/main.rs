@@ -16,7 +16,7 @@ use std::process::ExitCode;
 tests! {
     containers: streams_are_complete, an_unread_stream_blocks_no_other, a_container_ends_with_its_input,
         containers_have_the_needed_rights_only, hosts_reach_only_each_other, mounts_are_read_only,
-        release_removes_everything, drop_removes_everything, agents_start_concurrently, an_image_is_built_once;
+        release_removes_everything, drop_removes_everything, agents_start_concurrently, only_a_named_image_remains;
     errors: an_unusable_engine, a_missing_base_image, an_invalid_mount, a_container_name_in_use,
         an_image_without_a_loader, a_program_that_exits_immediately;
     control_death: heal_removes_the_network_of_a_killed_control, control_can_be_killed_at_any_time,
