@@ -20,7 +20,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{dup2_stdin, dup2_stdout, geteuid, getppid, setsid};
 use splitbrain_host::network::monotonic_raw_now;
 use splitbrain_host::processes::tree::Stat;
-use splitbrain_host::proto::{Frame, FromHost, Greeting, Hello, ToHost, VERSION, receive};
+use splitbrain_host::proto::{Frame, FromHost, Greeting, HANDSHAKE_TIMEOUT, Hello, ToHost, VERSION, receive};
 use splitbrain_host::remote::AGENT_SUBCOMMAND;
 use splitbrain_host::stderr_note;
 use splitbrain_host::threads::spawn_named;
@@ -55,6 +55,7 @@ pub(super) fn run(lock: Result<(State, Lock), String>, watchdog: OwnedFd) -> i32
     let admitted = lock.and_then(|(state, lock)| {
         admit(&hello, &state, &lock, &watchdog)?;
         let (worker, greeting) = Worker::start(&hello, state, out.clone())?;
+        arm(&watchdog, hello.heartbeat_timeout)?;
         Ok((worker, greeting, lock))
     });
     let (worker, greeting, _lock) = match admitted {
@@ -137,7 +138,13 @@ fn admit(hello: &Hello, state: &State, lock: &Lock, watchdog: &OwnedFd) -> Resul
         std::env::set_var(RUN, &hello.run_id);
         std::env::set_var(STATE, state.dir());
     }
-    let armed = Message::HostReserved(hello.heartbeat_timeout.0).send_to(watchdog);
+    // The runner sends no heartbeats before the end of the handshake.
+    arm(watchdog, HANDSHAKE_TIMEOUT.into())
+}
+
+/// Makes the watchdog heal the host if no message arrives for the time `timeout`.
+fn arm(watchdog: &OwnedFd, timeout: splitbrain_core::Nanos) -> Result<(), String> {
+    let armed = Message::HostReserved(timeout.0).send_to(watchdog);
     armed.map_err(|e| format!("failed to send a message to the watchdog: {e}"))
 }
 

@@ -26,6 +26,9 @@ use std::path::PathBuf;
 
 /// Protocol version. The agent and the runner must have the same version.
 pub const VERSION: u32 = 1;
+/// Maximum time between [`ToHost::Hello`] and its answer. In this time, the agent tests which faults the kernel
+/// supports, which is slow on an emulated machine.
+pub const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(90);
 /// Number of bytes that the sender of a stream may send before the receiver allows more bytes.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// Maximum size of a frame's body, in bytes.

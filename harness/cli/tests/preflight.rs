@@ -148,3 +148,17 @@ fn noexec_homes_and_sshd_settings_are_named() {
     configure("MaxSessions 0");
     check(flags, RAFT, &["set MaxSessions"]);
 }
+
+#[test]
+fn a_handshake_may_take_longer_than_the_dead_man_time() {
+    let hosts = SshHosts::start(2);
+    let slow_tc = r#"#!/bin/sh
+case "$*" in *show*) ;; *) mkdir /tmp/slept 2>/dev/null && sleep 7 ;; esac
+exec /usr/sbin/tc "$@""#;
+    hosts.exec(
+        &hosts.names[0],
+        &format!("echo '{slow_tc}' >/usr/local/bin/tc; chmod +x /usr/local/bin/tc"),
+    );
+    check_accepted(&(hosts.flags(2) + " --dead-man 5s"), RAFT);
+    hosts.exec(&hosts.names[0], "test -d /tmp/slept");
+}

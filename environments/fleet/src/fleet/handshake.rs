@@ -11,17 +11,13 @@ use anyhow::{Context, Result, anyhow, ensure};
 use splitbrain_core::Name;
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::logs::Logs;
-use splitbrain_host::proto::{self, Frame, FromHost, Greeting, Hello, ToHost};
+use splitbrain_host::proto::{self, Frame, FromHost, Greeting, HANDSHAKE_TIMEOUT, Hello, ToHost};
 use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
 use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Maximum time of a handshake. During the handshake, the agent also tests which faults the host's kernel supports.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A host that has completed its handshake.
 pub(super) struct ConnectedHost {
@@ -193,6 +189,7 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::thread;
+    use std::time::Duration;
 
     /// Maximum wait for an expected event.
     const LONG: Duration = Duration::from_secs(30);
