@@ -37,6 +37,11 @@ use std::time::{Duration, Instant};
 
 pub(crate) use streams::Lines;
 
+/// Number of events that the hosts may report in addition to [`EVENTS_PER_REQUEST`]. The limit bounds the history.
+const SPARE_EVENTS: u64 = 1_000_000;
+/// Number of events that one request may cause on each host, for example `stored` and `applied`.
+const EVENTS_PER_REQUEST: u64 = 4;
+
 /// A world of real hosts and processes. Dropping this value ends all processes and waits for their end.
 pub struct LiveWorld {
     clock: Clock,
@@ -46,6 +51,8 @@ pub struct LiveWorld {
     inputs: Inputs,
     /// Unanswered requests. Maps the id of each request to the host that received it.
     asked: BTreeMap<u64, Name>,
+    /// Number of further events that the hosts may report.
+    event_budget: u64,
     /// Latest reported incarnation of each host.
     incarnations: BTreeMap<Name, u32>,
     orders: Option<Sender<(u64, Action)>>,
@@ -79,6 +86,7 @@ impl LiveWorld {
             mailbox,
             inputs,
             asked: BTreeMap::new(),
+            event_budget: SPARE_EVENTS,
             incarnations: BTreeMap::new(),
             orders: None,
             worker: None,
@@ -124,8 +132,15 @@ impl LiveWorld {
     }
 
     /// Replaces an unexpected answer with [`WorldEvent::InvalidLine`]. An answer is unexpected if the host did not
-    /// receive the request or has already answered it.
-    fn checked_answer(&mut self, of: Option<(Name, u32)>, what: WorldEvent) -> WorldEvent {
+    /// receive the request or has already answered it. Also replaces an event that exceeds the limit of events.
+    fn checked_event(&mut self, of: Option<(Name, u32)>, what: WorldEvent) -> WorldEvent {
+        if let WorldEvent::EventReported { host, .. } = what {
+            if self.event_budget == 0 {
+                let what = format!("the candidates reported more than {SPARE_EVENTS} events without a request");
+                return WorldEvent::InvalidLine { host, what };
+            }
+            self.event_budget -= 1;
+        }
         let (WorldEvent::Completed { id, .. }, Some((host, _))) = (&what, of) else {
             return what;
         };
@@ -158,6 +173,7 @@ impl World for LiveWorld {
             let mut line = serde_json::to_vec(&Request { id, op }).expect("the value can be serialized");
             line.push(b'\n');
             self.asked.insert(id, host);
+            self.event_budget += EVENTS_PER_REQUEST * self.incarnations.len() as u64;
             writer.queue_line(line);
         }
     }
@@ -177,7 +193,7 @@ impl World for LiveWorld {
             if !self.is_stale(&item) {
                 return Some((
                     self.stamp(item.received_at),
-                    self.checked_answer(item.sender, item.event),
+                    self.checked_event(item.sender, item.event),
                 ));
             }
         }

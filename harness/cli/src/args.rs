@@ -372,6 +372,9 @@ pub enum FormatChoice {
 
 #[derive(Debug, ClapArgs)]
 pub struct ReportArgs {
+    /// Maximum memory for the events of the history, in MiB
+    #[arg(long, value_name = "MB", default_value_t = 1024)]
+    pub memory: u32,
     /// Run folder or history file
     pub path: PathBuf,
     /// Output file [default: report.html in the run's folder]

@@ -139,7 +139,7 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
 
 fn read_and_judge(args: &CheckArgs, path: &Path) -> Result<(History, Vec<Verdict>), Failure> {
     if args.follow {
-        return follow_run(path);
+        return follow_run(path, u64::from(args.memory) << 20);
     }
     let history = run_store::read_history_within(path, u64::from(args.memory) << 20);
     if history.is_err() && (path.is_file() || path.is_dir()) {
@@ -152,7 +152,7 @@ fn read_and_judge(args: &CheckArgs, path: &Path) -> Result<(History, Vec<Verdict
 
 /// Runs `splitbrain report`.
 pub fn write_report(args: &ReportArgs) -> Result<ExitCode, Failure> {
-    let history = load_history(&args.path)?;
+    let history = run_store::read_history_within(&args.path, u64::from(args.memory) << 20)?;
     let verdicts = judge(&history);
     let target = match &args.output {
         Some(file) => file.clone(),
