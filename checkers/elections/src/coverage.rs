@@ -12,6 +12,7 @@
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::count;
+use crate::rate::RateMeter;
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
@@ -32,6 +33,7 @@ struct Coverage {
     /// Faults without a recorded outcome.
     pending: BTreeMap<u32, String>,
     effects: FaultEffects,
+    rate: RateMeter,
     /// Total time for which the control process was stopped.
     stalled: Nanos,
     /// Faults that were planned for a leader, but hit another host.
@@ -80,10 +82,13 @@ impl Coverage {
             why.push("no planned fault took effect".to_string());
         } else if !absent.is_empty() {
             let kinds: Vec<&str> = absent.into_iter().map(FaultKind::name).collect();
-            why.push(format!(
-                "no {} fault took effect: increase --time-limit or decrease --every",
-                kinds.join(" or ")
-            ));
+            let is_complete = state.abort_reason.is_none() && state.phases.contains_key(&RunPhase::End);
+            let remedy = if is_complete {
+                ": increase --time-limit or decrease --every"
+            } else {
+                ""
+            };
+            why.push(format!("no {} fault took effect{remedy}", kinds.join(" or ")));
         } else if planned
             && self
                 .effects
@@ -123,7 +128,8 @@ fn missing_election(state: &State) -> Option<String> {
 }
 
 impl Checker for Coverage {
-    fn process_event(&mut self, event: &Event, _: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        self.rate.apply_event(event, &state.header.plan);
         self.may_end.apply_event(event);
         self.effects.apply_event(event);
         let error = || event.error.as_deref().unwrap_or("no reason given");
@@ -186,6 +192,12 @@ impl Checker for Coverage {
             verdict
                 .measurements
                 .push(figure("control stopped", self.stalled.as_secs_f64(), "s"));
+        }
+        if let Some(rate) = self.rate.unreached_rate(&state.header.plan) {
+            verdict.summary += &format!(
+                "; the rate was only {rate:.0} of {} operations/s, because each client waits for its answer",
+                state.header.plan.rate
+            );
         }
         let mut add = |name: &str, n: usize| verdict.measurements.push(figure(name, n as f64, ""));
         add("elections", state.beliefs.reigns().len());

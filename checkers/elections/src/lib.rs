@@ -36,6 +36,7 @@ mod lock_out;
 pub mod native_format;
 mod observers;
 mod progress;
+mod rate;
 mod real_time;
 mod recovery;
 mod replicas;

@@ -90,3 +90,14 @@ fn one_process_may_lead_twice_with_one_token() {
     let out = bench.run("check history.jsonl").exits(1).out;
     assert!(out.contains("c1 and c2 both had token 1"), "{out}");
 }
+
+#[test]
+fn an_unreached_rate_is_reported() {
+    for (rate, is_reached) in [(20, true), (5000, false)] {
+        let out = Bench::new()
+            .run(&format!("run --env sim --rate {rate} --seed 1 --json"))
+            .exits(0)
+            .out;
+        assert_eq!(out.contains(&format!("of {rate} operations/s")), !is_reached);
+    }
+}

@@ -1,0 +1,55 @@
+//! Measures whether the clients reach the rate of the plan.
+//!
+//! A client invokes one operation at a time, so the latency of the system limits the rate. This module measures the
+//! time between two invocations of the same client. It ignores intervals with an error, an election or a new fault.
+use splitbrain_core::plan::Workload;
+use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Process};
+use std::collections::BTreeMap;
+
+/// Intervals are random, so their mean is reliable only after many intervals.
+const MIN_INTERVALS: u32 = 100;
+/// A rate counts as reached if the clients achieve this fraction of it.
+const REACHED: f64 = 0.8;
+
+#[derive(Default)]
+pub(crate) struct RateMeter {
+    last_invocation: BTreeMap<u32, Nanos>,
+    intervals: u32,
+    total: Nanos,
+}
+
+impl RateMeter {
+    pub fn apply_event(&mut self, event: &Event, plan: &Plan) {
+        let follows_rate = match event.body {
+            Body::Write { .. } | Body::Read { .. } | Body::Next { .. } | Body::Run { .. } => true,
+            Body::Get { .. } | Body::Set { .. } | Body::Cas { .. } => plan.workload == Workload::Register,
+            Body::Elected { .. }
+            | Body::Deposed { .. }
+            | Body::Acquire { .. }
+            | Body::Fault(_)
+            | Body::Heal(_)
+            | Body::Ready { .. }
+            | Body::Stalled { .. } => return self.last_invocation.clear(),
+            _ => false,
+        };
+        let (Process::Client(client), true) = (event.process, follows_rate) else {
+            return;
+        };
+        match event.kind {
+            Kind::Invoke => {
+                if let Some(last) = self.last_invocation.insert(client, event.time) {
+                    self.intervals += 1;
+                    self.total += event.time - last;
+                }
+            }
+            Kind::Ok => {}
+            Kind::Fail | Kind::Info => drop(self.last_invocation.remove(&client)),
+        }
+    }
+
+    /// Returns the measured number of operations per second and client, if it is clearly below the rate of the plan.
+    pub fn unreached_rate(&self, plan: &Plan) -> Option<f64> {
+        let rate = f64::from(self.intervals) / self.total.as_secs_f64();
+        (self.intervals >= MIN_INTERVALS && rate < REACHED * plan.rate).then_some(rate)
+    }
+}
