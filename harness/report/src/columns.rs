@@ -14,24 +14,35 @@ use flate2::write::ZlibEncoder;
 use splitbrain_core::Nanos;
 use std::io::Write;
 
+/// Maximum numbers of rows. A browser decodes these rows in about half a second.
+const MAX_OPERATIONS: usize = 1_200_000;
+const MAX_WRITES: usize = 400_000;
+
 /// Compressed tables for an HTML page, encoded in base64.
 pub struct CompressedTables {
     /// Length of one time unit in the columns, in nanoseconds.
     pub time_unit_nanos: u64,
     /// Compressed table of operations.
     pub ops: String,
+    /// Number of rows in `ops`.
+    pub op_count: usize,
     /// Compressed table of writes that the storage received.
     pub storage_writes: String,
+    /// Number of rows in `storage_writes`.
+    pub write_count: usize,
 }
 
 impl CompressedTables {
     /// Compresses the operations and writes of a timeline.
     pub fn from_timeline(timeline: &Timeline) -> CompressedTables {
         let unit = (timeline.end.0 / u64::from(u32::MAX) + 1).max(1_000);
+        let ((op_count, ops), (write_count, storage_writes)) = (ops(timeline, unit), stores(timeline, unit));
         CompressedTables {
             time_unit_nanos: unit,
-            ops: ops(timeline, unit),
-            storage_writes: stores(timeline, unit),
+            ops,
+            op_count,
+            storage_writes,
+            write_count,
         }
     }
 }
@@ -43,8 +54,8 @@ impl CompressedTables {
 /// - event index of the invocation: 4 bytes, as the difference to the previous row
 /// - index of the host in [`Timeline::host_timelines`]: 2 bytes
 /// - name and outcome of the operation: 1 byte
-fn ops(timeline: &Timeline, unit: u64) -> String {
-    let rows = &timeline.ops;
+fn ops(timeline: &Timeline, unit: u64) -> (usize, String) {
+    let rows = timeline.detail.sample_up_to(MAX_OPERATIONS, &timeline.ops);
     let mut planes = Planes::new(rows.len());
     planes.deltas(rows.iter().map(|r| r.start.0 / unit));
     planes.column(4, rows.iter().map(|r| r.end.since(r.start).0 / unit));
@@ -55,7 +66,7 @@ fn ops(timeline: &Timeline, unit: u64) -> String {
         rows.iter()
             .map(|r| u64::from(r.name_index) << 2 | completion_code(r.outcome)),
     );
-    planes.pack()
+    (rows.len(), planes.pack())
 }
 
 fn completion_code(ended: Completion) -> u64 {
@@ -74,16 +85,16 @@ fn completion_code(ended: Completion) -> u64 {
 /// - colour number of the writer's reign: 4 bytes; 0 if the reign is unknown
 /// - fencing token: 8 bytes
 /// - index of the writer's host in [`Timeline::host_timelines`]: 2 bytes
-fn stores(timeline: &Timeline, unit: u64) -> String {
-    let rows = &timeline.storage_writes;
+fn stores(timeline: &Timeline, unit: u64) -> (usize, String) {
+    let rows = timeline.detail.sample_up_to(MAX_WRITES, &timeline.storage_writes);
     let rank = |r: &crate::timeline::StorageWrite| timeline.reign_rank_of_write(r).map_or(0, |rank| rank as u64 + 1);
     let mut planes = Planes::new(rows.len());
     planes.deltas(rows.iter().map(|r| r.time.0 / unit));
     planes.column(4, rows.iter().map(|r| r.seq.unwrap_or(0)));
-    planes.column(4, rows.iter().map(rank));
+    planes.column(4, rows.iter().copied().map(rank));
     planes.column(8, rows.iter().map(|r| r.token.0));
     planes.column(2, rows.iter().map(|r| r.host_index as u64));
-    planes.pack()
+    (rows.len(), planes.pack())
 }
 
 struct Planes {

@@ -4,10 +4,12 @@
 //! The drawings of the report need these intervals, because a history contains only events.
 //!
 //! Verdicts do not depend on the timeline.
+mod detail;
 mod faults;
 mod lane;
 pub mod service_metrics;
 
+pub use detail::Detail;
 pub use faults::{FaultSpan, TargetingResult};
 pub use lane::{DownReason, DownSpan, HostTimeline, ReignSpan};
 
@@ -111,6 +113,8 @@ pub struct Timeline {
     pub problems: Vec<(Nanos, Name, String)>,
     /// Total number of problems, including those that are not stored.
     pub problem_count: u64,
+    /// Limit for drawings and tables. Counts and statistics always use all data.
+    pub detail: Detail,
 }
 
 impl Timeline {
@@ -133,11 +137,9 @@ impl Timeline {
         if row.token != Token::NONE {
             return self.token_ranks.get(&row.token).copied();
         }
-        let reigns = self.host_timelines.get(row.host_index)?.reigns.iter();
-        reigns
-            .rev()
-            .find(|bar| bar.from <= row.time)
-            .map(|bar| bar.leadership_rank)
+        let reigns = &self.host_timelines.get(row.host_index)?.reigns;
+        let started = reigns.partition_point(|bar| bar.from <= row.time);
+        reigns[..started].last().map(|bar| bar.leadership_rank)
     }
 
     /// Sets [`ReignSpan::leadership_rank`] of each reign. The reigns are ordered by epoch or, if the system has no

@@ -316,3 +316,29 @@ fn million_operations_load_fast() {
     assert!(megabytes < 14.0, "{megabytes}");
     assert!(number(&data, "load", 0) < 30_000.0 && number(&data, "draw", 0) < 3_000.0);
 }
+
+#[test]
+fn the_page_of_any_history_is_small() {
+    let mut made = made();
+    let (once, end) = (made.events.clone(), made.events.last().unwrap().time);
+    for round in 1..3000 {
+        for mut event in once
+            .iter()
+            .filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)))
+            .cloned()
+        {
+            if let Body::Fault(step) | Body::Heal(step) = &mut event.body {
+                step.fault += 100 * round;
+            }
+            (event.index, event.time) = (made.events.len() as u64, event.time + end * u64::from(round));
+            made.events.push(event);
+        }
+    }
+    let html = page(&made, 0);
+    assert!(html.len() < 4_000_000 && html.contains("only a sample"));
+    check(&mut Chromium::start("long"), &html, operations(&made), 1280);
+
+    made.header.promises[0].source = "&".repeat(5_000_000);
+    let html = page(&made, 0);
+    assert!(html.len() < 100_000 && html.contains("too large for this page"));
+}

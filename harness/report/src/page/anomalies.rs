@@ -38,11 +38,8 @@ const OPEN_HAZARDS: usize = 3;
 
 /// Creates the section about anomalies.
 pub fn anomalies_section(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]) -> Markup {
-    let left_out: u64 = run
-        .verdicts
-        .iter()
-        .map(|v| v.total_anomalies.saturating_sub(v.anomalies.len() as u64))
-        .sum();
+    let total: u64 = run.verdicts.iter().map(|v| v.total_anomalies).sum();
+    let left_out = total.saturating_sub(all.len() as u64);
     let violations = all.iter().filter(|n| n.anomaly.severity == Severity::Violation).count();
     html! {
         section #anomalies aria-labelledby="anomalies-h" {
@@ -60,7 +57,7 @@ pub fn anomalies_section(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]
                 (article(run, timeline, n, folded))
             }
             @if left_out > 0 { p.quiet { (format_count(left_out))
-                " more anomalies of the same kinds are counted but not stored." } }
+                " more anomalies are counted but not shown." } }
         }
     }
 }

@@ -3,7 +3,7 @@ use super::anomalies::NumberedAnomaly;
 use super::svg::{Size, SvgTimeline, ticks};
 use crate::columns::{CompressedTables, operations_per_interval};
 use crate::text::{escape_script_json, show_hidden_chars, truncate_text};
-use crate::timeline::{HostTimeline, OPERATIONS, Timeline};
+use crate::timeline::{Detail, HostTimeline, OPERATIONS, Timeline};
 use crate::verdict_text;
 use maud::{Markup, PreEscaped, html};
 use serde_json::{Value, json};
@@ -105,17 +105,17 @@ fn legend(timeline: &Timeline) -> Markup {
 }
 
 /// Creates the HTML elements that contain the data for the page's script.
-pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup {
-    let columns = CompressedTables::from_timeline(timeline);
+pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], columns: &CompressedTables) -> Markup {
+    let detail = &timeline.detail;
     let json = json!({
         "end": timeline.end.0 / 1_000,
         "unit": columns.time_unit_nanos as f64 / 1_000.0,
-        "ops": timeline.ops.len(),
-        "stores": timeline.storage_writes.len(),
+        "ops": columns.op_count,
+        "stores": columns.write_count,
         "operations": OPERATIONS,
         "storage": timeline.storage_host_index(),
-        "lanes": timeline.host_timelines.iter().map(lane).collect::<Vec<_>>(),
-        "faults": timeline.faults.iter().filter_map(|f| {
+        "lanes": timeline.host_timelines.iter().map(|host| lane(host, detail)).collect::<Vec<_>>(),
+        "faults": detail.sample_data(&timeline.faults).into_iter().filter_map(|f| {
             let (from, to) = f.interval(timeline.end)?;
             Some(json!({
                 "n": f.fault_number, "kind": f.kind.map_or("none", FaultKind::name),
@@ -125,7 +125,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup
                 "aim": f.targeting_result.as_ref().map(|a| format!("{:?} {}", a.target_match, a.target).to_lowercase()),
             }))
         }).collect::<Vec<_>>(),
-        "phases": timeline.phases.iter().map(|p|
+        "phases": detail.sample_data(&timeline.phases).into_iter().map(|p|
             json!([p.phase, p.from.0 / 1_000, p.to.0 / 1_000])).collect::<Vec<_>>(),
         "anomalies": anomalies.iter().map(|n| json!({
             "n": n.anomaly_number, "severity": verdict_text::severity_name(n.anomaly.severity),
@@ -137,19 +137,19 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> Markup
     });
     html! {
         script #data type="application/json" { (PreEscaped(escape_script_json(&json))) }
-        script #ops type="application/octet-stream" { (PreEscaped(columns.ops)) }
-        script #stores type="application/octet-stream" { (PreEscaped(columns.storage_writes)) }
+        script #ops type="application/octet-stream" { (PreEscaped(&columns.ops)) }
+        script #stores type="application/octet-stream" { (PreEscaped(&columns.storage_writes)) }
     }
 }
 
-fn lane(lane: &HostTimeline) -> Value {
+fn lane(lane: &HostTimeline, detail: &Detail) -> Value {
     let ending = |ending: &Option<ReignEndReason>| match ending {
         Some(ReignEndReason::Deposed(why)) => format!("deposed: {}", truncate_text(why, 160)),
         Some(ReignEndReason::Superseded) => "ended by an answer that it does not lead".into(),
         Some(ReignEndReason::Died) => "ended by the end of the process".into(),
         None => "not ended within the history".into(),
     };
-    let reigns = lane.reigns.iter().map(|r| {
+    let reigns = detail.sample_data(&lane.reigns).into_iter().map(|r| {
         json!([
             r.from.0 / 1_000,
             r.definite_end.0 / 1_000,
@@ -161,13 +161,13 @@ fn lane(lane: &HostTimeline) -> Value {
             ending(&r.end_reason)
         ])
     });
-    let states = lane
-        .down_spans
-        .iter()
+    let states = detail
+        .sample_data(&lane.down_spans)
+        .into_iter()
         .map(|s| json!([s.from.0 / 1_000, s.to.0 / 1_000, s.reason.name()]));
-    let exits = lane
-        .exits
-        .iter()
+    let exits = detail
+        .sample_data(&lane.exits)
+        .into_iter()
         .map(|(t, how)| json!([t.0 / 1_000, truncate_text(how, 200)]));
     json!({
         "name": lane.host.name, "role": lane.host.role.name(), "low": lane.idle,

@@ -77,12 +77,17 @@ impl SvgTimeline<'_> {
         (left + (right - left) * at / span).clamp(left, right)
     }
 
+    fn sample<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        self.timeline.detail.sample(items)
+    }
+
     fn shows(&self, from: Nanos, to: Nanos) -> bool {
         from <= self.to && to >= self.from
     }
 
     /// Creates two versions of the drawing: one for wide windows and one for phones.
     pub fn svg(mut self) -> Markup {
+        self.host_indices = self.timeline.detail.sample_data(self.host_indices);
         let wide = self.drawn();
         self.size = Size::NARROW;
         html! {
@@ -128,13 +133,13 @@ impl SvgTimeline<'_> {
     fn fault_rows(&self) -> Vec<(usize, usize)> {
         let mut free: Vec<Nanos> = Vec::new();
         let mut rows = Vec::new();
-        for (i, fault) in self.timeline.faults.iter().enumerate() {
-            let Some((from, to)) = fault.interval(self.timeline.end) else {
-                continue;
-            };
-            if !self.shows(from, to) {
-                continue;
-            }
+        let faults = self
+            .timeline
+            .faults
+            .iter()
+            .enumerate()
+            .filter_map(|(i, fault)| Some((i, fault.interval(self.timeline.end)?)));
+        for (i, (from, to)) in self.sample(faults.filter(|(_, (from, to))| self.shows(*from, *to))) {
             let row = free.iter().position(|until| *until <= from).unwrap_or(free.len());
             if row == free.len() {
                 free.push(to);
@@ -166,6 +171,8 @@ impl SvgTimeline<'_> {
 
     fn lane(&self, index: usize, y: f64) -> Markup {
         let lane = &self.timeline.host_timelines[index];
+        let down_spans = self.sample(lane.down_spans.iter().filter(|s| self.shows(s.from, s.to)));
+        let reigns = self.sample(self.reigns(lane));
         html! {
             line.lane-line x1="0" x2=(self.size.width) y1=(coord(y)) y2=(coord(y)) {}
             (self.host_faults(lane, y))
@@ -175,7 +182,7 @@ impl SvgTimeline<'_> {
             @if self.timeline.storage_host_index() == Some(index) {
                 (self.storage(y))
             } @else {
-                @for span in lane.down_spans.iter().filter(|s| self.shows(s.from, s.to)) {
+                @for span in &down_spans {
                     @let (x0, x1) = (self.x(span.from), self.x(span.to));
                     @if span.reason != DownReason::Paused {
                         rect class=(span.reason.name()) x=(coord(x0)) y=(coord(y + 8.0))
@@ -187,16 +194,15 @@ impl SvgTimeline<'_> {
                         (fitted(span.reason.name(), x0, x1, y + 24.0, "state-text"))
                     }
                 }
-                @for bar in self.reigns(lane) { (self.reign(bar, y)) }
-                @for span in lane.down_spans.iter().filter(|s| s.reason == DownReason::Paused && self.shows(s.from,
-                    s.to)) {
+                @for bar in &reigns { (self.reign(bar, y)) }
+                @for span in down_spans.iter().filter(|s| s.reason == DownReason::Paused) {
                     @let (x0, x1) = (self.x(span.from), self.x(span.to));
                     rect.paused x=(coord(x0)) y=(coord(y + 6.0)) width=(coord((x1 - x0).max(1.0))) height="28" {
                         title { "paused " (format_time(span.from)) " to " (format_time(span.to)) " s" }
                     }
                     (fitted("paused", x0, x1, y + 45.0, "state-text"))
                 }
-                @for bar in self.reigns(lane) { (self.reign_name(bar, y)) }
+                @for bar in &reigns { (self.reign_name(bar, y)) }
             }
         }
     }
@@ -212,7 +218,7 @@ impl SvgTimeline<'_> {
             suffers.then_some((kind, from, to, fault))
         });
         html! {
-            @for (kind, from, to, fault) in shown {
+            @for (kind, from, to, fault) in self.sample(shown) {
                 @let (x0, x1) = (self.x(from), self.x(to));
                 rect class=(format!("band {} line", kind.name())) x=(coord(x0)) y=(coord(y + 2.0))
                     width=(coord((x1 - x0).max(1.0)))
@@ -244,7 +250,7 @@ impl SvgTimeline<'_> {
         let class = format!("e{}", bar.leadership_rank % 10);
         let (x0, xd, x1) = (self.x(bar.from), self.x(bar.definite_end), self.x(bar.to));
         let ending = match &bar.end_reason {
-            Some(ReignEndReason::Deposed(why)) => format!("deposed: {}", show_hidden_chars(why)),
+            Some(ReignEndReason::Deposed(why)) => format!("deposed: {}", truncate_text(why, 160)),
             Some(ReignEndReason::Superseded) => "answered that it does not lead".into(),
             Some(ReignEndReason::Died) => "died".into(),
             None => "open".into(),
@@ -287,10 +293,16 @@ impl SvgTimeline<'_> {
         let last = stores.partition_point(|s| s.time <= self.to);
         let shown = &stores[first..last];
         let step = shown.len().div_ceil(self.size.stores).max(1);
+        let accepted = shown
+            .iter()
+            .enumerate()
+            .step_by(step)
+            .filter(|(_, row)| row.seq.is_some());
+        // Rejected writes are rare and important, so `step` does not apply to them.
+        let rejected = shown.iter().enumerate().filter(|(_, row)| row.seq.is_none());
         html! {
             line.grid x1=(self.size.left) x2=(self.size.right) y1=(coord(y + 30.0)) y2=(coord(y + 30.0)) {}
-            // Rejected writes are rare and important, so all of them are drawn.
-            @for (i, row) in shown.iter().enumerate().filter(|(i, r)| i % step == 0 || r.seq.is_none()) {
+            @for (i, row) in self.sample(accepted).into_iter().chain(self.sample(rejected)) {
                 @let x = self.x(row.time);
                 @let class = self.timeline.reign_rank_of_write(row).map_or("e-none".into(), |rank| format!("e{}",
                     rank % 10));

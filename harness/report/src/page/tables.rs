@@ -203,7 +203,7 @@ pub fn faults_section(timeline: &Timeline) -> Markup {
                                 th scope="col" { "what" }
                             th scope="col" { "targets" } th scope="col" { "aim" } th scope="col" { "proof" }
                         } }
-                        tbody { @for f in &timeline.faults { (fault(timeline, f)) } }
+                        tbody { @for f in timeline.detail.sample(&timeline.faults) { (fault(timeline, f)) } }
                     }
                 }
             }

@@ -76,35 +76,33 @@ impl FaultSpan {
     }
 }
 
-fn at(faults: &mut [FaultSpan], number: u32) -> Option<&mut FaultSpan> {
-    // The search starts with the newest fault, because most events belong to this fault.
-    faults.iter_mut().rev().find(|f| f.fault_number == number)
+/// Returns the fault with this number. If it is missing, `new` creates it. `faults` remains sorted by number.
+fn entry(faults: &mut Vec<FaultSpan>, number: u32, new: impl FnOnce() -> FaultSpan) -> &mut FaultSpan {
+    let at = faults
+        .binary_search_by_key(&number, |f| f.fault_number)
+        .unwrap_or_else(|at| {
+            faults.insert(at, new());
+            at
+        });
+    &mut faults[at]
 }
 
 /// Stores whether a fault affected the intended host. If `faults` has no entry for this fault, a new entry is added.
 pub(super) fn aim(faults: &mut Vec<FaultSpan>, time: Nanos, number: u32, aimed: TargetingResult) {
-    if at(faults, number).is_none() {
-        faults.push(FaultSpan {
-            description: format!("planned for target {target}, but not injected", target = aimed.target),
-            ..FaultSpan::new(number, time)
-        });
-    }
-    at(faults, number)
-        .expect("the entry exists or was just added")
-        .targeting_result = Some(aimed);
-    faults.sort_by_key(|f| f.fault_number);
+    let fault = entry(faults, number, || FaultSpan {
+        description: format!("planned for target {target}, but not injected", target = aimed.target),
+        ..FaultSpan::new(number, time)
+    });
+    fault.targeting_result = Some(aimed);
 }
 
 pub(super) fn step(faults: &mut Vec<FaultSpan>, event: &Event, step: &FaultStep) {
-    if at(faults, step.fault).is_none() {
-        faults.push(FaultSpan {
-            kind: Some(step.kind),
-            description: step.description.clone(),
-            targets: step.targets.clone(),
-            ..FaultSpan::new(step.fault, event.time)
-        });
-    }
-    let fault = at(faults, step.fault).expect("the entry exists or was just added");
+    let fault = entry(faults, step.fault, || FaultSpan {
+        kind: Some(step.kind),
+        description: step.description.clone(),
+        targets: step.targets.clone(),
+        ..FaultSpan::new(step.fault, event.time)
+    });
     let healing = matches!(event.body, Body::Heal(_));
     match (event.kind, healing) {
         (Kind::Ok, _) if matches!(event.body, Body::Verify(_)) => fault.verify_proofs.clone_from(&step.proofs),
