@@ -1,11 +1,14 @@
 //! Handles the signals SIGINT, SIGTERM and SIGHUP.
 use crate::exit::Failure;
+use std::io::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Starts a thread that calls `on_interrupt` after each signal. The argument of `on_interrupt` is the number of signals
 /// so far.
 pub fn watch_interrupts(mut on_interrupt: impl FnMut(u32) + Send + 'static) -> Result<(), Failure> {
     let start = || {
+        // Tokio panics if it cannot create its socket pair for signals, so this line tests for enough free descriptors.
+        drop([pipe()?, pipe()?, pipe()?]);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let context = runtime.enter();
         let mut interrupt = signal(SignalKind::interrupt())?;
