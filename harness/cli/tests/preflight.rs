@@ -2,6 +2,8 @@
 mod common;
 #[path = "common/machines.rs"]
 mod machines;
+#[path = "common/pty.rs"]
+mod pty;
 
 use common::Bench;
 use machines::{SshHosts, eventually};
@@ -161,4 +163,18 @@ exec /usr/sbin/tc "$@""#;
     );
     check_accepted(&(hosts.flags(2) + " --dead-man 5s"), RAFT);
     hosts.exec(&hosts.names[0], "test -d /tmp/slept");
+}
+
+#[test]
+fn text_from_ssh_hosts_is_escaped() {
+    let hosts = SshHosts::start(2);
+    // Each program is used earlier in the start of a run than the program before it.
+    for program in ["etcd", "iptables-save", "uname"] {
+        let script = format!("#!/bin/sh\necho \"{0}\"; echo \"{0}\" >&2; exit 1", pty::HOSTILE);
+        hosts.exec(
+            &hosts.names[0],
+            &format!("cd /usr/local/bin; echo '{script}' >{program}; chmod +x {program}"),
+        );
+        pty::check(&Bench::new(), &format!("run {} {ETCD}", hosts.flags(2)), &[]);
+    }
 }

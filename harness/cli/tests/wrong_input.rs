@@ -35,6 +35,7 @@ fn errors_list_the_valid_names() {
     check("run --time-limit soon", 2, &["soon"]);
     check("run --time-limit 0s", 2, &["time limit"]);
     check("run --rate 0", 2, &["rate"]);
+    check("run --nodes 0", 2, &["--nodes"]);
     check("run --targets king", 2, &["king", "leader"]);
     check("run --time-limit -5s", 2, &["-5s"]);
     check("run --seed -1", 2, &["-1"]);
@@ -113,4 +114,12 @@ fn endless_plan_is_refused() {
             .err
             .contains("larger than 1 MB")
     );
+}
+
+#[test]
+fn a_folder_named_latest_is_kept_and_reported() {
+    let bench = Bench::new();
+    std::fs::create_dir_all(bench.store().join("raft/latest")).unwrap();
+    assert!(bench.run("run --env sim").exits(2).err.contains("latest is not a link"));
+    assert_eq!(bench.store().join("raft").read_dir().unwrap().count(), 1);
 }
