@@ -12,8 +12,9 @@ use super::skew_params::{self, ALL, MONOTONIC, REALTIME, SkewParams};
 use super::stub::{self, Block, JUMP};
 use super::trace::{StoppedProcess, TraceError};
 use super::vdso::{self, Layout};
+use crate::processes::tree::read_proc;
 use nix::unistd::Pid;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -34,7 +35,7 @@ pub(super) struct Identity([u64; 4]);
 impl Identity {
     /// Returns the identity of a running process, or `None` if the process has ended.
     pub fn from_pid(pid: Pid) -> Option<Identity> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let stat = read_proc(format!("/proc/{pid}/stat")).ok()?;
         Identity::parse(&stat)
     }
 

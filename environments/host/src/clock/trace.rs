@@ -14,6 +14,7 @@
 //! blocks SIGTRAP, this module resets the program's SIGTRAP action to the default.
 use super::regs::Regs;
 use crate::processes::tree::Stat;
+use crate::processes::tree::read_proc;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -449,7 +450,7 @@ fn event(pid: i32, tid: i32) -> Event {
 
 /// Returns the stack pointer and the address of the next instruction of a thread in a blocking system call.
 fn inside(pid: i32, tid: i32) -> Option<(u64, u64)> {
-    let text = fs::read_to_string(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
+    let text = read_proc(format!("/proc/{pid}/task/{tid}/syscall")).ok()?;
     let mut words = text.split_whitespace().rev();
     let mut number = || u64::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok();
     let at = number()?;
@@ -457,14 +458,14 @@ fn inside(pid: i32, tid: i32) -> Option<(u64, u64)> {
 }
 
 fn thread_is_dead(pid: i32, tid: i32) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/task/{tid}/stat"));
+    let stat = read_proc(format!("/proc/{pid}/task/{tid}/stat"));
     let state = |stat: String| stat.rsplit_once(')')?.1.trim_start().chars().next();
     stat.ok().and_then(state).is_none_or(|state| matches!(state, 'Z' | 'X'))
 }
 
 /// Returns the reason why a process cannot be traced, with advice for the user.
 fn refused(pid: i32, error: Errno) -> String {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let status = read_proc(format!("/proc/{pid}/status")).unwrap_or_default();
     let tracer = status
         .lines()
         .find_map(|line| line.strip_prefix("TracerPid:"))

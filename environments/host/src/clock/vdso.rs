@@ -3,9 +3,9 @@
 //!
 //! The module also finds the unused space at the end of the vDSO, into which a clock fault writes its code.
 use super::stub::{ENTRIES, JUMP, NAMES};
+use crate::processes::tree::read_proc;
 use object::read::elf::{ElfFile64, FileHeader};
 use object::{LittleEndian, Object, ObjectSegment, ObjectSymbol};
-use std::fs;
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(super) struct Layout {
 
 /// Returns the address range of a process's vDSO, or `None` if the process has no vDSO.
 pub(super) fn place(pid: i32) -> Result<Option<Range<u64>>, std::io::Error> {
-    let maps = fs::read_to_string(format!("/proc/{pid}/maps"))?;
+    let maps = read_proc(format!("/proc/{pid}/maps"))?;
     let line = maps.lines().find(|line| line.ends_with("[vdso]"));
     Ok(line.and_then(|line| {
         let (from, to) = line.split_whitespace().next()?.split_once('-')?;

@@ -14,7 +14,6 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{SigSet, SigmaskHow, Signal, killpg, sigprocmask};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, setsid};
 use splitbrain_core::Name;
 use std::collections::BTreeMap;
@@ -161,10 +160,12 @@ impl ProcessTable {
     pub fn reap(&mut self, asked: &[Name]) -> Result<Vec<KilledProcess>, String> {
         let mut ended = Vec::new();
         loop {
-            let (pid, how) = match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-                Ok(WaitStatus::Exited(pid, code)) => (pid, format!("exit status {code}")),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, format!("signal {} ({signal})", signal as i32)),
-                Ok(WaitStatus::StillAlive) | Err(Errno::ECHILD) => return Ok(ended),
+            let mut status = 0;
+            // The wrapper of the crate nix fails if a real-time signal has ended the process.
+            // SAFETY: the pointer is valid during the system call.
+            let (pid, how) = match Errno::result(unsafe { libc::waitpid(-1, &mut status, libc::WNOHANG) }) {
+                Ok(0) | Err(Errno::ECHILD) => return Ok(ended),
+                Ok(pid) if !libc::WIFSTOPPED(status) => (Pid::from_raw(pid), exit_reason(status)),
                 Ok(_) | Err(Errno::EINTR) => continue,
                 Err(error) => return Err(format!("waitpid: {error}")),
             };
@@ -229,4 +230,15 @@ impl ProcessTable {
             self.scope.signal(process, signal);
         }
     }
+}
+
+fn exit_reason(status: libc::c_int) -> String {
+    if libc::WIFEXITED(status) {
+        return format!("exit status {}", libc::WEXITSTATUS(status));
+    }
+    let number = libc::WTERMSIG(status);
+    format!(
+        "signal {number} ({})",
+        Signal::try_from(number).map_or("real-time signal", Signal::as_str)
+    )
 }

@@ -6,6 +6,7 @@
 //!
 //! The kernel reports each stop only once, so the module remembers which processes are stopped.
 use super::members::{ChildProcess, ProcessTable};
+use crate::processes::tree::read_proc;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::Pid;
@@ -183,7 +184,7 @@ fn threads(pid: Pid) -> (usize, usize) {
         return (0, 0);
     };
     let states = tasks.filter_map(|task| {
-        let stat = fs::read_to_string(task.ok()?.path().join("stat")).ok()?;
+        let stat = read_proc(task.ok()?.path().join("stat")).ok()?;
         stat.rsplit_once(')')?.1.trim_start().chars().next()
     });
     states.fold((0, 0), |(stopped, moving), state| match state {

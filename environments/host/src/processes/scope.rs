@@ -57,8 +57,11 @@ fn in_namespaces(inodes: &BTreeMap<u64, Name>, hosts: &[Name]) -> Vec<(Name, Pro
     let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<i32>().ok());
     pids.filter(|pid| *pid != 1)
         .filter_map(|pid| {
-            // An ended process or a zombie has no namespace.
-            let inode = fs::metadata(format!("/proc/{pid}/ns/net")).ok()?.ino();
+            // An ended thread has no namespace, and the main thread can end before the other threads.
+            let mut threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
+            let inode = threads
+                .find_map(|thread| thread.path().join("ns/net").metadata().ok())?
+                .ino();
             let host = *inodes.get(&inode)?;
             let process = || Stat::from_pid(pid).ok().map(|stat| stat.process());
             hosts

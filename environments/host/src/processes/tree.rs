@@ -41,7 +41,7 @@ const LOOKS: usize = 20;
 impl Stat {
     /// Reads the fields of one process.
     pub fn from_pid(pid: i32) -> io::Result<Stat> {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let text = read_proc(format!("/proc/{pid}/stat"))?;
         Stat::parse(&text).ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat is invalid")))
     }
 
@@ -51,7 +51,10 @@ impl Stat {
         let mut fields = text.rsplit_once(')')?.1.split_whitespace();
         let state = fields.next()?.chars().next()?;
         let parent = fields.next()?.parse().ok()?;
-        let began = fields.nth(17)?.parse().ok()?;
+        let threads: u32 = fields.nth(15)?.parse().ok()?;
+        let began = fields.nth(1)?.parse().ok()?;
+        // If only the main thread has ended, the kernel reports a zombie, but the process still runs.
+        let state = if state == 'Z' && threads > 1 { 'S' } else { state };
         Some(Stat {
             pid,
             parent,
@@ -72,6 +75,11 @@ impl Stat {
             start_time: self.start_time,
         }
     }
+}
+
+/// Reads a file in `/proc`. The name of a process can contain any bytes, so invalid UTF-8 is replaced.
+pub(crate) fn read_proc(path: impl AsRef<std::path::Path>) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
 }
 
 /// Returns the start time of the process `pid`, in clock ticks since boot.
