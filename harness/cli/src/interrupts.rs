@@ -17,7 +17,12 @@ pub fn watch_interrupts(mut on_interrupt: impl FnMut(u32) + Send + 'static) -> R
         drop(context);
         let watch = async move {
             for count in 1.. {
-                tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {}, _ = hangup.recv() => {} }
+                // The kernel can send SIGTERM once for each thread of a killed parent, so only SIGINT counts twice.
+                tokio::select! {
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv(), if count == 1 => {}
+                    _ = hangup.recv(), if count == 1 => {}
+                }
                 on_interrupt(count);
             }
         };
