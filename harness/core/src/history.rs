@@ -20,6 +20,8 @@ use std::io::{BufRead, Read};
 pub const SCHEMA: u32 = 1;
 /// Maximum length of a line in bytes.
 pub const MAX_LINE: u64 = 16 << 20;
+/// Maximum number of hosts. Some checkers compare all pairs of hosts.
+const MAX_HOSTS: usize = 256;
 
 /// First line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -156,6 +158,12 @@ impl<R: BufRead> Reader<R> {
             return Err(ReadError::UnsupportedSchema(version.splitbrain));
         }
         let header: Header = serde_json::from_slice(&buffer).map_err(malformed)?;
+        if header.hosts.len() > MAX_HOSTS {
+            return Err(ReadError::Malformed {
+                line: 1,
+                why: format!("more than {MAX_HOSTS} hosts"),
+            });
+        }
         Ok(Reader {
             hosts: header.hosts.iter().map(|host| host.name.packed()).collect(),
             header,
