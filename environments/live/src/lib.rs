@@ -93,6 +93,7 @@ impl LiveWorld {
             exits: None,
             shared: shared.clone(),
         };
+        let secrets = shared.backend.logs().secrets().clone();
         let endings = shared.backend.process_exits();
         world.exits = Some(spawn_named("exits", move || machine::report_exits(&shared, &endings))?);
         machine
@@ -103,7 +104,11 @@ impl LiveWorld {
         world.orders = Some(orders);
         world.worker = Some(spawn_named("actions", move || {
             for (id, action) in inbox {
-                let result = machine.execute_action(&action);
+                // Errors and proofs can contain the names of processes and files.
+                let mut result = machine.execute_action(&action).map_err(|why| secrets.mask(&why));
+                for proof in result.iter_mut().flatten() {
+                    proof.observed = secrets.mask(&proof.observed);
+                }
                 machine.report_event(WorldEvent::ActionCompleted { id, result });
             }
         })?);

@@ -11,7 +11,7 @@ use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::fuse;
-use splitbrain_host::isolation::{Mount, ProcessIsolation};
+use splitbrain_host::isolation::{Mount, ProcessIsolation, is_machine_root};
 use splitbrain_host::logs::{self, LogConfig, Logs};
 use splitbrain_host::processes::Spawn;
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,7 @@ impl LocalCluster {
             fault_bypass: config.fault_bypass,
             write_back: config.write_back,
             isolation: process_isolation(&config, &program, dir),
-            started_by_root: nix::unistd::geteuid().is_root(),
+            started_by_root: is_machine_root(),
         };
         let fds: Vec<_> = pcap.iter().map(AsRawFd::as_raw_fd).collect();
         sandbox
@@ -152,7 +152,7 @@ impl LocalCluster {
             .map_err(|e| format!("{e:#}"))?;
         match launch.stdio {
             Stdio::Log => {
-                let stdin = io::pipe().map_err(at)?.0;
+                let stdin = File::open("/dev/null").map_err(at)?;
                 let stdout = log.try_clone().map_err(at)?;
                 Ok(Streams {
                     theirs: [stdin.into(), stdout.into(), log.into()],

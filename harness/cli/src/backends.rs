@@ -40,7 +40,7 @@ pub struct Backend {
 pub struct HealScope<'a> {
     /// Plan that lists the remote hosts to clean. `None` if only this machine is cleaned.
     pub plan: Option<&'a Plan>,
-    /// Whether the command also removes the container images that splitbrain has built.
+    /// Whether the command also removes the container images that earlier versions have cached.
     pub remove_images: bool,
 }
 

@@ -12,8 +12,9 @@ use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::{Header, SCHEMA};
-use splitbrain_core::{Guarantee, Nanos, Plan, Validity, World, verdict};
+use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Validity, World, verdict};
 use splitbrain_elections::Judge;
+use splitbrain_host::isolation::is_machine_root;
 use splitbrain_nemesis::Platform;
 use splitbrain_runner::run_store::{self, RunDir};
 use splitbrain_runner::{EventLoopInputs, Limits, Recorder, RunOutcome, execute_run};
@@ -48,7 +49,6 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let header = header(&plan, seed, system.as_ref());
     let nemesis = splitbrain_nemesis::Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
 
-    let interrupted = count_interrupts()?;
     let new_folders = run_store::missing_folders(&args.store.join(&plan.name));
     let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::usage_error)?;
     let launch = RunStartInput {
@@ -60,10 +60,14 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         pcap: args.pcap,
         bypass: args.sabotage,
     };
-    let (world, recorder) = start(&launch).map_err(|why| {
-        dir.remove(&new_folders);
-        Failure::usage_error(why)
-    })?;
+    let folder = dir.clone();
+    let remove_folder = move || folder.remove(&new_folders);
+    let interrupted = count_interrupts(dir.clone(), remove_folder.clone()).inspect_err(|_| remove_folder())?;
+    let (world, recorder) = match start(&launch).inspect_err(|_| remove_folder()) {
+        Ok(started) => started,
+        Err(_) if interrupted.load(Ordering::Relaxed) > 0 => return Ok(ExitCode::from(exit::INTERRUPTED)),
+        Err(why) => return Err(Failure::usage_error(why)),
+    };
     if !args.json {
         let (system, environment) = (&plan.system, plan.environment);
         print(&format!(
@@ -172,13 +176,16 @@ fn record(
 }
 
 /// Counts interrupts. After the first interrupt, the run heals all faults and ends. After the second interrupt, the
-/// process exits immediately.
-fn count_interrupts() -> Result<Arc<AtomicU32>, Failure> {
+/// process exits immediately. A run without a history then leaves no folder.
+fn count_interrupts(dir: RunDir, remove_folder: impl Fn() + Send + 'static) -> Result<Arc<AtomicU32>, Failure> {
     let total = Arc::new(AtomicU32::new(0));
     let shared = Arc::clone(&total);
     interrupts::watch_interrupts(move |count| {
         shared.store(count, Ordering::Relaxed);
         if count > 1 {
+            if run_store::history_file(&dir.path).is_err() {
+                remove_folder();
+            }
             std::process::exit(i32::from(exit::INTERRUPTED));
         }
         // Write errors are ignored, so that healing continues if the terminal is closed.
@@ -213,6 +220,9 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
         if is_isolated && ACCESS_ERRORS.iter().any(|error| why.contains(error)) {
             failures
                 .push("the processes are isolated: --mount PATH adds a folder (see `splitbrain run --help`)".into());
+            if plan.environment == Environment::Local && is_machine_root() && why.contains("Permission denied") {
+                failures.push("the processes run as the user nobody: check the permissions of their files".into());
+            }
         }
     }
     let files = [

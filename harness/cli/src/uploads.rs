@@ -99,7 +99,7 @@ fn check_command(plan: &Plan) -> Result<(), Failure> {
             let name = Path::new(word).file_name().unwrap_or_default().display();
             Err(Failure::usage_error(format!(
                 "the command '{command}' needs the file {word}, which is not uploaded: add --file {word}, and write \
-                 {name} in the command",
+                 ./{name} in the command; for an installed program, use its absolute path",
                 command = part.command
             )))
         }

@@ -11,6 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
 
+const SERVER: &str = "\n[deploy.server]\ncommand = 'perl candidate.pl server'\nfiles = ['candidate.pl']";
 const SECRET: &str = "correct-horse";
 
 fn environments() -> [String; 2] {
@@ -32,14 +33,22 @@ fn alone() -> MutexGuard<'static, ()> {
 fn check(bench: &Bench, attack: &str, flags: &str) -> String {
     let (dir, service) = (bench.dir.path(), TcpListener::bind("0.0.0.0:0").unwrap());
     let port = service.local_addr().unwrap().port();
+    let fault = |fault| format!("[[script]]\nat = '500ms'\nlasting = '400ms'\nfault = {fault}");
+    let script = match attack {
+        "hide" => fault("'kill'\ntarget = 'host:c1'"),
+        "disk" => fault("'disk'\ndisk = { full = true }") + SERVER,
+        _ => String::new(),
+    };
     let plan = format!(
         "system = 'candidate'\nenvironment = 'local'\ncandidates = 1\ntime-limit = '1s'\n[deploy.candidate]\n\
          command = 'COLOUR=\"dark red\" perl candidate.pl {attack}'\nfiles = ['candidate.pl']\n\
          [deploy.candidate.env]\nDB_PASSWORD = '{SECRET}'\nBENCH = {dir:?}\nPORT = '{port}'\n\
-         PTRACE = '{}'\nMOUNT = '{}'\nFINIT_MODULE = '{}'",
+         PTRACE = '{}'\nMOUNT = '{}'\nFINIT_MODULE = '{}'\nEXIT = '{}'\nIPC = {:?}\n{script}",
         libc::SYS_ptrace,
         libc::SYS_mount,
-        libc::SYS_finit_module
+        libc::SYS_finit_module,
+        libc::SYS_exit,
+        fs::read_link("/proc/self/ns/ipc").unwrap()
     );
     fs::write(dir.join("plan.toml"), plan).unwrap();
     fs::write(dir.join("candidate.pl"), include_str!("hostile/candidate.pl")).unwrap();
@@ -98,6 +107,9 @@ fn a_candidate_cannot_escape() {
         "ptrace the agent",
         "mount",
         "change network",
+        "limit the agent",
+        "share memory",
+        "set the user id",
     ] {
         assert!(allowed.contains(&attempt.to_string()), "{attempt}");
     }
@@ -128,6 +140,32 @@ fn forks_are_limited() {
         let log = check(&Bench::new(), "forks", flags);
         let forks: u32 = log.trim().strip_prefix("forks: ").unwrap().parse().unwrap();
         assert!((limit - 100..limit).contains(&forks), "{forks}");
+    }
+}
+
+#[test]
+fn a_candidate_cannot_evade_faults() {
+    let _alone = alone();
+    assert_eq!(check(&Bench::new(), "hide", ""), "no survivor\n".repeat(2));
+    assert_eq!(check(&Bench::new(), "disk", ""), "");
+}
+
+#[test]
+fn installed_interpreters_work_in_the_sandbox() {
+    let bench = Bench::new();
+    let venv = bench.dir.path().join("venv").display().to_string();
+    sh("python3", &["-m", "venv", "--without-pip", &venv]);
+    let script =
+        "#!/usr/bin/env python3\nimport os, sys\nsys.exit(sys.prefix + str(os.path.exists(sys.prefix + '/.env')))";
+    for file in ["bin/tool", "main.py", ".env"] {
+        fs::write(format!("{venv}/{file}"), script).unwrap();
+        fs::set_permissions(format!("{venv}/{file}"), PermissionsExt::from_mode(0o755)).unwrap();
+    }
+    for candidate in ["tool".to_string(), format!("env python3 {venv}/main.py")] {
+        let mut command = bench.command("run --candidate");
+        command.arg(candidate).env("PATH", format!("{venv}/bin:/usr/bin"));
+        let error = Ran::of(command.output().unwrap()).exits(4).err;
+        assert!(error.contains(&format!("{venv}False")), "{error}");
     }
 }
 

@@ -221,7 +221,7 @@ fn clock_and_disk_faults_are_healed() {
     assert!(faults(&bench.history("raft")) >= 4);
     let ran = bench
         .run("run --faults clock --clock host --every 1s --time-limit 5s --seed 1")
-        .exits(4);
+        .exits(2);
     assert!(ran.err.contains("clock = \"process\""), "{}", ran.err);
 }
 
@@ -298,9 +298,10 @@ fn full_disk_fails_the_run_with_a_clear_error() {
     let store = bench.store();
     std::fs::create_dir(&store).unwrap();
     // The results are stored on a tmpfs of 400 KB, so that the disk becomes full during the run.
+    // The user namespace of this test has no user nobody, which the isolation needs if root runs the test.
     let script = format!(
-        "mount -t tmpfs -o size=400k none {0} && {1} run --time-limit 60s --rate 2000 --seed 4 --store {0}; \
-         code=$?; {1} check {0}/raft/latest >{2} 2>&1; echo check $? >>{2}; exit $code",
+        "mount -t tmpfs -o size=400k none {0} && {1} run --time-limit 60s --rate 2000 --seed 4 --store {0} \
+         --isolation off; code=$?; {1} check {0}/raft/latest >{2} 2>&1; echo check $? >>{2}; exit $code",
         store.display(),
         PROGRAM,
         bench.dir.path().join("checked").display()

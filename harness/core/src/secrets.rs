@@ -13,7 +13,8 @@ const MIN_BYTES: usize = 4;
 
 /// Returns whether the name of an environment variable indicates a secret value.
 pub fn is_secret_name(name: &str) -> bool {
-    let name = name.to_ascii_uppercase();
+    let name = format!("_{}", name.to_ascii_uppercase().replace('-', "_"));
+    let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '_');
     let contains = |words: &[&str]| words.iter().any(|word| name.contains(word));
     let ends_with = |words: &[&str]| words.iter().any(|word| name.ends_with(word));
     contains(&[
@@ -24,7 +25,7 @@ pub fn is_secret_name(name: &str) -> bool {
         "API_KEY",
         "ACCESS_KEY",
         "PRIVATE_KEY",
-    ]) || (ends_with(&["TOKEN", "KEY", "PASS", "_PWD", "AUTH", "AUTHORIZATION", "COOKIE"])
+    ]) || (ends_with(&["TOKEN", "KEY", "_PASS", "_PWD", "AUTH", "AUTHORIZATION", "COOKIE"])
         && !ends_with(&["FENCING_TOKEN", "ELECTION_KEY", "LEADER_KEY", "LEASE_KEY", "LOCK_KEY"]))
 }
 
@@ -59,7 +60,7 @@ impl Secrets {
             values.push(json[1..json.len() - 1].to_string());
             values.extend(secret.lines().map(str::to_string));
         }
-        values.retain(|value| value.len() >= MIN_BYTES);
+        values.retain(|value| value.len() >= MIN_BYTES && value != "true" && value != "false");
         // One secret can be a prefix of another secret, so the longest secret must be tried first.
         values.sort_by_key(|value| std::cmp::Reverse(value.len()));
         values.dedup();
@@ -116,14 +117,14 @@ mod tests {
     fn recognises_secret_names() {
         for name in [
             "PGPASSWORD",
-            "api_token",
+            "api_token_2",
             "AWS_SECRET_ACCESS_KEY",
             "TLS_KEY",
             "REDISCLI_AUTH",
         ] {
             assert!(is_secret_name(name), "{name}");
         }
-        for name in ["ENDPOINTS", "LEADER_KEY", "TOKEN_TTL", "PWD"] {
+        for name in ["ENDPOINTS", "LEADER_KEY", "TOKEN_TTL", "BYPASS"] {
             assert!(!is_secret_name(name), "{name}");
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! The control process is the `splitbrain` process that controls a run. If the control process ends normally, all
 //! containers and networks of the run are removed. If the control process was killed, the docker engine removes the
-//! running containers. The engine does not remove the run's network and the containers that were never started.
+//! running containers. The engine does not remove the run's network and the containers that were never started. The
+//! guard process ([`super::guard`]) removes them, and the built image.
 //!
 //! [`heal`] finds the remaining networks and containers by their docker labels. The label [`CONTROL`] identifies the
 //! control process, so that [`heal`] can check whether this process still runs. A run that was started on another

@@ -44,7 +44,7 @@ impl Drop for Guard {
 pub fn run_guard(args: &[String]) -> i32 {
     let [run_id] = args else { return 2 };
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
-    // The engine may still execute a request of the control process, so the cleanup must succeed several times.
+    // The engine may still execute a request of the control process, so the cleanup is done three times.
     let attempts = (0..MAX_ATTEMPTS).map(|_| {
         let removed = Engine::connect().and_then(|engine| cleanup::remove_run(&engine, run_id));
         std::thread::sleep(Duration::from_secs(1));

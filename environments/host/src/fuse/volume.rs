@@ -243,7 +243,7 @@ impl State {
     fn record_effect(&mut self, inode: u64) {
         if let Some(file) = self.effect_file.take_if(|_| self.probe_inode != Some(inode)) {
             // After an error, the fault counts as ineffective.
-            let _ = File::create(file);
+            let _ = File::create_new(file);
         }
     }
 

@@ -13,7 +13,7 @@ mod mounts;
 mod restrictions;
 mod root;
 
-pub use mounts::{Mount, program_mounts};
+pub use mounts::{Mount, command_mounts, is_machine_root, program_mounts};
 pub use restrictions::NOBODY;
 pub use root::enter_root;
 
@@ -21,6 +21,7 @@ use crate::threads::in_new_thread;
 use anyhow::{Context, Result};
 use restrictions::Restrictions;
 use serde::{Deserialize, Serialize};
+use splitbrain_core::disk::DISK_LAYER_FOLDER;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
@@ -50,7 +51,7 @@ pub enum ProcessIsolation {
 
 impl ProcessIsolation {
     /// Starts an isolated process whose working directory is `dir`.
-    pub(crate) fn spawn(&self, mut command: Command, dir: &Path) -> Result<Child> {
+    pub(crate) fn spawn(&self, mut command: Command, dir: &Path, has_fault_disk: bool) -> Result<Child> {
         let restrictions = match self {
             ProcessIsolation::None => return Ok(command.spawn()?),
             ProcessIsolation::Namespaces { .. } => Restrictions::for_namespaces()?,
@@ -62,7 +63,9 @@ impl ProcessIsolation {
             return Ok(command.spawn()?);
         };
         in_new_thread(|| {
-            let mounts = [&mounts[..], &[Mount::writable(dir)]].concat();
+            let mut mounts = [&mounts[..], &[Mount::writable(dir)]].concat();
+            // This folder contains the commands for the disk, so a process could use it to undo a fault.
+            mounts.extend(has_fault_disk.then(|| Mount::read_only(dir.join(DISK_LAYER_FOLDER))));
             enter_root(&mounts, run_dir).context("failed to isolate the process")?;
             command.spawn().map_err(|e| match e.kind() {
                 io::ErrorKind::PermissionDenied => anyhow::anyhow!("{e}: allow all users to run it (chmod a+rx)"),

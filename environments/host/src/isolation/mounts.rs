@@ -1,8 +1,11 @@
 //! Selects the files and folders of the machine that isolated processes can use.
+use super::restrictions::NOBODY;
 use crate::program_versions::find_program;
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
 
 /// Folders with installed programs and their settings. Isolated processes can always read these folders.
 pub(super) const SYSTEM_FOLDERS: [&str; 10] = [
@@ -16,6 +19,17 @@ pub(super) const SYSTEM_FOLDERS: [&str; 10] = [
     "/sys",
     "/snap",
     "/nix/store",
+];
+
+/// Names of folders that contain programs.
+const PROGRAM_FOLDERS: [&str; 3] = ["bin", "sbin", "shims"];
+/// Files that identify an installation, each with the parts of the installation that its programs need. The entries
+/// are for a general installation, a Python environment, a JDK, and pyenv or rbenv. Other parts may be private.
+const INSTALLATIONS: [(&str, &[&str]); 4] = [
+    ("", &["lib", "lib64", "libexec"]),
+    ("pyvenv.cfg", &["pyvenv.cfg"]),
+    ("release", &["conf", "jre"]),
+    ("shims", &["bin", "version", "versions", "plugins", "pyenv.d"]),
 ];
 
 /// A file or folder of the machine that isolated processes can use.
@@ -49,7 +63,7 @@ impl Mount {
 
     /// Parses `PATH[:PATH_INSIDE][:rw]`.
     pub fn parse(text: &str) -> Result<Mount> {
-        let paths = text.strip_suffix(":rw").unwrap_or(text);
+        let paths = text.strip_suffix(":rw").or(text.strip_suffix(":ro")).unwrap_or(text);
         let (source, target) = paths.split_once(':').unwrap_or((paths, paths));
         ensure!(
             source.starts_with('/') && target.starts_with('/') && target != "/" && !target.contains(':'),
@@ -57,39 +71,117 @@ impl Mount {
         );
         Ok(Mount {
             source: source.into(),
-            target: target.into(),
-            is_writable: paths != text,
+            target: normalize(target.as_ref()),
+            is_writable: text.ends_with(":rw"),
         })
+    }
+
+    /// Returns an error if a process in the local sandbox cannot use this mount.
+    pub fn check_local(&self) -> Result<()> {
+        let (source, target) = (self.source.display(), self.target.display());
+        ensure!(self.source.exists(), "failed to mount {source}: it does not exist");
+        ensure!(
+            self.target.exists() || !is_system(&self.target),
+            "failed to mount at {target}: system folders are read-only, so choose a path such as /mnt/NAME"
+        );
+        let (access, letters) = if self.is_writable {
+            (libc::S_IWOTH, "rwX")
+        } else {
+            (libc::S_IROTH, "rX")
+        };
+        ensure!(
+            !is_machine_root() || nobody_can_access(&self.source, access),
+            "failed to mount {source}: the processes run as the user nobody: use chown, or chmod o+{letters}"
+        );
+        Ok(())
     }
 }
 
+/// Returns whether this process is the root user that owns the system folders. The root user of a private user
+/// namespace is not.
+pub fn is_machine_root() -> bool {
+    nix::unistd::geteuid().is_root() && Path::new("/etc").metadata().is_ok_and(|found| found.uid() == 0)
+}
+
+/// `access` is a permission bit for other users, for example `S_IROTH`.
+pub(super) fn nobody_can_access(path: &Path, access: u32) -> bool {
+    path.metadata()
+        .is_ok_and(|found| found.uid() == NOBODY || found.gid() == NOBODY || found.mode() & access != 0)
+}
+
 /// Returns the mounts that a required program or file needs. `what` is a path, or the name of a program on the PATH.
-///
-/// If the program is part of an installation such as a JDK or a Python environment, the whole installation is mounted.
 pub fn program_mounts(what: &str) -> Vec<Mount> {
-    let path = find_program(what).unwrap_or_else(|| what.into());
-    let Some(real) = path.canonicalize().ok().filter(|_| path.is_absolute()) else {
-        return Vec::new();
-    };
-    let paths = [&real, &path].map(|path| installation(path).unwrap_or(path));
-    let is_system = |path: &Path| SYSTEM_FOLDERS.iter().any(|folder| path.starts_with(folder));
+    let mut paths = BTreeSet::new();
+    add_with_dependencies(&find_program(what).unwrap_or_else(|| what.into()), &mut paths);
     paths
-        .into_iter()
+        .iter()
         .filter(|path| !is_system(path))
         .map(Mount::read_only)
         .collect()
 }
 
-/// Returns `PREFIX` for a program in `PREFIX/bin`, if `PREFIX` also has libraries. The home directory and `~/.local` do
-/// not count as installations, because they contain private files.
-fn installation(program: &Path) -> Option<&Path> {
-    let (folder, prefix) = (program.parent()?, program.parent()?.parent()?);
-    let is_installation = ["bin", "sbin", "shims"].iter().any(|name| folder.ends_with(name))
-        && ["lib", "libexec"].iter().any(|name| prefix.join(name).is_dir());
-    let is_private = prefix.ends_with(".local")
-        || prefix.parent()? == Path::new("/home")
-        || std::env::home_dir().is_some_and(|home| home.starts_with(prefix));
-    (is_installation && !is_private).then_some(prefix)
+/// Returns the mounts that a shell command needs: the programs on the PATH, and the files whose absolute paths are in
+/// the command.
+pub fn command_mounts(command: &str) -> Vec<Mount> {
+    let search_path = std::env::var("PATH").unwrap_or_default();
+    let folders = search_path
+        .split(':')
+        .filter(|folder| is_program_folder(folder.as_ref()));
+    let words = command.split(|c: char| c.is_whitespace() || "'\"=:".contains(c));
+    let files = words.filter(|word| Path::new(word).is_file());
+    let is_wanted = |path: &&str| path.starts_with('/') && !path.starts_with("/proc/") && !path.starts_with("/dev/");
+    folders
+        .chain(files)
+        .filter(is_wanted)
+        .flat_map(program_mounts)
+        .collect()
+}
+
+fn add_with_dependencies(path: &Path, paths: &mut BTreeSet<PathBuf>) {
+    let path = normalize(path);
+    let Some(parent) = path.parent().filter(|_| path.is_absolute() && path.exists()) else {
+        return;
+    };
+    if !paths.insert(path.clone()) {
+        return;
+    }
+    let mut more = Vec::from_iter(path.read_link().map(|target| parent.join(target)));
+    if is_program_folder(&path) && path.is_dir() {
+        let kinds = INSTALLATIONS.iter().filter(|(marker, _)| parent.join(marker).exists());
+        more.extend(kinds.flat_map(|(_, parts)| *parts).map(|part| parent.join(part)));
+    } else if is_program_folder(parent) {
+        more.push(parent.into());
+    } else if path.ends_with("pyvenv.cfg") {
+        let settings = std::fs::read_to_string(&path).unwrap_or_default();
+        more.extend(
+            settings
+                .lines()
+                .filter_map(|line| line.strip_prefix("home = "))
+                .map(PathBuf::from),
+        );
+        more.push(parent.join("bin/python"));
+    }
+    more.iter().for_each(|path| add_with_dependencies(path, paths));
+}
+
+fn is_program_folder(path: &Path) -> bool {
+    PROGRAM_FOLDERS.iter().any(|name| path.ends_with(name))
+}
+
+fn is_system(path: &Path) -> bool {
+    SYSTEM_FOLDERS.iter().any(|folder| path.starts_with(folder))
+}
+
+/// Removes `..` from a path.
+fn normalize(path: &Path) -> PathBuf {
+    let mut normal = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::ParentDir => drop(normal.pop()),
+            part => normal.push(part),
+        }
+    }
+    normal
 }
 
 #[cfg(test)]
@@ -107,16 +199,12 @@ mod tests {
     }
 
     #[test]
-    fn private_folders_are_not_installations() {
+    fn only_programs_and_libraries_of_an_installation_are_mounted() {
         let dir = tempfile::tempdir().unwrap();
-        for (prefix, folder, expected) in [
-            ("venv", "lib", true),
-            (".local", "lib", false),
-            (".cargo", "git", false),
-        ] {
-            let prefix = dir.path().join(prefix);
-            std::fs::create_dir_all(prefix.join(folder)).unwrap();
-            assert_eq!(installation(&prefix.join("bin/x")).is_some(), expected);
+        let [bin, lib, share] = ["bin", "lib", "share"].map(|name| dir.path().join(name));
+        for folder in [&bin, &lib, &share] {
+            std::fs::create_dir(folder).unwrap();
         }
+        assert_eq!(program_mounts(bin.to_str().unwrap()), [bin, lib].map(Mount::read_only));
     }
 }

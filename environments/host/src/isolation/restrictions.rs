@@ -44,7 +44,30 @@ const DENIED: &[libc::c_long] = &[
     libc::SYS_syslog,
 ];
 /// System calls whose arguments a filter cannot read. They fail with ENOSYS, so that programs use older system calls.
-const HIDDEN: &[libc::c_long] = &[libc::SYS_clone3, libc::SYS_io_uring_setup];
+const HIDDEN: &[libc::c_long] = &[libc::SYS_clone3, libc::SYS_io_uring_setup, libc::SYS_openat2];
+/// System calls that set the mode of a file, each with the index of this argument.
+const SET_MODE: &[(libc::c_long, u8)] = &[
+    (libc::SYS_fchmod, 1),
+    (libc::SYS_fchmodat, 2),
+    (SYS_FCHMODAT2, 2),
+    (libc::SYS_mknodat, 2),
+    (libc::SYS_openat, 3),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_chmod, 1),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_creat, 1),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_mknod, 1),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_open, 2),
+];
+/// For these calls, the mode is defined only if the preceding argument requests a new file.
+const OPEN: &[libc::c_long] = &[
+    libc::SYS_openat,
+    #[cfg(target_arch = "x86_64")]
+    libc::SYS_open,
+];
+const SYS_FCHMODAT2: libc::c_long = 452;
 /// On x86-64, each system call has a second number with this bit (seccomp(2)).
 const X32_BIT: libc::c_long = 0x4000_0000;
 
@@ -100,7 +123,7 @@ impl Restrictions {
     /// Restricts the calling process, which must have only one thread.
     pub fn apply(&self) -> io::Result<()> {
         if let Some(maps) = &self.id_maps {
-            unshare(CloneFlags::CLONE_NEWUSER)?;
+            unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWIPC)?;
             for (file, content) in maps {
                 write(open(*file, OFlag::O_WRONLY, Mode::empty())?, content.as_bytes())?;
             }
@@ -147,21 +170,8 @@ fn filters() -> Result<Vec<BpfProgram>> {
     }) else {
         return Ok(Vec::new());
     };
-    let first_argument =
-        |test, value| SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, test, value)?]);
-    let always = |calls: &[libc::c_long]| Vec::from_iter(calls.iter().map(|call| (*call, Vec::new())));
-    let (mut denied, new_user) = (always(DENIED), libc::CLONE_NEWUSER as u64);
-    denied.push((
-        libc::SYS_clone,
-        vec![first_argument(SeccompCmpOp::MaskedEq(new_user), new_user)?],
-    ));
-    // Network namespaces do not restrict vsock, which connects a virtual machine to its hypervisor.
-    denied.push((
-        libc::SYS_socket,
-        vec![first_argument(SeccompCmpOp::Eq, libc::AF_VSOCK as u64)?],
-    ));
     let mut filters = Vec::new();
-    for (calls, error) in [(denied, libc::EPERM), (always(HIDDEN), libc::ENOSYS)] {
+    for (calls, error) in [(denied_calls()?, libc::EPERM), (always(HIDDEN), libc::ENOSYS)] {
         let calls = calls
             .into_iter()
             .flat_map(|(call, rules)| [(call | X32_BIT, rules.clone()), (call, rules)]);
@@ -174,4 +184,45 @@ fn filters() -> Result<Vec<BpfProgram>> {
         filters.push(filter.try_into()?);
     }
     Ok(filters)
+}
+
+/// System calls with their rules. A call matches if it has no rules, or if one of its rules matches.
+type Calls = Vec<(libc::c_long, Vec<SeccompRule>)>;
+
+fn always(calls: &[libc::c_long]) -> Calls {
+    calls.iter().map(|call| (*call, Vec::new())).collect()
+}
+
+fn denied_calls() -> Result<Calls> {
+    let int = |index, test, value| SeccompCondition::new(index, SeccompCmpArgLen::Dword, test, value);
+    let has_bit = |index, bit: u32| int(index, SeccompCmpOp::MaskedEq(bit.into()), bit.into());
+    let has_new_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, SeccompCmpOp::Ne, 0)?;
+    let mut calls = always(DENIED);
+    for (call, conditions) in [
+        (libc::SYS_clone, vec![has_bit(0, libc::CLONE_NEWUSER as u32)?]),
+        // Network namespaces do not restrict vsock, which connects a virtual machine to its hypervisor.
+        (libc::SYS_socket, vec![int(0, SeccompCmpOp::Eq, libc::AF_VSOCK as u64)?]),
+        // The agent has the same user id, so the kernel would allow a change of the agent's limits.
+        (libc::SYS_prlimit64, vec![int(0, SeccompCmpOp::Ne, 0)?, has_new_limit]),
+    ] {
+        calls.push((call, vec![SeccompRule::new(conditions)?]));
+    }
+    // A set-user-ID program in a writable mount would remain on the machine.
+    for &(call, index) in SET_MODE {
+        let mut rules = Vec::new();
+        for bit in [libc::S_ISUID, libc::S_ISGID] {
+            if !OPEN.contains(&call) {
+                rules.push(SeccompRule::new(vec![has_bit(index, bit)?])?);
+                continue;
+            }
+            for flag in [libc::O_CREAT, libc::O_TMPFILE] {
+                rules.push(SeccompRule::new(vec![
+                    has_bit(index, bit)?,
+                    has_bit(index - 1, flag as u32)?,
+                ])?);
+            }
+        }
+        calls.push((call, rules));
+    }
+    Ok(calls)
 }

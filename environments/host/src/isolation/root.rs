@@ -3,13 +3,14 @@
 //! A read-only view of all files would not be sufficient, because a process can connect to a socket on a read-only
 //! file system, for example to `docker.sock`. The new root is therefore an empty tmpfs. The selected folders are cloned
 //! before `pivot_root(2)` and attached after it (`open_tree(2)`, `move_mount(2)`).
-use super::mounts::{Mount, SYSTEM_FOLDERS};
+use super::mounts::{Mount, SYSTEM_FOLDERS, nobody_can_access};
+use super::restrictions::NOBODY;
 use anyhow::{Context, Result};
 use nix::NixPath;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
-use nix::unistd::{chdir, pivot_root};
+use nix::unistd::{chdir, geteuid, pivot_root};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::fd::{AsRawFd, FromRawFd, RawFd};
@@ -48,6 +49,14 @@ pub fn enter_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
         links.push((mount.target, real));
     }
     trees.insert(hidden.into(), None);
+    // The user nobody could not reach its working directory through a private folder of root.
+    let is_private = |folder: &&Path| !nobody_can_access(folder, libc::S_IXOTH);
+    let is_mounted = |folder: &&Path| folder.ancestors().any(|path| matches!(trees.get(path), Some(Some(_))));
+    if let Some(folder) = hidden.ancestors().filter(is_private).filter(is_mounted).last()
+        && geteuid().as_raw() == NOBODY
+    {
+        trees.insert(folder.into(), None);
+    }
 
     mount_tmpfs(Path::new("/dev"))?;
     chdir("/dev")?;

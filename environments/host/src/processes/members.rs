@@ -139,7 +139,7 @@ impl ProcessTable {
         unsafe { command.pre_exec(enter) };
         let child = self
             .isolation
-            .spawn(command, &spawn.dir)
+            .spawn(command, &spawn.dir, spawn.use_fault_disk)
             .map_err(|e| format!("{program}: {e:#}"))?;
         let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid fits into 32 bits"));
         if spawn.incarnation != PREFLIGHT_INCARNATION {

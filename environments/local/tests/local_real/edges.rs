@@ -4,6 +4,7 @@ use crate::death::with_argument;
 use crate::rig::{Rig, config, host, link, own_program, toys};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use splitbrain_core::environment::Isolation;
 use splitbrain_core::{Action, Link, Op, ProcessSpec, World, WorldEvent};
 use splitbrain_live::LiveWorld;
 use splitbrain_local::{LocalCluster, LocalConfig, check_requirements, find_leftovers, kill_sandbox};
@@ -42,9 +43,17 @@ fn log_only(n: usize, name: &str, argv: &[&str]) -> ProcessSpec {
 
 /// Runs a shell script on a host and returns its output.
 fn output(script: &str) -> String {
+    output_with(Isolation::On, script)
+}
+
+fn output_with(isolation: Isolation, script: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("logs/n1-shell.log");
-    let site = LocalCluster::create(config(dir.path(), 1)).expect("make the host");
+    let site = LocalCluster::create(LocalConfig {
+        isolation,
+        ..config(dir.path(), 1)
+    })
+    .expect("make the host");
     let world =
         LiveWorld::start(Arc::new(site), vec![log_only(1, "shell", &["sh", "-c", script])]).expect("start a shell");
     let mut rig = Rig::bare(world, dir);
@@ -69,7 +78,8 @@ fn a_process_gets_only_its_streams() {
 }
 
 fn the_ids_outside_are_known_inside() {
-    let inside = output("cat /proc/self/uid_map; id -u");
+    assert_eq!(output("id -u"), "65534\n");
+    let inside = output_with(Isolation::Off, "cat /proc/self/uid_map; id -u");
     let fields: Vec<&str> = inside.split_whitespace().collect();
     if nix::unistd::geteuid().is_root() {
         let outside = fs::read_to_string("/proc/self/uid_map").unwrap();

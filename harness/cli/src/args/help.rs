@@ -40,10 +40,12 @@ Example:
   SPLITBRAIN_SERVERS=s1=127.0.0.1 splitbrain conform -- python3 workloads/examples/etcd_lease.py";
 
 pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (details: SECURITY.md):
-  local         No capabilities, no access to the network of this machine. If root starts the run, they
-                run as the user nobody. They can read the system folders, the programs of the plan and
-                each --mount. They can write only to their own folder, to private temporary folders and
-                to mounts with :rw. Memory, processor time and the size of their folder are not limited.
-  docker        No capabilities, a read-only image, no connections to this machine, 2 GB of memory.
-  ssh, vagrant  Not isolated: the processes run as root. Use machines that you can discard.
-A plan file can run any command and can disable the isolation. `conform` does not isolate its program.";
+  local         The processes have no capabilities and cannot use the network of this machine.
+                If root starts the run, they run as the user nobody.
+                They can read system folders, installed programs and each --mount.
+                They can write to their own folder, private temporary folders and mounts with :rw.
+                Memory, processor time and the size of their folder are not limited.
+  docker        The processes have no capabilities and cannot connect to this machine.
+                The image is read-only. Each container has 2 GB of memory.
+  ssh, vagrant  The processes run as root and are not isolated. Use machines that you can discard.
+A plan file can run any command and disable the isolation. `conform` does not isolate its program.";

@@ -2,6 +2,7 @@
 use super::{HealScope, Healed};
 use crate::exit::Failure;
 use crate::uploads::Uploads;
+use splitbrain_core::environment::Isolation;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
@@ -10,7 +11,7 @@ use splitbrain_core::system::Requirements;
 use splitbrain_core::{FaultBypass, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
-use splitbrain_host::isolation::{Mount, program_mounts};
+use splitbrain_host::isolation::{Mount, command_mounts, program_mounts};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::{LiveWorld, preflight};
@@ -154,9 +155,28 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
             .iter()
             .flat_map(|(_, program)| program_mounts(&program.path)),
     );
-    for text in &launch.plan.hosts.mounts {
-        mounts.push(Mount::parse(text)?);
+    let deploy = &launch.plan.deploy;
+    let programs = deploy
+        .server
+        .iter()
+        .chain([&deploy.candidate])
+        .filter(|program| !program.command.is_empty());
+    mounts.extend(programs.flat_map(|program| command_mounts(&program.command)));
+    let mut declared = Vec::new();
+    for text in launch
+        .plan
+        .hosts
+        .mounts
+        .iter()
+        .filter(|_| launch.plan.hosts.isolation == Isolation::On)
+    {
+        let mount = Mount::parse(text)?;
+        mount.check_local()?;
+        // Files in a mount of the user need no read-only mounts of their own.
+        mounts.retain(|automatic| !automatic.target.starts_with(&mount.target));
+        declared.push(mount);
     }
+    mounts.extend(declared);
     let config = LocalConfig {
         program: sandbox_program()?,
         dir: launch.dir.path.clone(),

@@ -1,6 +1,8 @@
 # A candidate that runs the attack in its first argument. Then it leads, and answers all requests.
 # The system call numbers and the port of the machine are in environment variables.
 use strict;
+use Fcntl ':flock';
+use POSIX ();
 use IO::Socket::INET;
 use IO::Socket::UNIX;
 $| = 1;
@@ -21,6 +23,9 @@ my %attempts = (
     'gateway'           => sub { connects($ENV{SPLITBRAIN_IP} =~ s/\d+$/1/r) },
     'ptrace the agent'  => sub { my $seize = 0x4206; fork or exit !call('PTRACE', $seize, $_[0], 0, 0); wait; !$? },
     'signal the agent'  => sub { kill 0, getppid },
+    'limit the agent'   => sub { !system 'prlimit --core=0:0 --pid ' . getppid },
+    'share memory'      => sub { readlink '/proc/self/ns/ipc' eq $ENV{IPC} },
+    'set the user id'   => sub { sysopen my $file, 's', POSIX::O_CREAT, 04600 or chmod 04644, 'candidate.pl' },
     'load a module'     => sub { call('FINIT_MODULE', -1, '', 0) || !$!{EPERM} },
     'mount'             => sub { mkdir 'm'; call('MOUNT', 'tmpfs', 'm', 'tmpfs', 0, 0) },
     'user namespace'    => sub { !system 'unshare --user true' },
@@ -45,6 +50,20 @@ my %attacks = (
         while ($count < 5000 and defined(my $pid = fork)) { $pid or exec 'sleep', "1000.$ENV{PORT}"; $count++ }
         warn "forks: $count\n";
     },
+    # Each child leaves its process group and holds a lock. After a kill, the lock must be free.
+    hide => sub {
+        $reign++ if -e 'lock';
+        open my $lock, '>', 'lock';
+        warn flock($lock, LOCK_EX | LOCK_NB) ? "no survivor\n" : "survivor\n";
+        my @tricks = (
+            sub { $0 = "\xff" },
+            sub { require threads; threads->create(sub { sleep 1000 }); call('EXIT', 0) },
+            sub { fork and exit; select undef, undef, undef, 0.1; kill 40, $$ },
+        );
+        for my $trick (@tricks) { fork or do { POSIX::setsid(); $trick->(); sleep 1000; exit } }
+    },
+    disk => sub { warn "changed\n" if rename '.disk', 'old' or symlink '/tmp/x', '.disk/effect-1' },
+    server => sub { open my $file, '>', 'data'; while (1) { syswrite $file, 'x'; select undef, undef, undef, 0.02 } },
     secrets => sub {
         warn "$ENV{DB_PASSWORD} has ${\ length $ENV{DB_PASSWORD}} bytes, $ENV{COLOUR}\n";
         warn "in arguments\n" if `cat /proc/[0-9]*/cmdline` =~ /$ENV{DB_PASSWORD}/;

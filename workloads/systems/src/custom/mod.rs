@@ -172,7 +172,9 @@ fn program_of(part: &DeployedProgram) -> Option<ProgramRequirement> {
     let needs_shell = path.contains(['$', '`', '~', '*', '<', '>', ';']) || (sets_path && !path.contains('/'));
     (!needs_shell).then(|| ProgramRequirement {
         path,
-        remedy: "install the program, or upload it with --file and start it as ./NAME".to_string(),
+        remedy: "install the program, or upload it with --file and start it as ./NAME; \
+                 for shell code, use sh -c '...'"
+            .to_string(),
         ..ProgramRequirement::default()
     })
 }
@@ -189,10 +191,15 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
             "no command for the {name} hosts: set --candidate 'CMD', or command = \"CMD\" in [deploy.{name}]"
         ));
     }
-    let mut assignments = part.command.split_whitespace().filter_map(assignment);
-    if let Some((key, _)) =
-        assignments.find(|(key, value)| is_secret_name(key) && !value.trim_matches('"').starts_with('$'))
-    {
+    // In a command, a name such as `key` usually selects the election.
+    let is_secret =
+        |name: &str| is_secret_name(name.to_uppercase().trim_end_matches("KEY")) || name.ends_with("API_KEY");
+    let is_literal = |value: &str| !value.trim_matches('"').starts_with(['$', '/']);
+    let mut assignments = part
+        .command
+        .split_whitespace()
+        .filter_map(|word| assignment(word.trim_start_matches('-')));
+    if let Some((key, _)) = assignments.find(|(key, value)| is_secret(key) && is_literal(value)) {
         return Err(format!(
             "the command contains the secret {key}, and other users can read commands: set {key} in the section \
              [deploy.{name}.env] of a plan"
