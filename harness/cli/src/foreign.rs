@@ -26,6 +26,8 @@ use std::time::{Duration, Instant};
 
 /// Histories with fewer operations are checked by a single thread.
 const MIN_PARALLEL_CALLS: usize = 20_000;
+/// Number of search steps per key in the first pass over all keys.
+const FIRST_PASS_STEPS: u64 = 2_000;
 /// Maximum number of operations in a printed list.
 const MAX_LISTED: usize = 20;
 
@@ -174,10 +176,16 @@ fn limits<'a>(args: &CheckArgs, stop: &'a dyn Fn() -> bool) -> Limits<'a> {
 fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<PartitionVerdict> {
     let timeout = Duration::from_nanos(args.timeout.0);
     let first_invalid = AtomicUsize::new(usize::MAX);
-    let check = |partition| {
+    let check = |partition, steps| {
         // After a violation, later keys cannot change the verdict.
         let stop = || first_invalid.load(Ordering::Relaxed) < partition || start.elapsed() > timeout;
-        let verdict = history.check_partition(partition, &limits(args, &stop));
+        let verdict = history.check_partition(
+            partition,
+            &Limits {
+                steps,
+                ..limits(args, &stop)
+            },
+        );
         if verdict.validity == models::Validity::Invalid {
             first_invalid.fetch_min(partition, Ordering::Relaxed);
         }
@@ -185,12 +193,27 @@ fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<
     };
     let partitions = 0..history.partition_count();
     let calls: usize = partitions.clone().map(|partition| history.call_count(partition)).sum();
-    if args.paths.len() > 1 || calls < MIN_PARALLEL_CALLS && args.jobs.is_none() {
-        return partitions.map(check).collect();
+    let pass = |check: &(dyn Fn(usize) -> PartitionVerdict + Sync)| {
+        let mut verdicts = Vec::new();
+        if args.paths.len() > 1 || calls < MIN_PARALLEL_CALLS && args.jobs.is_none() {
+            verdicts.extend(partitions.clone().map(check));
+        } else {
+            in_parallel(args, partitions.end, check, |_, verdict| verdicts.push(verdict));
+        }
+        verdicts
+    };
+    if partitions.len() == 1 {
+        return vec![check(0, u64::MAX)];
     }
-    let mut verdicts = Vec::new();
-    in_parallel(args, partitions.end, check, |_, verdict| verdicts.push(verdict));
-    verdicts
+    // The first pass is short, so that a difficult key does not delay an obvious violation of another key.
+    let first = pass(&|partition| check(partition, FIRST_PASS_STEPS));
+    if first_invalid.load(Ordering::Relaxed) != usize::MAX {
+        return first;
+    }
+    pass(&|partition| match first[partition].validity {
+        models::Validity::Unknown => check(partition, u64::MAX),
+        _ => first[partition].clone(),
+    })
 }
 
 /// Searches for a valid order of each key until the time limit of the file is reached.

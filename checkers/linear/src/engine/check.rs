@@ -92,10 +92,10 @@ fn take_turns<M: Model, B: BitSet>(
     let mut depth: Option<DepthFirst<M>> = None;
     let mut use_depth = timeline.width <= depth_first::SLOTS;
     let mut reasons = Vec::new();
-    let (mut turn, mut steps) = (FIRST_TURN, 0);
+    let (mut turn, mut steps) = (FIRST_TURN.min(limits.steps).max(1), 0);
     let mut first_turn = match timeline.pending {
-        0 => FIRST_TURN_WITHOUT_PENDING,
-        _ => FIRST_TURN,
+        0 if turn == FIRST_TURN => FIRST_TURN_WITHOUT_PENDING,
+        _ => turn,
     };
     loop {
         if let Some(engine) = &mut breadth {

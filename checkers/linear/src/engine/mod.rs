@@ -26,6 +26,7 @@ mod online;
 mod pending;
 mod pruning;
 mod replay;
+pub(crate) mod stale_read;
 mod successors;
 #[cfg(test)]
 mod tests;

@@ -49,6 +49,7 @@ impl From<FastResult> for Decision {
 pub(super) fn decide<E: Encoder>(encoder: &E, calls: &[Call<OpOf<E>>], limits: &Limits) -> Decision {
     match encoder.check_in_linear_time(calls) {
         Some(result) => result.into(),
+        None if encoder.has_stale_read(calls) => Decision::new(Validity::Invalid, "stale read"),
         None => search(encoder, calls, limits, &|model, calls| {
             check_linearizability(model, calls, limits)
         }),

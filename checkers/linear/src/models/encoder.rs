@@ -63,6 +63,11 @@ pub(super) trait Encoder: Send + Sync {
         None
     }
 
+    /// Runs a fast test that finds only some violations. Returns `true` if the calls are certainly not linearizable.
+    fn has_stale_read(&self, _calls: &[Call<OpOf<Self>>]) -> bool {
+        false
+    }
+
     /// Splits the calls into groups that can be checked independently. A group contains the indices of its calls.
     /// Returns `None` if the calls cannot be split.
     fn split_calls(&self, _calls: &[Call<OpOf<Self>>]) -> Option<Vec<Vec<u32>>> {

@@ -78,6 +78,10 @@ impl Encoder for RegisterEncoder {
         zones::check(calls)
     }
 
+    fn has_stale_read(&self, calls: &[Call<RegisterOp>]) -> bool {
+        crate::engine::stale_read::has_stale_read(&Register, calls)
+    }
+
     fn simplify_calls(&self, calls: &mut [Call<RegisterOp>]) {
         merge_unobserved_values(calls);
     }

@@ -1,0 +1,58 @@
+//! Finds stale reads in linear time, also if values are written several times.
+//!
+//! Suppose that a call R requires the state `s`, and that a call W completed before R began and left another state.
+//! Then some call must produce `s` between W and R. This call must end after W began, and must begin before R ended. If
+//! no such call exists, the history is not linearizable.
+//!
+//! Caveat: a history without a stale read can still violate linearizability.
+use super::model::{Call, Model};
+use super::timeline::{Event, Timeline};
+
+/// Position of the initial state. The positions of all events are shifted behind it, and 0 means "never".
+const START: u32 = 1;
+
+/// Returns `true` if `calls` contain a stale read. [`Model::resulting_state`] must be defined for each operation that
+/// changes the state. Reads of states above twice the number of calls are not checked.
+pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool {
+    let timeline = Timeline::new(model, calls);
+    let shift = |position: u32| position.saturating_add(START + 1);
+    // For each state, the latest end of an invoked call that produces this state.
+    let mut produced_until = vec![0; 2 * calls.len() + 2];
+    if let Some(until) = produced_until.get_mut(model.initial_state() as usize) {
+        *until = START;
+    }
+    // The latest begin of a completed call with its state, and the latest begin of a completed call with another state.
+    let (mut latest, mut latest_other) = ((START, model.initial_state()), 0);
+    // For each call R, the begin of the latest call W.
+    let mut replaced_at = vec![0; calls.len()];
+    for event in (0..timeline.len()).map(|n| timeline.event(n, calls)) {
+        let (Event::Invoke(n) | Event::InvokePending(n) | Event::Complete(n)) = event;
+        let Call { op, begin, end } = &calls[n as usize];
+        let (required, produced) = (model.required_state(op), model.resulting_state(op));
+        if event != Event::Complete(n) {
+            replaced_at[n as usize] = if required == Some(latest.1) {
+                latest_other
+            } else {
+                latest.0
+            };
+            if let Some(until) = produced
+                .filter(|_| produced != required)
+                .and_then(|state| produced_until.get_mut(state as usize))
+            {
+                *until = shift(*end).max(*until);
+            }
+            continue;
+        }
+        let until = required.and_then(|state| produced_until.get(state as usize));
+        if until.is_some_and(|until| *until < replaced_at[n as usize]) {
+            return true;
+        }
+        if let Some(state) = produced.or(required) {
+            if state != latest.1 {
+                latest_other = latest_other.max(latest.0.min(shift(*begin)));
+            }
+            latest = latest.max((shift(*begin), state));
+        }
+    }
+    false
+}
