@@ -35,7 +35,7 @@ fn all_faults_work_in_containers() {
         .map(|(n, fault)| {
             let at = 2 * n + 1;
             let more = if *fault == "packet" {
-                "packets = { delay = \"40ms\" }\n"
+                "packets = { delay = \"40ms\", duplicate-ppm = 200000 }\n"
             } else {
                 ""
             };

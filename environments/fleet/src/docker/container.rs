@@ -12,8 +12,8 @@ use bollard::Docker;
 use bollard::body_stream;
 use bollard::container::AttachContainerResults;
 use bollard::models::{
-    ContainerCreateBody, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount, MountType,
-    NetworkingConfig,
+    ContainerCreateBody, DeviceMapping, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
+    MountType, NetworkingConfig,
 };
 use bollard::query_parameters::{
     AttachContainerOptionsBuilder, ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
@@ -32,6 +32,9 @@ use std::time::Duration;
 
 /// Folders that remain writable although the image is read-only. The engine removes them with the container.
 const VOLUMES: [&str; 2] = [PROGRAM_FOLDER, "/var/lib/splitbrain"];
+/// The agent duplicates packets with this device. The duplicates arrive only if `RP_FILTERS` are disabled.
+const TUN: &str = "/dev/net/tun";
+const RP_FILTERS: [&str; 2] = ["net.ipv4.conf.all.rp_filter", "net.ipv4.conf.default.rp_filter"];
 /// Maximum time to create and start a container.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Memory limit of a container in bytes. The programs under test need less memory than this limit (a JVM needs about
@@ -101,12 +104,19 @@ impl Container {
             read_only: Some(!mount.is_writable),
             ..Default::default()
         });
+        let tun = DeviceMapping {
+            path_on_host: Some(TUN.into()),
+            path_in_container: Some(TUN.into()),
+            cgroup_permissions: Some("rw".into()),
+        };
         let is_isolated = self.cluster.isolation == Isolation::On;
         HostConfig {
             cap_drop: is_isolated.then(|| vec!["ALL".to_string()]),
             security_opt: is_isolated.then(|| vec!["no-new-privileges".to_string()]),
             readonly_rootfs: Some(is_isolated),
             tmpfs: is_isolated.then(|| ["/tmp", "/run"].map(|dir| (dir.into(), "exec,size=256m".into())).into()),
+            devices: Path::new(TUN).exists().then(|| vec![tun]),
+            sysctls: Some(RP_FILTERS.map(|name| (name.into(), "0".into())).into()),
             auto_remove: Some(true),
             init: Some(true),
             cap_add: Some(vec!["NET_ADMIN".to_string()]),

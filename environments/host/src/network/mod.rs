@@ -16,6 +16,7 @@
 //! share an address, for example behind a NAT, faults do not apply to this address.
 pub mod commands;
 mod delay_queues;
+mod duplicator;
 mod egress;
 mod marks;
 mod missing;

@@ -42,6 +42,7 @@ const COPY_PACKET: u8 = 2;
 
 const PACKET_HDR: u16 = 1;
 const VERDICT_HDR: u16 = 2;
+const INPUT_INTERFACE: u16 = 5;
 const PAYLOAD: u16 = 10;
 
 /// Size of the netlink header in bytes. [`HEADERS`] also includes the netfilter header.
@@ -50,6 +51,8 @@ const HEADERS: usize = HEADER + 4;
 
 /// A netfilter queue. Dropping this value closes the queue, and the kernel drops the packets in the queue.
 pub struct Queue {
+    /// Index of an interface whose packets are accepted immediately.
+    pub exempt_interface: Option<u32>,
     socket: Socket,
     number: u16,
     buffer: Vec<u8>,
@@ -92,6 +95,7 @@ impl Queue {
         }
         let mut queue = Queue {
             socket,
+            exempt_interface: None,
             number: FIRST_NUMBER,
             buffer: vec![0; BUFFER],
         };
@@ -139,11 +143,21 @@ impl Queue {
     pub fn next(&mut self) -> io::Result<Option<QueueMessage<'_>>> {
         loop {
             match recv(self.socket.as_raw_fd(), &mut self.buffer, MsgFlags::empty()) {
-                Ok(length) => return Ok(Some(parse(&self.buffer[..length]))),
+                Ok(length) => return self.accept_if_exempt(&self.buffer[..length]).map(Some),
                 Err(nix::errno::Errno::EAGAIN) => return Ok(None),
                 Err(nix::errno::Errno::EINTR | nix::errno::Errno::ENOBUFS) => {}
                 Err(error) => return Err(error.into()),
             }
+        }
+    }
+
+    fn accept_if_exempt<'a>(&self, bytes: &'a [u8]) -> io::Result<QueueMessage<'a>> {
+        let is_from = |index: u32| attribute(bytes, INPUT_INTERFACE) == Some(&index.to_be_bytes());
+        match parse(bytes) {
+            QueueMessage::Packet(id, _) if self.exempt_interface.is_some_and(is_from) => self
+                .send_verdict(id, &PacketVerdict::Accept)
+                .map(|()| QueueMessage::Other),
+            message => Ok(message),
         }
     }
 

@@ -4,15 +4,13 @@
 //! This module is used if the sender's kernel has no netem. The receiver queues the packets, because TCP sends fewer
 //! packets if it detects a queue on the sender.
 //!
-//! **Duplicates.** The kernel delivers each queued packet at most once, so duplicates are sent through a raw socket. A
-//! duplicate has the same addresses as the original packet, but arrives through the loopback interface.
-//!
 //! **Measurements** (2 busy cores, Linux 6.18, debug build, `tests/network_real`): TCP reaches 613 Mbit/s.
 //!
 //! Caveats: a program that is bound to one interface does not receive duplicates. Multicast packets are never
 //! duplicated. If the thread is too slow, the kernel drops packets ([`Shaper::count_overflows`]).
 use super::commands::IpFamily;
-use super::delay_queues::{DelayQueues, QueueOutput, packet_addresses};
+use super::delay_queues::{DelayQueues, QueueOutput};
+use super::duplicator::Duplicator;
 use super::queue::{PacketVerdict, Queue, QueueMessage, parse_drop_count};
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -21,12 +19,10 @@ use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use nix::time::{ClockId as Clock, clock_gettime};
 use splitbrain_core::{Name, Nanos, TrafficShape};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::net::IpAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
@@ -85,7 +81,8 @@ impl Shaper {
         let names = names.to_vec();
         self.ask(move |engine| {
             if shape.duplicate_ppm > 0 {
-                engine.open_doubles(owners.keys().map(IpFamily::from_ip).collect())?;
+                engine.duplicator.open(owners.keys().map(IpFamily::from_ip))?;
+                engine.queue.exempt_interface = engine.duplicator.interface();
             }
             engine.lanes.set_peer_addresses(owners);
             engine.lanes.set_shape(now(), &names, shape);
@@ -152,7 +149,7 @@ impl Drop for Shaper {
 struct Engine {
     lanes: DelayQueues,
     queue: Queue,
-    doubles: BTreeMap<IpFamily, OwnedFd>,
+    duplicator: Duplicator,
     epoll: Epoll,
     timer: TimerFd,
     armed: Option<Nanos>,
@@ -173,7 +170,7 @@ impl Engine {
         Ok(Engine {
             lanes: DelayQueues::new(seed),
             queue,
-            doubles: BTreeMap::new(),
+            duplicator: Duplicator::default(),
             epoll,
             timer,
             armed: None,
@@ -214,30 +211,19 @@ impl Engine {
                 None => break,
             }
             outs.drain(..)
-                .for_each(|out| emit(&self.queue, &self.doubles, &mut self.broken, out));
+                .for_each(|out| emit(&self.queue, &self.duplicator, &mut self.broken, out));
         }
         Ok(())
     }
 
     fn release(&mut self) {
-        let (queue, doubles, broken) = (&self.queue, &self.doubles, &mut self.broken);
+        let (queue, duplicator, broken) = (&self.queue, &self.duplicator, &mut self.broken);
         self.lanes
-            .release_due_packets(now(), &mut |out| emit(queue, doubles, broken, out));
+            .release_due_packets(now(), &mut |out| emit(queue, duplicator, broken, out));
     }
 
     fn emit(&mut self, out: QueueOutput) {
-        emit(&self.queue, &self.doubles, &mut self.broken, out);
-    }
-
-    fn open_doubles(&mut self, families: BTreeSet<IpFamily>) -> Result<(), String> {
-        for family in families {
-            if let Entry::Vacant(place) = self.doubles.entry(family) {
-                let needs = "this needs CAP_NET_RAW (in a container: --cap-add NET_RAW)";
-                let failed = |e| format!("failed to open a raw socket to duplicate packets: {e}: {needs}");
-                place.insert(raw_socket(family).map_err(failed)?);
-            }
-        }
-        Ok(())
+        emit(&self.queue, &self.duplicator, &mut self.broken, out);
     }
 
     fn arm(&mut self) -> io::Result<()> {
@@ -279,13 +265,13 @@ impl Engine {
     }
 }
 
-fn emit(queue: &Queue, doubles: &BTreeMap<IpFamily, OwnedFd>, broken: &mut Option<io::Error>, out: QueueOutput) {
+fn emit(queue: &Queue, duplicator: &Duplicator, broken: &mut Option<io::Error>, out: QueueOutput) {
     let result = match &out {
         QueueOutput::Drop(id) => queue.send_verdict(*id, &PacketVerdict::Drop),
         QueueOutput::Accept(id, None) => queue.send_verdict(*id, &PacketVerdict::Accept),
         QueueOutput::Accept(id, Some(bytes)) => queue.send_verdict(*id, &PacketVerdict::AcceptModified(bytes)),
         QueueOutput::Duplicate(bytes) => {
-            put_in(doubles, bytes);
+            duplicator.inject(bytes);
             Ok(())
         }
     };
@@ -293,45 +279,6 @@ fn emit(queue: &Queue, doubles: &BTreeMap<IpFamily, OwnedFd>, broken: &mut Optio
         broken.get_or_insert(error);
     }
 }
-
-/// Injects a duplicate. Errors are ignored, because the harness later checks whether duplicates arrive.
-fn put_in(doubles: &BTreeMap<IpFamily, OwnedFd>, bytes: &[u8]) {
-    let Some((_, to)) = packet_addresses(bytes) else {
-        return;
-    };
-    let Some(socket) = doubles.get(&IpFamily::from_ip(&to)) else {
-        return;
-    };
-    let to = nix::sys::socket::SockaddrStorage::from(SocketAddr::new(to, 0));
-    let flags = nix::sys::socket::MsgFlags::MSG_DONTWAIT;
-    let _ = nix::sys::socket::sendto(socket.as_raw_fd(), bytes, &to, flags);
-}
-
-/// Opens a raw socket for packets that include their IP headers.
-fn raw_socket(family: IpFamily) -> io::Result<OwnedFd> {
-    let (domain, level, name) = match family {
-        IpFamily::V4 => (libc::AF_INET, libc::IPPROTO_IP, libc::IP_HDRINCL),
-        IpFamily::V6 => (libc::AF_INET6, libc::IPPROTO_IPV6, IPV6_HDRINCL),
-    };
-    let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
-    // SAFETY: the system call has no pointer arguments.
-    let fd = unsafe { libc::socket(domain, kind, libc::IPPROTO_RAW) };
-    if fd < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    let fd = unsafe { OwnedFd::from_raw_fd(fd) };
-    let on: libc::c_int = 1;
-    // SAFETY: the pointer refers to an integer of four bytes.
-    let set = unsafe { libc::setsockopt(fd.as_raw_fd(), level, name, (&raw const on).cast(), 4) };
-    if set < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(fd)
-    }
-}
-
-/// Socket option from linux/in6.h, which the libc crate does not define.
-const IPV6_HDRINCL: libc::c_int = 36;
 
 /// Returns the time of the monotonic clock, which the timer also uses.
 fn now() -> Nanos {
