@@ -30,6 +30,9 @@ struct Watched {
     answers: String,
     /// Reason why the host has lost the intended role.
     moved: Option<String>,
+    /// Whether the fault is a power cut. A power cut ends a server before its observer, which can then report the end
+    /// of the reign before the fault is confirmed.
+    is_power_cut: bool,
 }
 
 /// Stores which hosts report that they lead, and monitors the targets of new faults.
@@ -82,6 +85,7 @@ impl LeaderTargeting {
             claim,
             answers,
             moved: None,
+            is_power_cut: false,
         });
     }
 
@@ -131,6 +135,12 @@ impl LeaderTargeting {
                 // If a disk fault has ended the process, the target still led when the fault took effect.
                 if !self.expected_exits.contains(*host) {
                     self.lost(*host, |_| true, "ended by itself");
+                }
+            }
+            (Body::Fault(step), Kind::Invoke) => {
+                for watched in self.watched.iter_mut().filter(|watched| watched.fault == step.fault) {
+                    watched.is_power_cut =
+                        matches!(step.action, Action::Kill { unsynced, .. } if !unsynced.survive_kill());
                 }
             }
             (Body::Fault(step), Kind::Ok) => {
@@ -196,7 +206,7 @@ impl LeaderTargeting {
     /// leadership.
     fn lost(&mut self, host: Name, which: impl Fn(Claim) -> bool, how: &str) {
         let of_host = self.watched.iter_mut().filter(|watched| watched.host == host);
-        for watched in of_host.filter(|watched| watched.claim.is_some_and(&which)) {
+        for watched in of_host.filter(|watched| !watched.is_power_cut && watched.claim.is_some_and(&which)) {
             watched.moved.get_or_insert(format!("{host} {how}"));
         }
     }
@@ -343,6 +353,23 @@ mod tests {
             TargetMatch::Hit,
             led,
         );
+    }
+
+    #[test]
+    fn a_reign_that_a_power_cut_ends_is_a_hit() {
+        let step = FaultStep {
+            fault: 1,
+            kind: FaultKind::Disk,
+            description: String::new(),
+            targets: vec![name("n1")],
+            action: Action::Kill {
+                hosts: vec![name("n1")],
+                unsynced: splitbrain_core::UnsyncedWrites::Lost,
+            },
+            proofs: vec![],
+        };
+        let events = [event(Kind::Invoke, Body::Fault(step)), deposed("n1", 2)];
+        check(&events, TargetMatch::Hit, "n1 led epoch 5 when the fault took effect");
     }
 
     #[test]
