@@ -81,7 +81,10 @@ pub fn unsuitable_hosts_are_rejected() {
     assert_eq!(error, want);
     let same_host_twice = vec![network.remotes()[0].clone(), network.remotes()[0].clone()];
     let error = start_error(2, same_host_twice, None);
-    assert!(error.contains("(machine 1): the host is in use by"), "{error}");
+    assert!(
+        error.contains("(machine 1): this machine is already another host"),
+        "{error}"
+    );
     network.hosts[1].sh("ip addr add 10.9.1.2/24 dev eth0");
     let error = start_error(2, network.remotes(), None);
     let want = "host n2 (machine 2): several addresses: select the cluster's network with --network";

@@ -23,6 +23,7 @@ pub fn missing_capabilities() -> BTreeMap<String, String> {
 }
 
 fn rule(kind: TestRule) -> Result<(), String> {
+    run(&Command::new(&["iptables", "--version"]))?;
     check(
         &[add_test_rule(IpFamily::V4, kind)],
         &remove_test_rule(IpFamily::V4, kind),
