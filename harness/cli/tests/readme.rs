@@ -30,14 +30,28 @@ fn blocks(language: &str) -> Vec<String> {
 }
 
 #[test]
-fn commands_have_the_stated_exit_codes() {
+fn local_commands_have_the_stated_exit_codes() {
+    assert!(check_commands(|line| !is_remote_or_matrix(line)) >= 12);
+}
+
+#[test]
+fn remote_and_matrix_commands_have_the_stated_exit_codes() {
+    assert!(check_commands(is_remote_or_matrix) >= 6);
+}
+
+fn is_remote_or_matrix(line: &str) -> bool {
+    ["docker", "--hosts", " matrix "].iter().any(|word| line.contains(word))
+}
+
+/// Runs the selected commands in the order of the README, and returns their number.
+fn check_commands(select: fn(&str) -> bool) -> usize {
     let bench = Bench::new();
     let plans = blocks("toml");
     assert_eq!(plans.len(), 1);
     std::fs::write(bench.dir.path().join("plan.toml"), &plans[0]).unwrap();
     let mut ran = 0;
     let mut hosts = None;
-    for line in blocks("sh").iter().flat_map(|b| b.lines()) {
+    for line in blocks("sh").iter().flat_map(|b| b.lines()).filter(|line| select(line)) {
         let (command, comment) = line.split_once('#').unwrap_or((line, ""));
         let code = comment.trim().strip_prefix("exit ").map_or(0, |c| c.parse().unwrap());
         let command = command
@@ -72,7 +86,7 @@ fn commands_have_the_stated_exit_codes() {
             assert_eq!(command, TEST_COMMAND, "a command that this test does not know");
         }
     }
-    assert!(ran >= 12, "{ran} commands");
+    ran
 }
 
 #[test]
