@@ -26,8 +26,10 @@ use std::time::{Duration, Instant};
 
 /// Histories with fewer operations are checked by a single thread.
 const MIN_PARALLEL_CALLS: usize = 20_000;
-/// Number of search steps per key in the first pass over all keys.
-const FIRST_PASS_STEPS: u64 = 2_000;
+/// Histories with fewer operations are checked in a single pass over their keys.
+const MIN_CALLS_FOR_PASSES: usize = 1_000;
+/// Number of search steps per key in each pass. The first pass uses only the algorithms with linear run time.
+const PASSES: [u64; 3] = [0, 2_000, u64::MAX];
 /// Maximum number of operations in a printed list.
 const MAX_LISTED: usize = 20;
 
@@ -178,7 +180,7 @@ fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<
     let first_invalid = AtomicUsize::new(usize::MAX);
     let check = |partition, steps| {
         // After a violation, later keys cannot change the verdict.
-        let stop = || first_invalid.load(Ordering::Relaxed) < partition || start.elapsed() > timeout;
+        let stop = || steps == 0 || first_invalid.load(Ordering::Relaxed) < partition || start.elapsed() > timeout;
         let verdict = history.check_partition(
             partition,
             &Limits {
@@ -202,18 +204,21 @@ fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<
         }
         verdicts
     };
-    if partitions.len() == 1 {
-        return vec![check(0, u64::MAX)];
+    if partitions.len() == 1 || calls < MIN_CALLS_FOR_PASSES {
+        return pass(&|partition| check(partition, u64::MAX));
     }
-    // The first pass is short, so that a difficult key does not delay an obvious violation of another key.
-    let first = pass(&|partition| check(partition, FIRST_PASS_STEPS));
-    if first_invalid.load(Ordering::Relaxed) != usize::MAX {
-        return first;
+    // The first passes are short, so that a difficult key does not delay an obvious violation of another key.
+    let mut verdicts: Vec<PartitionVerdict> = Vec::new();
+    for steps in PASSES {
+        verdicts = pass(&|partition| match verdicts.get(partition) {
+            Some(known) if known.validity != models::Validity::Unknown => known.clone(),
+            _ => check(partition, steps),
+        });
+        if first_invalid.load(Ordering::Relaxed) != usize::MAX {
+            break;
+        }
     }
-    pass(&|partition| match first[partition].validity {
-        models::Validity::Unknown => check(partition, u64::MAX),
-        _ => first[partition].clone(),
-    })
+    verdicts
 }
 
 /// Searches for a valid order of each key until the time limit of the file is reached.

@@ -25,7 +25,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-const repetitions = 9
+const repetitions = 101
 
 // If porcupine reaches this limit, its time and the ratio are lower bounds.
 const timeout = time.Second
@@ -129,18 +129,23 @@ func compare(file, modelName string, model porcupine.Model, history []porcupine.
 	}
 	must(0, json.Unmarshal(output, &result))
 	var own, peer []float64
+	began := time.Now()
 	for _, checked := range result.Files {
+		own = append(own, checked.Milliseconds)
+		if len(peer) >= 5 && time.Since(began) > timeout {
+			continue
+		}
 		start := time.Now()
 		verdict := porcupine.CheckOperationsTimeout(model, history, timeout)
 		valid := verdict == porcupine.Ok
-		own, peer = append(own, checked.Milliseconds), append(peer, time.Since(start).Seconds()*1e3)
+		peer = append(peer, time.Since(start).Seconds()*1e3)
 		if verdict != porcupine.Unknown && result.Validity != map[bool]string{true: "valid", false: "invalid"}[valid] {
 			log.Fatalf("%s: splitbrain says %s, but porcupine says %t", file, result.Validity, valid)
 		}
 	}
 	slices.Sort(own)
 	slices.Sort(peer)
-	a, b := own[repetitions/2], peer[repetitions/2]
+	a, b := own[repetitions/2], peer[len(peer)/2]
 	fmt.Printf("| %s | %s | %.4f | %.4f | %.1f |\n", filepath.Base(file), result.Validity, a, b, b/a)
 	return b / a
 }

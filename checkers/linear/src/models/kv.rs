@@ -10,8 +10,8 @@
 //! short and long strings.
 use super::encoder::{Completion, Encoder};
 use super::interner::Interner;
-use crate::Model;
 use crate::formats::Value;
+use crate::{Call, Model};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +29,11 @@ use KvOp::{Append, Get, Put};
 const UNREADABLE: u32 = u32::MAX;
 /// State of the empty string.
 const EMPTY: u32 = 0;
+
+/// The test for stale reads compares each `get` with this number of preceding calls.
+const COMPARED_CALLS: usize = 16;
+/// The test for stale reads compares each `get` with all puts, so it is skipped if there are more puts.
+const MAX_COMPARED_PUTS: usize = 200;
 
 /// Model of the string that is stored under one key.
 pub(super) struct Kv {
@@ -200,6 +205,33 @@ impl Encoder for KvEncoder {
 
     fn model(&self) -> Kv {
         Kv::new(self.strings.values().to_vec(), &self.read)
+    }
+
+    /// The last `put` before a `get` is a prefix of the result. If a call follows all such puts and precedes the `get`,
+    /// the result must therefore contain the string of this call.
+    fn has_stale_read(&self, calls: &[Call<KvOp>]) -> bool {
+        let text = |call: &Call<KvOp>| {
+            let (Get(string) | Put(string) | Append(string)) = call.op;
+            &*self.strings.values()[string as usize]
+        };
+        let puts = Vec::from_iter(calls.iter().filter(|call| matches!(call.op, Put(_))));
+        let mut gets = calls.iter().enumerate().filter(|(_, call)| matches!(call.op, Get(_)));
+        puts.len() <= MAX_COMPARED_PUTS
+            && gets.any(|(n, get)| {
+                let sources = puts
+                    .iter()
+                    .filter(|put| put.begin < get.end && text(get).starts_with(text(put)));
+                let last_put = sources.map(|put| put.end).max();
+                let later = calls[..n]
+                    .iter()
+                    .rev()
+                    .take(COMPARED_CALLS)
+                    .take_while(|call| Some(call.begin) > last_put);
+                later.filter(|call| call.end < get.begin).any(|call| match call.op {
+                    Get(_) | Put(_) => !text(get).starts_with(text(call)),
+                    Append(_) => !text(get).contains(text(call)),
+                })
+            })
     }
 
     fn describe_op(&self, op: &KvOp) -> String {
