@@ -2,7 +2,8 @@
 //!
 //! Suppose that a call R requires the state `s`, and that a call W completed before R began and left another state.
 //! Then some call must produce `s` between W and R. This call must end after W began, and must begin before R ended. If
-//! no such call exists, the history is not linearizable.
+//! no such call exists, the history is not linearizable. If only one such call exists, it took effect before R ended,
+//! so it cannot explain a later change to `s`.
 //!
 //! Caveat: a history without a stale read can still violate linearizability.
 use super::model::{Call, Model};
@@ -16,10 +17,10 @@ const START: u32 = 1;
 pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool {
     let timeline = Timeline::new(model, calls);
     let shift = |position: u32| position.saturating_add(START + 1);
-    // For each state, the latest end of an invoked call that produces this state.
-    let mut produced_until = vec![0; 2 * calls.len() + 2];
+    // For each state, the two latest ends of invoked calls that produce this state.
+    let mut produced_until = vec![(0, 0); 2 * calls.len() + 2];
     if let Some(until) = produced_until.get_mut(model.initial_state() as usize) {
-        *until = START;
+        until.0 = START;
     }
     // The latest begin of a completed call with its state, and the latest begin of a completed call with another state.
     let (mut latest, mut latest_other) = ((START, model.initial_state()), 0);
@@ -39,13 +40,17 @@ pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool
                 .filter(|_| produced != required)
                 .and_then(|state| produced_until.get_mut(state as usize))
             {
-                *until = shift(*end).max(*until);
+                *until = (until.0.max(shift(*end)), until.1.max(until.0.min(shift(*end))));
             }
             continue;
         }
-        let until = required.and_then(|state| produced_until.get(state as usize));
-        if until.is_some_and(|until| *until < replaced_at[n as usize]) {
-            return true;
+        if let Some((last, second_last)) = required.and_then(|state| produced_until.get_mut(state as usize)) {
+            if *last < replaced_at[n as usize] {
+                return true;
+            }
+            if *second_last < replaced_at[n as usize] {
+                *last = shift(*end).min(*last);
+            }
         }
         if let Some(state) = produced.or(required) {
             if state != latest.1 {
