@@ -30,7 +30,7 @@ impl Detail {
 
     /// Like [`Detail::sample`], for the data of the script. These items need no HTML elements, so the limit is higher.
     pub fn sample_data<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        self.sample_up_to(self.max_items.saturating_mul(10), items)
+        self.sample_up_to(self.max_items.saturating_mul(30), items)
     }
 
     /// Returns at most `max` evenly spaced items.
