@@ -148,8 +148,8 @@ fn arm(watchdog: &OwnedFd, timeout: splitbrain_core::Nanos) -> Result<(), String
     armed.map_err(|e| format!("failed to send a message to the watchdog: {e}"))
 }
 
-/// Returns whether the run `run_id` has locked the host. An agent writes its run id directly after it has locked the
-/// host, so this function waits up to one second for the id of a running agent.
+/// Returns whether the run `run_id` has locked the host. Waits up to one second for the id, because an agent
+/// first locks the host and then writes its run id.
 fn is_owned_by(lock: &Lock, run_id: &str) -> bool {
     for _ in 0..100 {
         match lock.owner() {

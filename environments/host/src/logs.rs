@@ -4,7 +4,7 @@
 //!
 //! **Mechanism.** Processes write to a pipe and never to the log file. One thread per log masks secrets and appends the
 //! output to the file. When the file reaches its limit, the middle of the file is replaced with a line that states the
-//! number of omitted bytes. The file always has the first and the latest output, even if the control process is killed.
+//! number of omitted bytes. The file therefore keeps the first output and the latest output.
 //!
 //! Caveat: if the disk is full, output is dropped.
 use crate::threads::spawn_named;
@@ -170,7 +170,7 @@ struct LogFile {
     config: LogConfig,
     /// Output that is not written yet, because it may be the start of a secret.
     pending: Vec<u8>,
-    /// Size of the file.
+    /// Size of the file in bytes.
     length: u64,
     /// Number of logged bytes, including omitted bytes.
     total: u64,

@@ -8,7 +8,7 @@ use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Gid, Uid, chown, setgid, setgroups, setuid};
-use splitbrain_host::isolation::{Mount, NOBODY, ProcessIsolation, enter_root};
+use splitbrain_host::isolation::{Mount, ProcessIsolation, SANDBOX_USER, enter_root};
 use std::path::Path;
 
 /// Isolates the calling process, which must have only one thread. Returns the isolation of its child processes.
@@ -18,7 +18,7 @@ pub(super) fn isolate_init(isolation: ProcessIsolation, started_by_root: bool) -
     };
     let hosts = run_dir.join("hosts");
     if started_by_root {
-        become_nobody(&hosts).context("failed to change to the user nobody")?;
+        change_user(&hosts).context("failed to change to the user `nobody`")?;
     }
     let mut own = mounts.clone();
     own.push(Mount::writable(hosts));
@@ -30,8 +30,8 @@ pub(super) fn isolate_init(isolation: ProcessIsolation, started_by_root: bool) -
     Ok(ProcessIsolation::Namespaces { mounts, run_dir })
 }
 
-fn become_nobody(hosts: &Path) -> Result<()> {
-    let (uid, gid) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
+fn change_user(hosts: &Path) -> Result<()> {
+    let (uid, gid) = (Uid::from_raw(SANDBOX_USER), Gid::from_raw(SANDBOX_USER));
     for folder in hosts.read_dir()? {
         chown(&folder?.path(), Some(uid), Some(gid))?;
     }

@@ -17,7 +17,7 @@ pub fn watch_interrupts(mut on_interrupt: impl FnMut(u32) + Send + 'static) -> R
         drop(context);
         let watch = async move {
             for count in 1.. {
-                // The kernel can send SIGTERM once for each thread of a killed parent, so only SIGINT counts twice.
+                // Only SIGINT can be the second interrupt, because a killed parent can cause several SIGTERMs.
                 tokio::select! {
                     _ = interrupt.recv() => {}
                     _ = terminate.recv(), if count == 1 => {}

@@ -221,7 +221,7 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             failures
                 .push("the processes are isolated: --mount PATH adds a folder (see `splitbrain run --help`)".into());
             if plan.environment == Environment::Local && is_machine_root() && why.contains("Permission denied") {
-                failures.push("the processes run as the user nobody: check the permissions of their files".into());
+                failures.push("the processes run as the user `nobody`: check the permissions of their files".into());
             }
         }
     }

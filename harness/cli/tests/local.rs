@@ -298,7 +298,7 @@ fn full_disk_fails_the_run_with_a_clear_error() {
     let store = bench.store();
     std::fs::create_dir(&store).unwrap();
     // The results are stored on a tmpfs of 400 KB, so that the disk becomes full during the run.
-    // The user namespace of this test has no user nobody, which the isolation needs if root runs the test.
+    // For a run by root, the isolation needs user id 65534. The namespace of this test maps only user id 0.
     let script = format!(
         "mount -t tmpfs -o size=400k none {0} && {1} run --time-limit 60s --rate 2000 --seed 4 --store {0} \
          --isolation off; code=$?; {1} check {0}/raft/latest >{2} 2>&1; echo check $? >>{2}; exit $code",

@@ -168,7 +168,7 @@ exec /usr/sbin/tc "$@""#;
 #[test]
 fn text_from_ssh_hosts_is_escaped() {
     let hosts = SshHosts::start(2);
-    // Each program is used earlier in the start of a run than the program before it.
+    // A run uses these programs in reverse order, so the newest broken program always fails first.
     for program in ["etcd", "iptables-save", "uname"] {
         let script = format!("#!/bin/sh\necho \"{0}\"; echo \"{0}\" >&2; exit 1", pty::HOSTILE);
         hosts.exec(

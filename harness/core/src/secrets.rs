@@ -1,4 +1,4 @@
-//! Keeps the secrets of a plan out of stored files.
+//! Masks the secrets of a plan in stored files.
 //!
 //! A *secret* is an `env` value in the section `[deploy]` whose name looks secret, for example `DB_PASSWORD`. Stored
 //! plans contain [`MASK`] instead of the value. Logs and histories contain [`MASK`] where a program printed the value.

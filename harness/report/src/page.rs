@@ -54,7 +54,7 @@ const MAX_BYTES: usize = 19_000_000;
 const MAX_TEXT_BYTES: usize = 3_000_000;
 /// Maximum number of HTML tags. The time in which a browser opens a page depends mostly on this number.
 const MAX_TAGS: usize = 40_000;
-/// With more operations, the browser delays the layout of invisible sections.
+/// If a history has more operations than this number, the browser delays the layout of invisible sections.
 const LONG_HISTORY: usize = 100_000;
 /// Maximum number of hosts in a page with drawings. A plan has at most 101 hosts.
 const MAX_HOSTS: usize = 500;

@@ -1,4 +1,4 @@
-//! Finds stale reads in linear time, also if values are written several times.
+//! Finds stale reads in linear time, even if values are written several times.
 //!
 //! Suppose that a call R requires the state `s`, and that a call W completed before R began and left another state.
 //! Then some call must produce `s` between W and R. This call must end after W began, and must begin before R ended. If
@@ -9,11 +9,11 @@
 use super::model::{Call, Model};
 use super::timeline::{Event, Timeline};
 
-/// Position of the initial state. The positions of all events are shifted behind it, and 0 means "never".
+/// Position of the initial state. All events get higher positions, and 0 means "never".
 const START: u32 = 1;
 
 /// Returns `true` if `calls` contain a stale read. [`Model::resulting_state`] must be defined for each operation that
-/// changes the state. Reads of states above twice the number of calls are not checked.
+/// changes the state. A read is ignored if its state number is at least `2 * calls.len() + 2`.
 pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool {
     let timeline = Timeline::new(model, calls);
     let shift = |position: u32| position.saturating_add(START + 1);

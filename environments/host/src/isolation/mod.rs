@@ -14,7 +14,7 @@ mod restrictions;
 mod root;
 
 pub use mounts::{Mount, command_mounts, is_machine_root, program_mounts};
-pub use restrictions::NOBODY;
+pub use restrictions::SANDBOX_USER;
 pub use root::enter_root;
 
 use crate::threads::in_new_thread;

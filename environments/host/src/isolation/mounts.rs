@@ -1,5 +1,5 @@
 //! Selects the files and folders of the machine that isolated processes can use.
-use super::restrictions::NOBODY;
+use super::restrictions::SANDBOX_USER;
 use crate::program_versions::find_program;
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ impl Mount {
         }
     }
 
-    /// Parses `PATH[:PATH_INSIDE][:rw]`.
+    /// Parses `PATH[:PATH_INSIDE][:rw]`. Fails if a path is relative, or if the target is `/`.
     pub fn parse(text: &str) -> Result<Mount> {
         let paths = text.strip_suffix(":rw").or(text.strip_suffix(":ro")).unwrap_or(text);
         let (source, target) = paths.split_once(':').unwrap_or((paths, paths));
@@ -90,23 +90,23 @@ impl Mount {
             (libc::S_IROTH, "rX")
         };
         ensure!(
-            !is_machine_root() || nobody_can_access(&self.source, access),
-            "failed to mount {source}: the processes run as the user nobody: use chown, or chmod o+{letters}"
+            !is_machine_root() || is_open_to_sandbox_user(&self.source, access),
+            "failed to mount {source}: the processes run as the user `nobody`: use chown, or chmod o+{letters}"
         );
         Ok(())
     }
 }
 
 /// Returns whether this process is the root user that owns the system folders. The root user of a private user
-/// namespace is not.
+/// namespace does not own them.
 pub fn is_machine_root() -> bool {
     nix::unistd::geteuid().is_root() && Path::new("/etc").metadata().is_ok_and(|found| found.uid() == 0)
 }
 
 /// `access` is a permission bit for other users, for example `S_IROTH`.
-pub(super) fn nobody_can_access(path: &Path, access: u32) -> bool {
+pub(super) fn is_open_to_sandbox_user(path: &Path, access: u32) -> bool {
     path.metadata()
-        .is_ok_and(|found| found.uid() == NOBODY || found.gid() == NOBODY || found.mode() & access != 0)
+        .is_ok_and(|found| found.uid() == SANDBOX_USER || found.gid() == SANDBOX_USER || found.mode() & access != 0)
 }
 
 /// Returns the mounts that a required program or file needs. `what` is a path, or the name of a program on the PATH.

@@ -20,8 +20,8 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// User id and group id of `nobody`. A process with its own user namespace has this id inside the namespace.
-pub const NOBODY: u32 = 65534;
+/// User id and group id of the account `nobody`. Isolated processes have this id in their user namespace.
+pub const SANDBOX_USER: u32 = 65534;
 /// Maximum number of processes and threads in the user namespace of one started process.
 const MAX_PROCESSES: u64 = 1024;
 /// System calls that fail with EPERM.
@@ -85,16 +85,16 @@ impl Restrictions {
         Ok(Restrictions {
             id_maps: Some([
                 (c"/proc/self/setgroups", "deny".to_string()),
-                (c"/proc/self/uid_map", format!("{NOBODY} {} 1", geteuid())),
-                (c"/proc/self/gid_map", format!("{NOBODY} {} 1", getegid())),
+                (c"/proc/self/uid_map", format!("{SANDBOX_USER} {} 1", geteuid())),
+                (c"/proc/self/gid_map", format!("{SANDBOX_USER} {} 1", getegid())),
             ]),
             landlock: Ruleset::default().scope(Scope::Signal)?.create()?.into(),
             filters: filters()?,
         })
     }
 
-    /// A container without CAP_SETUID cannot change the user. Landlock therefore denies what the file permissions would
-    /// deny to an ordinary user.
+    /// A container without CAP_SETUID cannot change the user. Landlock therefore protects the files that user id 0
+    /// could otherwise change, and the private files in `/etc`.
     pub fn for_container(dir: &Path, writable: &[PathBuf]) -> Result<Restrictions> {
         let mut readable = Vec::new();
         add_public_files(Path::new("/"), &mut readable)?;

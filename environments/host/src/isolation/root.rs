@@ -3,8 +3,8 @@
 //! A read-only view of all files would not be sufficient, because a process can connect to a socket on a read-only
 //! file system, for example to `docker.sock`. The new root is therefore an empty tmpfs. The selected folders are cloned
 //! before `pivot_root(2)` and attached after it (`open_tree(2)`, `move_mount(2)`).
-use super::mounts::{Mount, SYSTEM_FOLDERS, nobody_can_access};
-use super::restrictions::NOBODY;
+use super::mounts::{Mount, SYSTEM_FOLDERS, is_open_to_sandbox_user};
+use super::restrictions::SANDBOX_USER;
 use anyhow::{Context, Result};
 use nix::NixPath;
 use nix::errno::Errno;
@@ -27,6 +27,8 @@ const TEMPORARY_FOLDERS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 
 /// Moves the calling thread into a new mount namespace with a new root. The root contains the system folders, new
 /// temporary folders and `mounts`. The folder `hidden` contains only the mounts that are inside it.
+///
+/// Fails if a source is missing, if the caller has no CAP_SYS_ADMIN, or before Linux 5.12.
 pub fn enter_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).context("unshare")?;
     let system = SYSTEM_FOLDERS
@@ -49,11 +51,11 @@ pub fn enter_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
         links.push((mount.target, real));
     }
     trees.insert(hidden.into(), None);
-    // The user nobody could not reach its working directory through a private folder of root.
-    let is_private = |folder: &&Path| !nobody_can_access(folder, libc::S_IXOTH);
+    // A private parent folder would block the path to the working directory, so an empty folder replaces it.
+    let is_private = |folder: &&Path| !is_open_to_sandbox_user(folder, libc::S_IXOTH);
     let is_mounted = |folder: &&Path| folder.ancestors().any(|path| matches!(trees.get(path), Some(Some(_))));
     if let Some(folder) = hidden.ancestors().filter(is_private).filter(is_mounted).last()
-        && geteuid().as_raw() == NOBODY
+        && geteuid().as_raw() == SANDBOX_USER
     {
         trees.insert(folder.into(), None);
     }

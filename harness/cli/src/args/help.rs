@@ -41,7 +41,7 @@ Example:
 
 pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (details: SECURITY.md):
   local         The processes have no capabilities and cannot use the network of this machine.
-                If root starts the run, they run as the user nobody.
+                If root starts the run, they run as the user `nobody`.
                 They can read system folders, installed programs and each --mount.
                 They can write to their own folder, private temporary folders and mounts with :rw.
                 Memory, processor time and the size of their folder are not limited.
