@@ -149,34 +149,6 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
             requirements.programs.push((host, program));
         }
     }
-    let mut mounts = Vec::from_iter(
-        requirements
-            .programs
-            .iter()
-            .flat_map(|(_, program)| program_mounts(&program.path)),
-    );
-    let deploy = &launch.plan.deploy;
-    let programs = deploy
-        .server
-        .iter()
-        .chain([&deploy.candidate])
-        .filter(|program| !program.command.is_empty());
-    mounts.extend(programs.flat_map(|program| command_mounts(&program.command)));
-    let mut declared = Vec::new();
-    for text in launch
-        .plan
-        .hosts
-        .mounts
-        .iter()
-        .filter(|_| launch.plan.hosts.isolation == Isolation::On)
-    {
-        let mount = Mount::parse(text)?;
-        mount.check_local()?;
-        // Files in a mount of the user need no read-only mounts of their own.
-        mounts.retain(|automatic| !automatic.target.starts_with(&mount.target));
-        declared.push(mount);
-    }
-    mounts.extend(declared);
     let config = LocalConfig {
         program: sandbox_program()?,
         dir: launch.dir.path.clone(),
@@ -185,13 +157,43 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
         seed: launch.header.seed,
         pcap: launch.pcap,
         isolation: launch.plan.hosts.isolation,
-        mounts,
+        mounts: local_mounts(launch.plan, &requirements)?,
         clock: launch.plan.hosts.clock,
         write_back: launch.plan.hosts.write_back,
         use_fault_disks: launch.needs_fuse_disks(),
         fault_bypass: launch.bypass,
     };
     launch.deploy(Arc::new(LocalCluster::create(config)?), &requirements)
+}
+
+/// Returns the mounts that the programs of a local run need, and the mounts that the plan declares.
+fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<Mount>> {
+    if plan.hosts.isolation == Isolation::Off {
+        return Ok(Vec::new());
+    }
+    let mut mounts = Vec::from_iter(
+        requirements
+            .programs
+            .iter()
+            .flat_map(|(_, program)| program_mounts(&program.path)),
+    );
+    let deploy = &plan.deploy;
+    let programs = deploy
+        .server
+        .iter()
+        .chain([&deploy.candidate])
+        .filter(|program| !program.command.is_empty());
+    mounts.extend(programs.flat_map(|program| command_mounts(&program.command)));
+    let mut declared = Vec::new();
+    for text in &plan.hosts.mounts {
+        let mount = Mount::parse(text)?;
+        mount.check_local()?;
+        // Files in a mount of the user need no read-only mounts of their own.
+        mounts.retain(|automatic| !automatic.target.starts_with(&mount.target));
+        declared.push(mount);
+    }
+    mounts.extend(declared);
+    Ok(mounts)
 }
 
 /// Starts a run on remote machines or containers. `connect` creates the machines or connects to them.

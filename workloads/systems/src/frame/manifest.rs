@@ -120,7 +120,7 @@ impl RequiredProgram {
                 name: if is_same { self.name() } else { "" }.to_string(),
                 path: path.trim_end_matches('*').to_string(),
                 version_args: self.version_args.iter().map(|arg| arg.to_string()).collect(),
-                min_version: if is_same { self.min_version } else { (0, 0) },
+                min_version: self.min_version,
                 remedy: format!(
                     "apt-get install {}, or set the option {}",
                     self.package, self.path_option
