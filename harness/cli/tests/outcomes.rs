@@ -101,3 +101,11 @@ fn an_unreached_rate_is_reported() {
         assert_eq!(out.contains(&format!("of {rate} operations/s")), !is_reached);
     }
 }
+
+#[test]
+fn the_report_of_a_large_cluster_lists_all_faults() {
+    let bench = Bench::new();
+    bench.run("run --env sim --nodes 50 --faults partition --shapes majorities-ring --every 2s --lasting 1s --seed 1");
+    let report = std::fs::read_to_string(bench.latest("raft").join("report.html")).unwrap();
+    assert!((1..=5).all(|fault| report.contains(&format!("<tr id=\"f{fault}\""))));
+}

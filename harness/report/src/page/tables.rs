@@ -236,12 +236,13 @@ fn fault(timeline: &Timeline, f: &FaultSpan) -> Markup {
                 None => { "–" },
             } }
             td.own-line {
-                (proofs(&f.proofs))
+                (proofs(timeline, &f.proofs))
                 @if !f.verify_proofs.is_empty() {
-                    details { summary.quiet { "last verification" } (proofs(&f.verify_proofs)) }
+                    details { summary.quiet { "last verification" } (proofs(timeline, &f.verify_proofs)) }
                 }
                 @if !f.heal_proofs.is_empty() { details { summary.quiet
-                    { "healed: " (plural(f.heal_proofs.len() as u64, "proof", "proofs")) } (proofs(&f.heal_proofs)) } }
+                    { "healed: " (plural(f.heal_proofs.len() as u64, "proof", "proofs")) }
+                    (proofs(timeline, &f.heal_proofs)) } }
                 @for e in &f.errors { div { span.badge.unknown { "! failed" } " " (truncate_text(e, 240)) } }
                 @if f.active_since.is_some() && f.proofs.is_empty() && timeline.end > f.requested_at
                     { span.quiet { "no proof recorded" } }
@@ -253,7 +254,7 @@ fn fault(timeline: &Timeline, f: &FaultSpan) -> Markup {
 /// Number of proofs that are visible for each fault before the user expands the list.
 const OPEN_PROOFS: usize = 2;
 
-fn proofs(all: &[Proof]) -> Markup {
+fn proofs(timeline: &Timeline, all: &[Proof]) -> Markup {
     let one = |p: &Proof| {
         html! { div.proof-line { code { (truncate_text(&p.host_or_link, 40)) } " " (truncate_text(&p.observed,
         160)) } }
@@ -261,7 +262,10 @@ fn proofs(all: &[Proof]) -> Markup {
     html! {
         @for p in all.iter().take(OPEN_PROOFS) { (one(p)) }
         @if all.len() > OPEN_PROOFS {
-            details { summary.quiet { (all.len() - OPEN_PROOFS) " more" } @for p in &all[OPEN_PROOFS..] { (one(p)) } }
+            details {
+                summary.quiet { (all.len() - OPEN_PROOFS) " more" }
+                @for p in timeline.detail.sample(&all[OPEN_PROOFS..]) { (one(p)) }
+            }
         }
     }
 }
