@@ -311,3 +311,20 @@ fn log_messages_are_not_operations() {
     );
     with(&[("h", &log)]).run("check h --model register").exits(1);
 }
+
+#[test]
+fn keys_that_need_a_search_are_decided_in_a_later_pass() {
+    // No linear algorithm finds the string that was never appended.
+    for (result, code) in [("a", 0), ("ab", 1)] {
+        let (bench, mut text) = (Bench::new(), String::new());
+        for key in 0..600 {
+            for (f, value) in [("append", "a"), ("get", if key == 599 { result } else { "a" })] {
+                for kind in ["invoke", "ok"] {
+                    text += &format!("{{:process 0, :type :{kind}, :f :{f}, :key {key}, :value \"{value}\"}}\n");
+                }
+            }
+        }
+        std::fs::write(bench.dir.path().join("h.edn"), text).unwrap();
+        bench.run("check h.edn --model kv").exits(code);
+    }
+}

@@ -134,6 +134,19 @@ fn many_reigns_are_judged() {
 }
 
 #[test]
+fn too_many_events_end_the_run() {
+    let (_alone, bench) = (alone(), Bench::new());
+    fs::write(
+        bench.dir.path().join("candidate.pl"),
+        include_str!("hostile/candidate.pl"),
+    )
+    .unwrap();
+    let mut command = bench.command("run --candidates 8 --faults none --time-limit 1s --file candidate.pl --candidate");
+    let error = Ran::of(command.arg("perl candidate.pl reigns").output().unwrap()).err;
+    assert!(error.contains("more than 1000000 events"), "{error}");
+}
+
+#[test]
 fn forks_are_limited() {
     let _alone = alone();
     for (flags, limit) in environments().iter().zip([1024, 4096]) {

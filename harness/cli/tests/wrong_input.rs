@@ -123,3 +123,17 @@ fn a_folder_named_latest_is_kept_and_reported() {
     assert!(bench.run("run --env sim").exits(2).err.contains("latest is not a link"));
     assert_eq!(bench.store().join("raft").read_dir().unwrap().count(), 1);
 }
+
+#[test]
+fn a_history_with_too_many_hosts_is_refused() {
+    let bench = Bench::new();
+    bench.run("run --env sim --faults none --time-limit 2s --seed 1");
+    let mut header = bench.history("raft").header;
+    header.hosts = vec![header.hosts[0]; 257];
+    std::fs::write(
+        bench.dir.path().join("h"),
+        serde_json::to_string(&header).unwrap() + "\n",
+    )
+    .unwrap();
+    assert!(bench.run("check h").exits(2).err.contains("more than 256 hosts"));
+}
