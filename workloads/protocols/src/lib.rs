@@ -20,10 +20,13 @@
 mod codec;
 pub mod highest_id;
 pub mod leadership;
+mod mutants;
 pub mod options;
 pub mod raft;
 pub mod registry;
 pub mod storage;
+
+pub use mutants::MutantInfo;
 
 use serde::{Deserialize, Serialize};
 use splitbrain_core::seed::Rng;
@@ -136,8 +139,8 @@ pub struct ProtocolDefinition {
     pub operations: &'static [&'static str],
     /// Names and descriptions of the protocol's options.
     pub options: &'static [(&'static str, &'static str)],
-    /// Names and descriptions of the bugs that tests can plant in a node.
-    pub mutants: &'static [(&'static str, &'static str)],
+    /// Bugs that tests can plant in a node.
+    pub mutants: &'static [MutantInfo],
     /// Whether nodes write to disk. If this value is false, disk faults have no effect.
     pub writes_to_disk: bool,
     /// Whether `list systems` shows the protocol.

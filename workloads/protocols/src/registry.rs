@@ -1,13 +1,13 @@
 //! List of all protocols in this crate.
 //!
 //! To add a protocol, add one line to this list.
-use crate::{NodeSpec, Protocol, ProtocolDefinition, highest_id, raft};
+use crate::{NodeSpec, Protocol, ProtocolDefinition};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::seed::Rng;
 
 /// Defines [`ProtocolKind`]. Each line has the form `Variant = "name" in module`. The module must define `DEFINITION`.
 macro_rules! protocols {
-    ($($kind:ident = $name:literal in $module:ident,)+) => {
+    ($($kind:ident = $name:literal in $($module:ident)::+,)+) => {
         /// A protocol of this crate.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum ProtocolKind {
@@ -25,7 +25,7 @@ macro_rules! protocols {
 
             /// Returns the description of the protocol.
             pub fn definition(self) -> &'static ProtocolDefinition {
-                match self { $(ProtocolKind::$kind => &$module::DEFINITION,)+ }
+                match self { $(ProtocolKind::$kind => &crate::$($module)::+::DEFINITION,)+ }
             }
         }
     };
@@ -52,19 +52,30 @@ pub fn build_node(spec: &NodeSpec, records: Vec<Vec<u8>>, rng: Rng) -> Result<Bo
     let definition = spec.protocol.definition();
     let name = spec.protocol.name();
     for option in spec.options.keys() {
-        check_known(name, "option", option, definition.options)?;
+        find_by_name(name, "option", option, definition.options, |option| option.0)?;
     }
     if let Some(mutant) = &spec.mutant {
-        check_known(name, "mutant", mutant, definition.mutants)?;
+        let info = find_by_name(name, "mutant", mutant, definition.mutants, |info| info.name)?;
+        for (key, value) in info.required_options() {
+            if spec.options.get(key).is_none_or(|given| given != value) {
+                return Err(format!("the mutant {mutant} needs an option: add -o {key}={value}"));
+            }
+        }
     }
     (definition.build)(spec, records, rng)
 }
 
-fn check_known(protocol: &str, kind: &str, wanted: &str, known: &[(&str, &str)]) -> Result<(), String> {
-    if known.iter().any(|(name, _)| *name == wanted) {
-        return Ok(());
+fn find_by_name<'a, T>(
+    protocol: &str,
+    kind: &str,
+    wanted: &str,
+    known: &'a [T],
+    name: fn(&T) -> &str,
+) -> Result<&'a T, String> {
+    if let Some(found) = known.iter().find(|item| name(item) == wanted) {
+        return Ok(found);
     }
-    let names: Vec<_> = known.iter().map(|(name, _)| *name).collect();
+    let names: Vec<_> = known.iter().map(name).collect();
     Err(match names.is_empty() {
         true => format!("unknown {kind} '{wanted}': {protocol} has none"),
         false => format!(

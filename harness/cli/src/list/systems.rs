@@ -110,7 +110,7 @@ fn selected(args: &ListArgs) -> Result<Vec<Box<dyn System>>, Failure> {
 /// Formats the short table of systems. The column with the promises uses the remaining width of the terminal.
 fn compact(rows: Vec<Vec<String>>) -> String {
     let head = ["system (layer)", "token", "needs, installed here", "promises"].map(str::to_string);
-    let fixed = [14, 20, 19];
+    let fixed = [18, 20, 19];
     let borders = 13;
     let rest = terminal_width()
         .saturating_sub(fixed.iter().sum::<usize>() + borders)
@@ -223,11 +223,16 @@ fn details(system: &dyn System) -> String {
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(row),
     );
-    for (kind, rows) in [("option", manifest.options), ("mutant", manifest.mutants)] {
-        if !rows.is_empty() {
-            let row = |(name, what): &(&str, &str)| vec![name.to_string(), what.to_string()];
-            text += &table(&[kind, "description"], rows.iter().map(row));
-        }
+    if !manifest.options.is_empty() {
+        let row = |(name, what): &(&str, &str)| vec![name.to_string(), what.to_string()];
+        text += &table(&["option", "description"], manifest.options.iter().map(row));
+    }
+    if !manifest.mutants.is_empty() {
+        let rows = manifest
+            .mutants
+            .iter()
+            .map(|m| [m.name, m.bug, m.checker, m.arguments].map(String::from).into());
+        text += &table(&["mutant", "bug", "found by", "with arguments"], rows);
     }
     text
 }

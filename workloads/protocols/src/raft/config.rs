@@ -1,9 +1,9 @@
 //! Configuration of a Raft member: timeouts, boolean options and mutants. A *mutant* is a member with a planted bug,
 //! which the checkers must detect.
+use crate::mutants::mutants;
 use crate::{NodeSpec, options};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 /// Configuration of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,13 +22,13 @@ impl Config {
     /// Parses the configuration of a node.
     ///
     /// # Errors
-    /// Returns an error if an option is invalid, or the mutant is unknown.
+    /// Returns an error if an option is invalid.
     pub fn new(spec: &NodeSpec) -> Result<Config, String> {
         Ok(Config {
             name: spec.name,
             members: spec.peers.keys().copied().collect(),
             tuning: Tuning::new(&spec.options)?,
-            mutant: spec.mutant.as_deref().map(str::parse).transpose()?,
+            mutant: spec.mutant.as_deref().and_then(Mutant::from_name),
         })
     }
 }
@@ -104,90 +104,17 @@ impl Tuning {
     }
 }
 
-/// A planted bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mutant {
-    /// After a restart, a member forgets its vote but not its term. The member can therefore vote twice in one term.
-    ForgetVote,
-    /// Members vote for a candidate without checking its log. A new leader may therefore lack committed entries.
-    IgnoreLog,
-    /// A leader ignores higher terms and never steps down. An old leader and a new leader can therefore write at the
-    /// same time.
-    StaleLeader,
-    /// A restarted leader leads again in its old term.
-    ResumeTerm,
-    /// A restarted member has a lower term than before.
-    ForgetTerm,
-    /// Followers do not apply writes to their register.
-    SkipWrites,
-    /// A member fails to start if its disk contains data.
-    FailRestart,
-    /// Members start no election after the first leader has failed.
-    NoFailover,
-    /// A leader steps down after 40 heartbeats.
-    EarlyStepDown,
-}
-
-/// Names and descriptions of the mutants.
-pub(super) const MUTANTS: &[(&str, &str)] = &[
-    Mutant::ForgetVote.name_and_description(),
-    Mutant::IgnoreLog.name_and_description(),
-    Mutant::StaleLeader.name_and_description(),
-    Mutant::ResumeTerm.name_and_description(),
-    Mutant::ForgetTerm.name_and_description(),
-    Mutant::SkipWrites.name_and_description(),
-    Mutant::FailRestart.name_and_description(),
-    Mutant::NoFailover.name_and_description(),
-    Mutant::EarlyStepDown.name_and_description(),
-];
-
-impl Mutant {
-    const ALL: [Mutant; 9] = [
-        Mutant::ForgetVote,
-        Mutant::IgnoreLog,
-        Mutant::StaleLeader,
-        Mutant::ResumeTerm,
-        Mutant::ForgetTerm,
-        Mutant::SkipWrites,
-        Mutant::FailRestart,
-        Mutant::NoFailover,
-        Mutant::EarlyStepDown,
-    ];
-
-    /// Returns the name of the mutant in plans, and a description of its bug.
-    pub const fn name_and_description(self) -> (&'static str, &'static str) {
-        match self {
-            Mutant::ForgetVote => (
-                "forget-vote",
-                "a restarted member forgets its vote and can vote twice in one term",
-            ),
-            Mutant::IgnoreLog => (
-                "ignore-log",
-                "members vote for candidates whose log lacks committed entries",
-            ),
-            Mutant::StaleLeader => (
-                "stale-leader",
-                "a leader ignores higher terms, counts every message as support, and never steps down",
-            ),
-            Mutant::ResumeTerm => ("resume-term", "a restarted leader leads again in its old term"),
-            Mutant::ForgetTerm => ("forget-term", "a restarted member has a lower term than before"),
-            Mutant::SkipWrites => ("skip-writes", "followers do not apply writes to their register"),
-            Mutant::FailRestart => ("fail-restart", "a member fails to start if its disk contains data"),
-            Mutant::NoFailover => (
-                "no-failover",
-                "members start no election after the first leader has failed",
-            ),
-            Mutant::EarlyStepDown => ("early-step-down", "a leader steps down after 40 heartbeats"),
-        }
-    }
-}
-
-impl FromStr for Mutant {
-    type Err = String;
-    fn from_str(name: &str) -> Result<Mutant, String> {
-        let found = Mutant::ALL
-            .into_iter()
-            .find(|mutant| mutant.name_and_description().0 == name);
-        found.ok_or_else(|| format!("unknown mutant '{name}'"))
-    }
+mutants! {
+    ForgetVote = "forget-vote", "leader-per-epoch", "nemesis/plans/forget-vote.toml",
+        "a restarted member forgets its vote and can vote twice in one term";
+    IgnoreLog = "ignore-log", "applied-agreement", "", "members vote for candidates whose log lacks committed entries";
+    StaleLeader = "stale-leader", "step-down", "",
+        "a leader ignores higher terms, counts every message as support, and never steps down";
+    ResumeTerm = "resume-term", "reign-per-epoch", "", "a restarted leader leads again in its old term";
+    ForgetTerm = "forget-term", "durable-epochs", "", "a restarted member has a lower term than before";
+    SkipWrites = "skip-writes", "replica-agreement", "", "followers do not apply writes to their register";
+    FailRestart = "fail-restart", "restart", "", "a member fails to start if its disk contains data";
+    NoFailover = "no-failover", "progress", "", "members start no election after the first leader has failed";
+    EarlyStepDown = "early-step-down", "stability", "--faults none --fail-on violation,hazard",
+        "a leader steps down after 40 heartbeats";
 }

@@ -107,7 +107,9 @@ impl Cluster {
                 ("pre-vote", value) => tuning.pre_vote = value != "no",
                 ("check-quorum", value) => tuning.check_quorum = value != "no",
                 ("snapshot-every", value) => tuning.snapshot_every = value.parse().expect("a number"),
-                ("mutant", value) => mutant = Some(value.parse().expect("a mutant")),
+                ("mutant", value) => {
+                    mutant = Some(splitbrain_protocols::raft::Mutant::from_name(value).expect("a mutant"))
+                }
                 _ => panic!("unknown option: {option}"),
             }
         }

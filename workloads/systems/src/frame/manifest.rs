@@ -7,6 +7,7 @@ use super::processes::STORAGE_PORT;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::system::{ProgramRequirement, Requirements};
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
+use splitbrain_node::protocols::MutantInfo;
 use std::path::Path;
 
 /// Properties of a system that do not depend on the plan.
@@ -36,8 +37,8 @@ pub struct Manifest {
     pub options: &'static [(&'static str, &'static str)],
     /// Whether the system can simulate disk faults ([`splitbrain_core::action::Disk`]) when it writes to disk.
     pub supports_disk_faults: bool,
-    /// Names and descriptions of the mutants. A mutant is a variant of the system with one planted bug.
-    pub mutants: &'static [(&'static str, &'static str)],
+    /// Mutants of the system. A mutant is a variant of the system with one planted bug.
+    pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
     pub helpers: &'static [Helper],
 }
