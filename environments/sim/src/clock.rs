@@ -1,9 +1,12 @@
 //! Simulates the clocks of a host, and clock faults.
 //!
 //! Each host has a real-time clock and a monotonic clock. A clock fault changes one or both clocks of a host
-//! ([`Skew`]). A protocol receives the time of the monotonic clock. While a process runs, the time for its protocol
+//! ([`Skew`]). A protocol receives the times of both clocks. While a process runs, its monotonic time
 //! never decreases. The duration of a timer is measured in true time, even if the host's clock runs at a wrong rate.
 use splitbrain_core::{Nanos, Offset, Skew, SkewedClocks};
+
+/// Real time at the start of every simulation.
+const START_DATE: Nanos = Nanos::secs(1_800_000_000);
 
 /// Difference between a clock and the true time, in nanoseconds.
 type Difference = i128;
@@ -29,6 +32,12 @@ impl HostClocks {
     /// Returns the monotonic time that the processes of the host read.
     pub(crate) fn monotonic(&self, now: Nanos) -> Nanos {
         let time = Difference::from(now.0) + self.difference(ClockKind::Monotonic, now);
+        Nanos(u64::try_from(time.max(0)).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the real time that the processes of the host read, counted from 1970.
+    pub(crate) fn realtime(&self, now: Nanos) -> Nanos {
+        let time = Difference::from((START_DATE + now).0) + self.difference(ClockKind::Realtime, now);
         Nanos(u64::try_from(time.max(0)).unwrap_or(u64::MAX))
     }
 

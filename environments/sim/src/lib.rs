@@ -26,7 +26,7 @@
 //! ([`FaultBypass`]). If an effect is disabled, the simulator must report that the injection failed.
 //!
 //! **Caveats.** A protocol step takes no simulated time, so hosts are never overloaded. The disk never contains a
-//! partly written record. Protocols do not read the real-time clock, so a skew of the real-time clock has no effect.
+//! partly written record.
 //! The storage server cannot be killed, because it keeps its state in memory. A request to a host without a running
 //! process times out.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]

@@ -259,8 +259,12 @@ impl SimWorld {
     }
 
     fn step(&mut self, name: Name, input: ProcessInput) {
-        let now = self.process_time(name);
-        let process = self.running(name).expect("only a running process handles inputs");
+        let (now, true_time) = (self.process_time(name), self.now);
+        let host = self.host(name);
+        let process = host.process.as_mut().expect("only a running process handles inputs");
+        if let Program::Protocol(protocol) = &mut process.program {
+            protocol.set_wall_time(host.clocks.realtime(true_time));
+        }
         match (&mut process.program, input) {
             (
                 Program::Storage(storage),

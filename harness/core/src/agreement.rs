@@ -78,6 +78,7 @@ impl Answers {
             .find_map(|belief| {
                 let host = belief.host;
                 match (belief.status.leader, belief.status.epoch) {
+                    (Some(own), _) if own == host => Some(format!("{leader} leads, but {host} is in an election")),
                     (Some(other), _) if other != leader => Some(format!("{leader} leads, but {host} follows {other}")),
                     (Some(_), Some(e)) if e != epoch => Some(format!(
                         "{leader} leads in epoch {epoch}, but {host} follows it in epoch {e}"

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Name of a host: 1 to 15 bytes of `[a-z0-9-]`, starting with a letter (`n1`, `c2`, `storage`).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Name {
     bytes: [u8; 15],
     len: u8,
@@ -37,6 +37,12 @@ impl Name {
         all[..Name::MAX_LEN].copy_from_slice(&self.bytes);
         all[Name::MAX_LEN] = self.len;
         Packed(u128::from_le_bytes(all))
+    }
+
+    /// Returns a key that sorts names with the same prefix by their numbers, for example `n9` before `n10`.
+    #[inline]
+    pub fn numeric_key(&self) -> (u8, Name) {
+        (self.len, *self)
     }
 
     /// Creates a name from a prefix and a number, for example `n1`. Panics if the result is not a valid name.
@@ -110,6 +116,21 @@ const IN_NAMES: [bool; 256] = {
     }
     table
 };
+
+/// Names are sorted alphabetically.
+impl Ord for Name {
+    #[inline]
+    fn cmp(&self, other: &Name) -> std::cmp::Ordering {
+        self.packed().0.swap_bytes().cmp(&other.packed().0.swap_bytes())
+    }
+}
+
+impl PartialOrd for Name {
+    #[inline]
+    fn partial_cmp(&self, other: &Name) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl FromStr for Name {
     type Err = InvalidName;

@@ -35,7 +35,7 @@ use splitbrain_protocols::{Input, NodeSpec, Output, Protocol, registry};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
@@ -211,6 +211,8 @@ impl Driver {
 
     async fn step(&mut self, input: Input) -> Result<()> {
         let now = self.clock.now();
+        self.protocol
+            .set_wall_time(UNIX_EPOCH.elapsed().unwrap_or_default().into());
         let mut unsynced = Vec::new();
         for output in self.protocol.step(now, input) {
             if let Output::Persist(record) = output {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A type of message or record that can be encoded.
-pub(crate) trait Encoded: Serialize + DeserializeOwned {
+pub trait Encoded: Serialize + DeserializeOwned + std::fmt::Debug {
     /// Number that identifies the type in the checksum.
     const TYPE_TAG: u32;
 }
@@ -33,4 +33,17 @@ pub(crate) fn decode<T: Encoded>(bytes: &[u8]) -> Result<T, String> {
         Ok((_, rest)) => Err(format!("{} bytes too long", rest.len())),
         Err(e) => Err(format!("invalid encoding ({e})")),
     }
+}
+
+/// Decodes all records of a log. The error contains the number of the first invalid record.
+pub(crate) fn decode_records<T: Encoded>(records: &[Vec<u8>]) -> Result<Vec<T>, String> {
+    let numbered = records.iter().zip(1..);
+    numbered
+        .map(|(bytes, n)| decode(bytes).map_err(|why| format!("read record {n}: {why}")))
+        .collect()
+}
+
+/// Formats an encoded value of the type `T`. Returns `None` for values of other types.
+pub(crate) fn describe<T: Encoded>(bytes: &[u8]) -> Option<String> {
+    decode::<T>(bytes).ok().map(|value| format!("{value:?}"))
 }

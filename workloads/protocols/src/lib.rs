@@ -18,14 +18,18 @@
 #![deny(missing_docs)]
 
 mod codec;
+pub mod complexity;
+pub mod election;
 pub mod highest_id;
 pub mod leadership;
 mod mutants;
 pub mod options;
 pub mod raft;
+pub mod register;
 pub mod registry;
 pub mod storage;
 
+pub use codec::Encoded;
 pub use mutants::MutantInfo;
 
 use serde::{Deserialize, Serialize};
@@ -98,6 +102,8 @@ pub trait Protocol {
     /// Returns the time at which the driver must send the next [`Input::Tick`]. Returns [`Nanos::MAX`] if no tick is
     /// needed. The driver must call this function after every step, because the result may change.
     fn deadline(&self) -> Nanos;
+    /// Sets the time of the real-time clock, counted from 1970. The driver calls this function before every step.
+    fn set_wall_time(&mut self, _: Nanos) {}
 }
 
 /// Configuration of one node.
@@ -145,8 +151,13 @@ pub struct ProtocolDefinition {
     pub writes_to_disk: bool,
     /// Whether `list systems` shows the protocol.
     pub is_listed: bool,
-    /// Returns the guarantees of the protocol with these options. The storage has its own guarantees.
-    pub promises: fn(&BTreeMap<String, String>) -> Vec<Promise>,
+    /// Returns the guarantees of the protocol for its options and its number of nodes. The storage has its own
+    /// guarantees, which depend on whether the protocol promises `token-per-reign`.
+    pub promises: fn(&BTreeMap<String, String>, usize) -> Vec<Promise>,
+    /// Expected numbers of messages per election. `None` if the protocol sends only periodic messages.
+    pub complexity: Option<complexity::Complexity>,
+    /// Formats an encoded message or record for golden scripts. Returns `None` if the bytes are invalid.
+    pub describe: fn(&[u8]) -> Option<String>,
     /// Function that creates the state machine of a node.
     pub build: ProtocolFactory,
 }

@@ -41,3 +41,18 @@ pub fn parse_count(options: &BTreeMap<String, String>, name: &str, default: u64)
         Some((text, _)) => Err(format!("option {name} = '{text}' is not a positive number")),
     }
 }
+
+/// Parses the option `name`, whose value is `default` or `other`. Returns `true` if the value is `other`.
+///
+/// # Errors
+/// Returns an error for any other value.
+pub fn parse_alternative(
+    options: &BTreeMap<String, String>,
+    name: &str,
+    [default, other]: [&str; 2],
+) -> Result<bool, String> {
+    match options.get(name).map_or(default, String::as_str) {
+        text if text == default || text == other => Ok(text == other),
+        text => Err(format!("option {name} = '{text}': expected {default} or {other}")),
+    }
+}

@@ -1,6 +1,7 @@
 //! List of all protocols in this crate.
 //!
 //! To add a protocol, add one line to this list.
+use crate::complexity::COUNT_OPTION;
 use crate::{NodeSpec, Protocol, ProtocolDefinition};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::seed::Rng;
@@ -51,7 +52,7 @@ pub fn find_protocol(name: &str) -> Option<ProtocolKind> {
 pub fn build_node(spec: &NodeSpec, records: Vec<Vec<u8>>, rng: Rng) -> Result<Box<dyn Protocol>, String> {
     let definition = spec.protocol.definition();
     let name = spec.protocol.name();
-    for option in spec.options.keys() {
+    for option in spec.options.keys().filter(|key| *key != COUNT_OPTION) {
         find_by_name(name, "option", option, definition.options, |option| option.0)?;
     }
     if let Some(mutant) = &spec.mutant {
@@ -62,7 +63,11 @@ pub fn build_node(spec: &NodeSpec, records: Vec<Vec<u8>>, rng: Rng) -> Result<Bo
             }
         }
     }
-    (definition.build)(spec, records, rng)
+    let node = (definition.build)(spec, records, rng)?;
+    match definition.complexity.zip(spec.options.get(COUNT_OPTION)) {
+        Some((complexity, condition)) => complexity.count(node, spec, condition),
+        None => Ok(node),
+    }
 }
 
 fn find_by_name<'a, T>(

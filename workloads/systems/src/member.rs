@@ -5,7 +5,7 @@ use crate::frame::Ports;
 use crate::frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
 use crate::frame::promises::storage_promises;
 use crate::{Manifest, ParticipantKind, System};
-use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
 use splitbrain_node::driver::NodeConfig;
 use splitbrain_node::protocols::NodeSpec;
 use splitbrain_node::protocols::registry::{self, ProtocolKind};
@@ -74,8 +74,16 @@ impl System for MemberSystem {
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
-        let mut promises = (self.0.definition().promises)(&plan.options);
-        promises.extend(storage_promises(plan, true));
+        let nodes = self
+            .hosts(plan)
+            .iter()
+            .filter(|host| host.role != HostRole::Storage)
+            .count();
+        let mut promises = (self.0.definition().promises)(&plan.options, nodes);
+        let has_token = promises
+            .iter()
+            .any(|p| p.guarantee == Guarantee::TokenPerReign && p.holds != Holds::Never);
+        promises.extend(storage_promises(plan, has_token));
         promises
     }
 

@@ -113,13 +113,13 @@ impl Leadership {
         }
     }
 
-    /// Begins a reign after the node was elected in `epoch`.
+    /// Begins a reign after the node was elected in `epoch`. With [`Epoch::NONE`], the leader has no fencing token.
     pub fn begin_reign(&mut self, now: Nanos, epoch: Epoch, out: &mut Vec<Output>) {
         let token = Token(epoch.0);
         self.reigns += 1;
         out.push(Output::from_event(UnsolicitedEvent::Elected {
             epoch,
-            token: Some(token),
+            token: (token != Token::NONE).then_some(token),
             reign: Reign(self.reigns),
         }));
         self.current = Some(Current {
@@ -156,7 +156,11 @@ impl Leadership {
         Status {
             role,
             epoch: Some(epoch),
-            token: self.current.as_ref().map(|current| current.token),
+            token: self
+                .current
+                .as_ref()
+                .map(|current| current.token)
+                .filter(|token| *token != Token::NONE),
             reign: self.current.as_ref().map(|_| Reign(self.reigns)),
             leader,
         }

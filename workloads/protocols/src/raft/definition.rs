@@ -8,6 +8,9 @@
 //! The guarantees of Raft do not depend on clocks or disks. A wrong clock may cause early or late elections, but
 //! violates no guarantee. A member writes its vote and new entries to disk before it replies (thesis 3.8). A member
 //! does not reply while its disk is full, and exits if a sync fails.
+use crate::codec;
+use crate::complexity::{Complexity, Initiators, StartCondition};
+use crate::raft::message::{Body, Message, Record};
 use crate::raft::{Config, Member, Tuning, config};
 use crate::{Protocol, ProtocolDefinition};
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Promise};
@@ -25,16 +28,42 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     mutants: config::MUTANTS,
     writes_to_disk: true,
     is_listed: true,
-    promises: |options| {
+    promises: |options, _| {
         [
             safety_promises(),
             timing_promises(Tuning::new(options).unwrap_or_default()),
         ]
         .concat()
     },
+    complexity: Some(COMPLEXITY),
+    describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         let member = Member::new(Config::new(spec)?, records, rng)?;
         Ok(Box::new(member) as Box<dyn Protocol>)
+    },
+};
+
+const COMPLEXITY: Complexity = Complexity {
+    start_conditions: &[
+        StartCondition {
+            name: "one candidate",
+            initiators: Initiators::Lowest,
+            options: &[("pre-vote", "false")],
+            closed_form: ("2(n-1)", |n| 2.0 * (n - 1.0)),
+        },
+        StartCondition {
+            name: "one candidate, pre-vote",
+            initiators: Initiators::Lowest,
+            options: &[],
+            closed_form: ("4(n-1)", |n| 4.0 * (n - 1.0)),
+        },
+    ],
+    is_election_message: |bytes| {
+        let body = codec::decode::<Message>(bytes).map(|message| message.body);
+        matches!(
+            body,
+            Ok(Body::PreVote { .. } | Body::PreVoteReply { .. } | Body::RequestVote { .. } | Body::VoteReply { .. })
+        )
     },
 };
 

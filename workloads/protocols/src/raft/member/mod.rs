@@ -46,12 +46,7 @@ impl Member {
         if config.mutant == Some(Mutant::FailRestart) && !records.is_empty() {
             return Err("read raft record 1: planted bug".to_string());
         }
-        let mut decoded = Vec::with_capacity(records.len());
-        for (bytes, n) in records.iter().zip(1..) {
-            let record: Record = codec::decode(bytes).map_err(|why| format!("read raft record {n}: {why}"))?;
-            decoded.push(record);
-        }
-        let durable = PersistentState::recover(decoded)?;
+        let durable = PersistentState::recover(codec::decode_records::<Record>(&records)?)?;
         Ok(Member {
             leadership: Leadership::new(&mut rng, config.tuning.store_timeout),
             raft: Raft::new(config, durable, rng),
@@ -100,13 +95,9 @@ impl Member {
                 out.push(Output::from_outcome(id, Outcome::Ok(Answer::Done)));
             }
             Op::Digest => {
-                let state = self.raft.applied_state();
-                let digest = state.value.map_or(state.digest, |value| state.digest ^ !value);
-                out.push(Output::from_event(UnsolicitedEvent::Replica {
-                    server: self.raft.name,
-                    revision: state.index,
-                    digest,
-                }));
+                out.push(Output::from_event(
+                    self.raft.applied_state().replica_event(self.raft.name),
+                ));
                 out.push(Output::from_outcome(id, Outcome::Ok(Answer::Done)));
             }
             Op::Resign => self.submit(now, Event::Transfer { id }, id, true, out),

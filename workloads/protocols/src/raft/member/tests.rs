@@ -215,7 +215,7 @@ fn the_error_of_a_corrupt_record_contains_its_number() {
     let mut bench = Bench::leader();
     bench.disk[1][0] ^= 4;
     let error = Member::new(config(1), bench.disk, seed::rng_for_label(1, "n1")).expect_err("a corrupt record");
-    assert_eq!(error, "read raft record 2: checksum does not match");
+    assert_eq!(error, "read record 2: checksum does not match");
 }
 
 #[test]

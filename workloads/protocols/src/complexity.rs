@@ -1,0 +1,138 @@
+//! Counts the messages of one election.
+//!
+//! The closed forms in textbooks assume that no timeout expires, and that all initiators start at the same time. With
+//! the internal option [`COUNT_OPTION`], a node provides these conditions, in the simulator and on real hosts:
+//!
+//! - The clock of the protocol does not advance, so the node sends no periodic heartbeats and repeats no message.
+//! - An initiator starts its election before it handles its first message or request.
+//!
+//! The node answers the operations [`SENT`] and [`RECEIVED`] with its message counts.
+use crate::{Input, NodeSpec, Output, Protocol};
+use splitbrain_core::wire::{CandidateLine, Request};
+use splitbrain_core::{Answer, HostRole, Name, Nanos, Op, Outcome};
+
+/// Option that makes a node count messages. Its value is the name of a [`StartCondition`].
+pub const COUNT_OPTION: &str = "count-messages";
+/// Operation that returns the number of election messages that a counting node has sent.
+pub const SENT: Op = Op::Read;
+/// Operation that returns the number of election messages that a counting node has received.
+pub const RECEIVED: Op = Op::Get;
+
+/// Nodes that start an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Initiators {
+    /// The node with the highest id.
+    Highest,
+    /// The node with the lowest id.
+    Lowest,
+    /// All nodes.
+    All,
+}
+
+/// Conditions at the start of an election, and the expected number of messages.
+#[derive(Clone, Copy, Debug)]
+pub struct StartCondition {
+    /// Short description, unique within the protocol.
+    pub name: &'static str,
+    /// Nodes that start the election.
+    pub initiators: Initiators,
+    /// Keys and values of the protocol's options. The value [`StartCondition::SEED`] stands for the seed.
+    pub options: &'static [(&'static str, &'static str)],
+    /// Expected number of messages for `n` nodes, as text and as a function.
+    pub closed_form: (&'static str, fn(f64) -> f64),
+}
+
+impl StartCondition {
+    /// Placeholder for the seed in [`StartCondition::options`].
+    pub const SEED: &str = "SEED";
+
+    /// Returns `true` if the closed form is an average over many seeds.
+    pub fn is_average(&self) -> bool {
+        self.options.iter().any(|(_, value)| *value == StartCondition::SEED)
+    }
+}
+
+/// Message complexity of a protocol.
+#[derive(Clone, Copy, Debug)]
+pub struct Complexity {
+    /// Conditions that `splitbrain study complexity` measures.
+    pub start_conditions: &'static [StartCondition],
+    /// Returns `true` if an encoded message belongs to the election, and not to the work of the leader.
+    pub is_election_message: fn(&[u8]) -> bool,
+}
+
+impl Complexity {
+    /// Makes `inner` count its messages. `condition` is the name of a start condition.
+    pub(crate) fn count(
+        &self,
+        inner: Box<dyn Protocol>,
+        spec: &NodeSpec,
+        condition: &str,
+    ) -> Result<Box<dyn Protocol>, String> {
+        let found = self.start_conditions.iter().find(|known| known.name == condition);
+        let candidates = spec
+            .peers
+            .iter()
+            .filter(|(_, role)| **role != HostRole::Server)
+            .map(|(name, _)| *name);
+        let must_start = match found
+            .ok_or_else(|| format!("unknown start condition '{condition}'"))?
+            .initiators
+        {
+            Initiators::Highest => candidates.max_by_key(Name::numeric_key) == Some(spec.name),
+            Initiators::Lowest => candidates.min_by_key(Name::numeric_key) == Some(spec.name),
+            Initiators::All => spec.role != HostRole::Server,
+        };
+        Ok(Box::new(MessageCounter {
+            inner,
+            is_counted: self.is_election_message,
+            must_start,
+            sent: 0,
+            received: 0,
+        }))
+    }
+}
+
+struct MessageCounter {
+    inner: Box<dyn Protocol>,
+    is_counted: fn(&[u8]) -> bool,
+    must_start: bool,
+    sent: u64,
+    received: u64,
+}
+
+impl MessageCounter {
+    fn step_inner(&mut self, input: Input) -> Vec<Output> {
+        if matches!(&input, Input::Message { bytes, .. } if (self.is_counted)(bytes)) {
+            self.received += 1;
+        }
+        let outputs = self.inner.step(Nanos::ZERO, input);
+        let is_counted = |output: &&Output| matches!(output, Output::Send { bytes, .. } if (self.is_counted)(bytes));
+        self.sent += outputs.iter().filter(is_counted).count() as u64;
+        outputs
+    }
+}
+
+impl Protocol for MessageCounter {
+    fn step(&mut self, _: Nanos, input: Input) -> Vec<Output> {
+        let mut outputs = Vec::new();
+        if input != Input::Start && std::mem::take(&mut self.must_start) {
+            outputs = self.step_inner(Input::Request(Request {
+                id: 0,
+                op: Op::Campaign,
+            }));
+            outputs.retain(|output| !matches!(output, Output::WriteToStdout(CandidateLine::Answer { .. })));
+        }
+        let answer = |id, count| Output::from_outcome(id, Outcome::Ok(Answer::Value(Some(count))));
+        match input {
+            Input::Request(Request { id, op: SENT }) => outputs.push(answer(id, self.sent)),
+            Input::Request(Request { id, op: RECEIVED }) => outputs.push(answer(id, self.received)),
+            _ => outputs.extend(self.step_inner(input)),
+        }
+        outputs
+    }
+
+    fn deadline(&self) -> Nanos {
+        Nanos::MAX
+    }
+}
