@@ -8,7 +8,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, RUN_HELP};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{Storage, Workload};
-use splitbrain_core::{Environment, Name, Nanos};
+use splitbrain_core::{Environment, Nanos};
 use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
 use std::path::PathBuf;
@@ -157,7 +157,7 @@ pub struct RunArgs {
     pub store: PathBuf,
     /// Name of the run and of its folder in the store [default: the system's name]
     #[arg(long)]
-    pub name: Option<Name>,
+    pub name: Option<String>,
     /// Record the packets of the local network as network.pcap in the run's folder
     #[arg(long)]
     pub pcap: bool,

@@ -183,9 +183,7 @@ fn apply(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
     if args.unfenced {
         plan.storage = Storage::Unfenced;
     }
-    if let Some(name) = args.name {
-        plan.name = name.to_string();
-    }
+    set(&mut plan.name, &args.name);
     plan.seed = args.seed.or(plan.seed);
     plan.mutant = args.mutant.clone().or(plan.mutant.take());
     if let Some(choices) = &args.faults {
@@ -232,9 +230,10 @@ fn check(plan: &Plan) -> Result<(), String> {
             system = plan.system
         ));
     }
-    if plan.name.parse::<splitbrain_core::Name>().is_err() {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if plan.name.len() > 40 || !plan.name.starts_with(char::is_lowercase) || !plan.name.chars().all(is_allowed) {
         return Err(format!(
-            "invalid name '{name}': expected 1 to 15 of a-z, 0-9 and '-'",
+            "invalid name '{name}': expected 1 to 40 of a-z, 0-9 and '-', starting with a letter",
             name = plan.name
         ));
     }
