@@ -117,7 +117,13 @@ fn missing_election(state: &State) -> Option<String> {
     let bound = state.failover_bound()?;
     state.faults.leader_faults.values().find_map(|fault| {
         let duration = fault.healed?.time - fault.injected.time;
-        let is_missing = duration > bound && fault.reign + 1 == state.beliefs.reigns().len();
+        // After a split brain, another leader can continue without an election.
+        let has_other_leader = || {
+            state.beliefs.reigns()[..fault.reign]
+                .iter()
+                .any(|other| other.definitely_led_until() > fault.injected)
+        };
+        let is_missing = duration > bound && fault.reign + 1 == state.beliefs.reigns().len() && !has_other_leader();
         is_missing.then(|| {
             format!(
                 "no election followed '{}', which lasted {duration} (failover bound: {bound})",

@@ -27,6 +27,7 @@ mod exclusion;
 mod figures;
 mod final_agreement;
 mod findings;
+mod highest_leads;
 mod ids;
 mod leader_per_epoch;
 mod leases;
@@ -83,6 +84,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
     restart::CHECKER,
     recovery::CHECKER,
     final_agreement::CHECKER,
+    highest_leads::CHECKER,
 ];
 
 fn is_promised(header: &Header, guarantee: Guarantee) -> bool {

@@ -10,7 +10,8 @@ use crate::checker::{Checker, CheckerInfo};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
-use splitbrain_core::event::Position;
+use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{Body, Event, Guarantee, Name, Token, Verdict};
 use std::collections::BTreeMap;
@@ -69,6 +70,17 @@ impl Checker for LockOut {
         let Rejected {
             highest, first, last, ..
         } = rejected;
+        let is_successor = |reign: &ReignInterval| {
+            reign.claim.token == Some(*highest)
+                && state
+                    .phases
+                    .get(&RunPhase::Final)
+                    .is_some_and(|began| reign.first_evidence > *began)
+        };
+        if state.beliefs.reigns().iter().any(is_successor) {
+            let summary = format!("a new leader replaced {host} during the final phase");
+            return Verdict::new(CHECKER.name, summary, Vec::new());
+        }
         let writes = count(rejected.writes, "write", "writes");
         let story = vec![
             format!(

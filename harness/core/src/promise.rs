@@ -5,124 +5,67 @@
 //! leads. A lease promises a single leader only if pauses and clock drift stay below fixed bounds. The Bully algorithm
 //! promises nothing during a partition.
 use crate::fault::FaultKind;
+use crate::named::named_enum;
 use crate::time::Nanos;
 use serde::{Deserialize, Serialize};
 
-/// Guarantee that a system can promise.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Guarantee {
-    /// No two hosts lead in the same epoch.
-    LeaderPerEpoch,
-    /// While a process runs, the epochs that it reports never decrease.
-    EpochsPerObserver,
-    /// A leadership that begins later has a higher epoch. Leaderships whose order is unknown are not compared. Raft
-    /// does not promise this guarantee, because a candidate may learn late that it was elected.
-    EpochsInRealTime,
-    /// Each fencing token belongs to only one process. This process may use the token in several reigns.
-    TokenPerReign,
-    /// The fencing token of a new leader is higher than all fencing tokens of earlier leaders.
-    TokensInRealTime,
-    /// The fencing tokens of accepted writes never decrease.
-    StorageOrder,
-    /// Two hosts never believe at the same time that they lead. A violation is reported only if the history proves that
-    /// two leaderships overlapped.
-    Exclusion,
-    /// If two members have applied the log up to the same index, they have applied the same entries (State Machine
-    /// Safety).
-    AppliedAgreement,
-    /// After a write of a new leader, the storage accepts no write of an old leader. No leader overwrites a value that
-    /// it has not read.
-    NoDamage,
-    /// No id is issued twice.
-    UniqueIds,
-    /// If one operation ends before another operation starts, the second operation returns a higher id.
-    RisingIds,
-    /// No job runs twice, and each acknowledged job has run.
-    ExactlyOnce,
-    /// The system's replicated register is linearizable.
-    Linearizable,
-    /// After all faults are healed, a leader is elected within the promised time.
-    Recovery,
-    /// After recovery, all hosts agree on the leader and its epoch.
-    FinalAgreement,
-    /// After all faults are healed, a crashed or killed process can be restarted.
-    Restart,
-    /// A restarted host never leads again in an epoch in which it has already led.
-    ReignPerEpoch,
-    /// The epoch of a host does not decrease across a restart.
-    DurableEpochs,
-    /// An old leader steps down within the promised time after the election of its successor.
-    StepDown,
-    /// While a majority of the servers is healthy and connected, a leader is elected within the promised time.
-    Progress,
-    /// While no fault is active, the leader and the epoch rarely change.
-    Stability,
-    /// After an acknowledged renewal, a lease or session lasts for its full time to live.
-    LeaseDuration,
-    /// The key or node of a candidate exists when the candidate is elected.
-    ElectionKey,
-    /// At the end of the run, all servers have the same state at the same revision.
-    ReplicaAgreement,
-}
-
-impl Guarantee {
-    /// All guarantees.
-    pub const ALL: [Guarantee; 24] = [
-        Guarantee::LeaderPerEpoch,
-        Guarantee::EpochsPerObserver,
-        Guarantee::EpochsInRealTime,
-        Guarantee::TokenPerReign,
-        Guarantee::TokensInRealTime,
-        Guarantee::StorageOrder,
-        Guarantee::Exclusion,
-        Guarantee::AppliedAgreement,
-        Guarantee::NoDamage,
-        Guarantee::UniqueIds,
-        Guarantee::RisingIds,
-        Guarantee::ExactlyOnce,
-        Guarantee::Linearizable,
-        Guarantee::Recovery,
-        Guarantee::FinalAgreement,
-        Guarantee::Restart,
-        Guarantee::ReignPerEpoch,
-        Guarantee::DurableEpochs,
-        Guarantee::StepDown,
-        Guarantee::Progress,
-        Guarantee::Stability,
-        Guarantee::LeaseDuration,
-        Guarantee::ElectionKey,
-        Guarantee::ReplicaAgreement,
-    ];
-
-    /// Name of the guarantee in histories and reports.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Guarantee::LeaderPerEpoch => "leader-per-epoch",
-            Guarantee::EpochsPerObserver => "epochs-per-observer",
-            Guarantee::EpochsInRealTime => "epochs-in-real-time",
-            Guarantee::TokenPerReign => "token-per-reign",
-            Guarantee::TokensInRealTime => "tokens-in-real-time",
-            Guarantee::StorageOrder => "storage-order",
-            Guarantee::Exclusion => "exclusion",
-            Guarantee::AppliedAgreement => "applied-agreement",
-            Guarantee::NoDamage => "no-damage",
-            Guarantee::UniqueIds => "unique-ids",
-            Guarantee::RisingIds => "rising-ids",
-            Guarantee::ExactlyOnce => "exactly-once",
-            Guarantee::Linearizable => "linearizable",
-            Guarantee::Recovery => "recovery",
-            Guarantee::FinalAgreement => "final-agreement",
-            Guarantee::Restart => "restart",
-            Guarantee::ReignPerEpoch => "reign-per-epoch",
-            Guarantee::DurableEpochs => "durable-epochs",
-            Guarantee::StepDown => "step-down",
-            Guarantee::Progress => "progress",
-            Guarantee::Stability => "stability",
-            Guarantee::LeaseDuration => "lease-duration",
-            Guarantee::ElectionKey => "election-key",
-            Guarantee::ReplicaAgreement => "replica-agreement",
-        }
+named_enum! {
+    /// Guarantee that a system can promise.
+    pub enum Guarantee: "guarantee" {
+        /// No two hosts lead in the same epoch.
+        LeaderPerEpoch = "leader-per-epoch",
+        /// While a process runs, the epochs that it reports never decrease.
+        EpochsPerObserver = "epochs-per-observer",
+        /// A leadership that begins later has a higher epoch. Leaderships whose order is unknown are not compared. Raft
+        /// does not promise this guarantee, because a candidate may learn late that it was elected.
+        EpochsInRealTime = "epochs-in-real-time",
+        /// Each fencing token belongs to only one process. This process may use the token in several reigns.
+        TokenPerReign = "token-per-reign",
+        /// The fencing token of a new leader is higher than all fencing tokens of earlier leaders.
+        TokensInRealTime = "tokens-in-real-time",
+        /// The fencing tokens of accepted writes never decrease.
+        StorageOrder = "storage-order",
+        /// Two hosts never believe at the same time that they lead. A violation is reported only if the history proves
+        /// that two leaderships overlapped.
+        Exclusion = "exclusion",
+        /// If two members have applied the log up to the same index, they have applied the same entries (State Machine
+        /// Safety).
+        AppliedAgreement = "applied-agreement",
+        /// After a write of a new leader, the storage accepts no write of an old leader. No leader overwrites a value
+        /// that it has not read.
+        NoDamage = "no-damage",
+        /// No id is issued twice.
+        UniqueIds = "unique-ids",
+        /// If one operation ends before another operation starts, the second operation returns a higher id.
+        RisingIds = "rising-ids",
+        /// No job runs twice, and each acknowledged job has run.
+        ExactlyOnce = "exactly-once",
+        /// The system's replicated register is linearizable.
+        Linearizable = "linearizable",
+        /// After all faults are healed, a leader is elected within the promised time.
+        Recovery = "recovery",
+        /// After recovery, all hosts agree on the leader and its epoch.
+        FinalAgreement = "final-agreement",
+        /// After all faults are healed, a crashed or killed process can be restarted.
+        Restart = "restart",
+        /// A restarted host never leads again in an epoch in which it has already led.
+        ReignPerEpoch = "reign-per-epoch",
+        /// The epoch of a host does not decrease across a restart.
+        DurableEpochs = "durable-epochs",
+        /// An old leader steps down within the promised time after the election of its successor.
+        StepDown = "step-down",
+        /// While a majority of the servers is healthy and connected, a leader is elected within the promised time.
+        Progress = "progress",
+        /// While no fault is active, the leader and the epoch rarely change.
+        Stability = "stability",
+        /// After an acknowledged renewal, a lease or session lasts for its full time to live.
+        LeaseDuration = "lease-duration",
+        /// The key or node of a candidate exists when the candidate is elected.
+        ElectionKey = "election-key",
+        /// At the end of the run, all servers have the same state at the same revision.
+        ReplicaAgreement = "replica-agreement",
+        /// After recovery, the running host with the highest id leads.
+        HighestLeads = "highest-leads",
     }
 }
 

@@ -269,6 +269,7 @@ fn long_fault_on_the_leader_must_cause_an_election() {
     let long = "10 n1 elected 1/1; 20..30 fault 1 pause n1; 2000..2001 heal 1; 3000 phase end";
     unknown("coverage", long, "no election followed");
     valid("coverage", &format!("{long}; 900 n2 elected 2/1"));
+    valid("coverage", &format!("{long}; 5 n2 elected 2/1; 900..901 n2 leads 2/1"));
     valid("coverage", &long.replace("2000..2001", "500..501"));
 }
 
@@ -279,4 +280,27 @@ fn fault_on_a_crashed_host_has_no_effect() {
         verdict(&faulty(), "coverage", text).summary,
         "no planned fault took effect"
     );
+}
+
+#[test]
+fn the_final_leader_must_have_the_highest_id() {
+    let answers = "10 phase final; 20..21 n1 follows 5 n2; 20..21 n2 leads 5/1; 20..21 n3 follows 5 n2";
+    invalid("highest-leads", answers, "n2 leads, although n3");
+    valid(
+        "highest-leads",
+        &answers.replace("20..21 n3 follows 5 n2", "5 n3 abandoned"),
+    );
+    unknown(
+        "highest-leads",
+        &answers.replace("n3 follows 5 n2", "n3 follows 5 n3"),
+        "did not agree",
+    );
+}
+
+#[test]
+fn a_takeover_after_the_final_answers_is_no_lock_out() {
+    let rejected = "10 phase final; 20..21 n1 follows 5 n2; 20..21 n2 leads 5/1; 20..21 n3 follows 5 n2; \
+                    40 refused t5 h6 v41 n2";
+    invalid("lock-out", rejected, "rejects writes of leader n2");
+    valid("lock-out", &format!("{rejected}; 30 n3 elected 6/1"));
 }

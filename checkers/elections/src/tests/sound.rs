@@ -32,12 +32,13 @@ fn history(sort: Sort, storage: Storage, seed: u64, steps: u64) -> (Header, Vec<
     };
     for promise in &mut promised.promises {
         let damage = storage == Storage::Unfenced && promise.guarantee == Guarantee::NoDamage;
-        // The model has no timers, and its restarted hosts forget their epochs.
+        // The model has no timers and no ids, and its restarted hosts forget their epochs.
         let unmodelled = [
             Guarantee::DurableEpochs,
             Guarantee::StepDown,
             Guarantee::Progress,
             Guarantee::Stability,
+            Guarantee::HighestLeads,
         ];
         if unpromised.contains(&promise.guarantee) || unmodelled.contains(&promise.guarantee) || damage {
             promise.holds = Holds::Never;
