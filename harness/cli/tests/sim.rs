@@ -116,29 +116,6 @@ fn stale_leader_is_caught() {
 }
 
 #[test]
-fn mutants_break_the_promises_about_restarts_time_and_state() {
-    for (mutant, checker) in [
-        ("resume-term", "reign-per-epoch"),
-        ("forget-term", "durable-epochs"),
-        ("stale-leader", "step-down"),
-        ("skip-writes", "replica-agreement"),
-        ("fail-restart", "restart"),
-        ("no-failover", "progress"),
-    ] {
-        caught(
-            mutant,
-            &format!("run --env sim --time-limit 60s --mutant {mutant}"),
-            "raft",
-            checker,
-        );
-    }
-    let ran = Bench::new()
-        .run("run --env sim --faults none --mutant early-step-down --seed 1")
-        .exits(0);
-    assert!(ran.out.contains("hazard of stability"), "{}", ran.out);
-}
-
-#[test]
 fn disk_fault_without_a_write_has_no_effect() {
     let bench = Bench::new();
     let plan = "system = 'raft'\nenvironment = 'sim'\n[[script]]\nat = '2s'\nlasting = '1s'\nfault = 'disk'\n\

@@ -12,7 +12,9 @@ use crate::{Input, NodeSpec, Output, Protocol, options};
 use rand::RngExt;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Role, UnsolicitedEvent};
+use splitbrain_core::{
+    Answer, Epoch, FaultKind, Guarantee, Holds, Name, Nanos, Op, Outcome, Promise, Role, UnsolicitedEvent,
+};
 use std::collections::BTreeMap;
 
 /// Id of a node, counted from 1. The member `n3` has the id 3.
@@ -212,6 +214,48 @@ impl Timers {
         }
         Ok(Timers { heartbeat, timeout })
     }
+}
+
+/// Returns the promises of an algorithm whose epochs are unique and durable. `source` gives the reason.
+pub fn epoch_promises(source: &str) -> [Promise; 5] {
+    use Guarantee::*;
+    [
+        LeaderPerEpoch,
+        EpochsPerObserver,
+        TokenPerReign,
+        ReignPerEpoch,
+        DurableEpochs,
+    ]
+    .map(|guarantee| Promise::new(guarantee, Holds::Always, source))
+}
+
+/// Returns the promises of an algorithm whose leader needs answers from a majority in each `timeout`.
+pub fn quorum_promises(timeout: Nanos) -> [Promise; 7] {
+    // A clock that was set back delays the timers of a member.
+    let holds = Holds::Unless(vec![FaultKind::Clock]);
+    let failover = timeout * 10 + Nanos::secs(2);
+    let random = "election timeouts are random, so conflicts between candidates rarely repeat (Raft paper, 9.3)";
+    let check = "a leader steps down after an election timeout without a quorum (Raft thesis, 6.2)";
+    [
+        Promise::new(
+            Guarantee::Exclusion,
+            Holds::Never,
+            "an isolated or paused leader continues until its quorum check fails",
+        ),
+        Promise::new(
+            Guarantee::FinalAgreement,
+            Holds::Always,
+            "followers adopt the leader and the epoch of its heartbeats",
+        ),
+        Promise::new(Guarantee::Restart, Holds::Always, "members recover from their disks"),
+        Promise {
+            holds: holds.clone(),
+            ..Promise::for_step_down(timeout * 2, check)
+        },
+        Promise::for_progress(holds, failover, timeout, random),
+        Promise::for_recovery(Nanos::secs(10).max(failover), random),
+        Promise::for_stability(),
+    ]
 }
 
 /// Converts an algorithm to a protocol that the node process and the simulator can run.

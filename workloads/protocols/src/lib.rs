@@ -17,16 +17,21 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
+pub mod bully;
 mod codec;
 pub mod complexity;
 pub mod election;
+pub mod heartbeat_quorum;
 pub mod highest_id;
 pub mod leadership;
+pub mod lease_server;
+pub mod multi_paxos;
 mod mutants;
 pub mod options;
 pub mod raft;
 pub mod register;
 pub mod registry;
+pub mod ring;
 pub mod storage;
 
 pub use codec::Encoded;

@@ -34,6 +34,12 @@ macro_rules! protocols {
 
 protocols! {
     Raft = "raft" in raft,
+    Bully = "bully" in bully,
+    RingChangRoberts = "ring-chang-roberts" in ring::chang_roberts,
+    RingCollect = "ring-collect" in ring::collect,
+    MultiPaxos = "multi-paxos" in multi_paxos,
+    HeartbeatQuorum = "heartbeat-quorum" in heartbeat_quorum,
+    LeaseServer = "lease-server" in lease_server,
     HighestId = "highest-id" in highest_id,
 }
 

@@ -18,6 +18,7 @@
 //! quiet COMMAND                  run a command and omit its output
 //! brief COMMAND                  omit messages and disk writes from the output
 //! ```
+pub mod any_protocol;
 mod show;
 
 use splitbrain_core::{Name, Nanos, seed};

@@ -1,0 +1,236 @@
+//! Multi-Paxos (Lamport, "Paxos Made Simple", 2001). Each member is a proposer, an acceptor and a learner.
+//!
+//! A member that receives no heartbeat runs phase 1 with a new ballot, for all open slots of the log. With the promises
+//! of a majority, the member leads. It proposes the commands from these promises again, and fills gaps with no-ops.
+//! Each further command needs only phase 2. The ballot is the epoch and the fencing token.
+//!
+//! An acceptor writes each promise and each accepted proposal to disk before it replies. Heartbeats tell the learners
+//! which slots are chosen. A learner that has missed a proposal receives a snapshot of the register.
+//!
+//! Caveats: reads use a slot of the log, so they are as slow as writes. Random timeouts end duels between proposers.
+//! A leader steps down if no majority answers for one election timeout.
+mod acceptor;
+mod definition;
+mod message;
+mod proposer;
+
+pub use definition::DEFINITION;
+
+use crate::election::{Algorithm, Context, NodeId, Timers};
+use crate::mutants::mutants;
+use crate::register::{AppliedState, Command};
+use crate::{NodeSpec, codec};
+use acceptor::Acceptor;
+use message::{Message, Proposal};
+use proposer::Proposer;
+use splitbrain_core::wire::Request;
+use splitbrain_core::{Answer, Nanos, Op, Outcome};
+
+mutants! {
+    ForgetPromise = "forget-promise", "durable-epochs", "", "a restarted acceptor forgets its promise";
+    ForgetAccepted = "forget-accepted", "applied-agreement", "", "a restarted acceptor forgets its accepted proposals";
+    AcceptLower = "accept-lower", "applied-agreement", "", "an acceptor accepts a ballot below its promise";
+    IgnoreAccepted = "ignore-accepted", "applied-agreement", "", "a new leader ignores the proposals in the promises";
+    LowestProposal = "lowest-proposal", "applied-agreement", "",
+        "a new leader repeats the proposal with the lowest ballot";
+    LearnAnyBallot = "learn-any-ballot", "applied-agreement", "", "a learner applies proposals of earlier leaders";
+    SmallQuorum = "small-quorum", "applied-agreement", "", "the quorum is one member too small";
+    SharedBallots = "shared-ballots", "leader-per-epoch", "", "a new ballot does not depend on the id of the proposer";
+    LocalRead = "local-read", "linearizable", "--workload register", "a leader answers reads without a quorum";
+}
+
+struct Member {
+    timers: Timers,
+    mutant: Option<Mutant>,
+    acceptor: Acceptor,
+    /// Present while this member campaigns or leads. Its ballot is the promised ballot of `acceptor`.
+    proposer: Option<Proposer>,
+    /// Leader of the promised ballot. A candidate stores its own id.
+    leader: Option<NodeId>,
+    deadline: Nanos,
+    next_quorum_check: Nanos,
+}
+
+impl Member {
+    fn new(spec: &NodeSpec, records: &[Vec<u8>]) -> Result<Member, String> {
+        let mutant = spec.mutant.as_deref().and_then(Mutant::from_name);
+        Ok(Member {
+            timers: Timers::parse(&spec.options)?,
+            mutant,
+            acceptor: Acceptor::recover(codec::decode_records(records)?, mutant),
+            proposer: None,
+            leader: None,
+            deadline: Nanos::MAX,
+            next_quorum_check: Nanos::MAX,
+        })
+    }
+
+    fn follow(&mut self, cx: &mut Context, leader: Option<NodeId>, why: &str) {
+        cx.step_down(why);
+        if let Some(proposer) = self.proposer.take() {
+            proposer.abandon(cx);
+        }
+        (self.leader, self.deadline) = (leader, cx.random_deadline(self.timers.timeout));
+    }
+
+    fn observe_ballot(&mut self, cx: &mut Context, ballot: u64) {
+        if ballot > self.acceptor.promised {
+            self.follow(cx, None, "saw a higher ballot");
+            self.acceptor.promise(cx, ballot);
+        }
+    }
+
+    /// Promises the ballot of a request and returns `true`, or rejects the request.
+    fn admit(&mut self, cx: &mut Context, from: NodeId, ballot: u64) -> bool {
+        self.observe_ballot(cx, ballot);
+        let promised = self.acceptor.promised;
+        if ballot < promised {
+            cx.send([from], &Message::Reject { promised });
+        }
+        ballot == promised
+    }
+
+    fn receive_promise(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        accepted: Vec<Proposal>,
+        snapshot: Option<AppliedState>,
+    ) {
+        let Some(proposer) = self.proposer.as_mut().filter(|_| !cx.is_leader()) else {
+            return;
+        };
+        self.acceptor.install_snapshot(snapshot.unwrap_or_default());
+        if proposer.count_promise(from, accepted) {
+            cx.lead(proposer.ballot);
+            proposer.complete_log(cx, &mut self.acceptor);
+            (self.deadline, self.next_quorum_check) = (cx.now + self.timers.heartbeat, cx.now);
+        }
+    }
+
+    /// Handles an answer of an acceptor to the current ballot of this member.
+    fn receive_answer(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        let Some(proposer) = &mut self.proposer else { return };
+        match message {
+            Message::Promise { accepted, snapshot, .. } => self.receive_promise(cx, from, accepted, snapshot),
+            Message::Accepted { slot, .. } => proposer.count_accepted(cx, &mut self.acceptor, from, slot),
+            Message::Ack { needs_snapshot, .. } => {
+                proposer.count_answer(from);
+                if needs_snapshot {
+                    cx.send([from], &Message::Snapshot(self.acceptor.applied));
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Algorithm for Member {
+    type Message = Message;
+
+    fn start(&mut self, cx: &mut Context) {
+        self.deadline = cx.random_deadline(self.timers.timeout);
+    }
+
+    fn campaign(&mut self, cx: &mut Context) {
+        let ballot = match self.mutant {
+            Some(Mutant::SharedBallots) => self.acceptor.promised + 1,
+            _ => cx.next_own_epoch(self.acceptor.promised),
+        };
+        self.observe_ballot(cx, ballot);
+        (self.leader, self.proposer) = (Some(cx.id), Some(Proposer::new(cx, ballot, self.mutant)));
+        let applied = self.acceptor.applied.index;
+        cx.broadcast(&Message::Prepare { ballot, applied });
+        self.receive_promise(cx, cx.id, self.acceptor.unapplied().collect(), None);
+    }
+
+    fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        match message {
+            Message::Prepare { ballot, applied } => {
+                if self.admit(cx, from, ballot) {
+                    let accepted = self.acceptor.unapplied().collect();
+                    let snapshot = Some(self.acceptor.applied).filter(|state| state.index > applied);
+                    cx.send(
+                        [from],
+                        &Message::Promise {
+                            ballot,
+                            accepted,
+                            snapshot,
+                        },
+                    );
+                }
+            }
+            Message::Accept(proposal @ Proposal { ballot, slot, .. }) => {
+                if self.mutant == Some(Mutant::AcceptLower) || self.admit(cx, from, ballot) {
+                    self.acceptor.accept(cx, proposal);
+                    cx.send([from], &Message::Accepted { ballot, slot });
+                }
+            }
+            Message::Heartbeat { ballot, chosen } => {
+                if self.admit(cx, from, ballot) {
+                    self.follow(cx, Some(from), "another member leads with the same ballot");
+                    self.acceptor.learn(cx, ballot, chosen);
+                    let needs_snapshot = self.acceptor.applied.index < chosen;
+                    cx.send([from], &Message::Ack { ballot, needs_snapshot });
+                }
+            }
+            Message::Reject { promised } => self.observe_ballot(cx, promised),
+            // A leader must learn only its own proposals, because its heartbeats declare them as chosen.
+            Message::Snapshot(_) if cx.is_leader() => {}
+            Message::Snapshot(state) => self.acceptor.install_snapshot(state),
+            Message::Promise { ballot, .. } | Message::Accepted { ballot, .. } | Message::Ack { ballot, .. } => {
+                if ballot == self.acceptor.promised {
+                    self.receive_answer(cx, from, message);
+                }
+            }
+        }
+    }
+
+    fn tick(&mut self, cx: &mut Context) {
+        let Some(proposer) = self.proposer.as_mut().filter(|_| cx.is_leader()) else {
+            return self.campaign(cx);
+        };
+        if cx.now >= self.next_quorum_check {
+            if !proposer.check_quorum(cx) {
+                return self.follow(cx, None, "less than a quorum answered the heartbeats");
+            }
+            self.next_quorum_check = cx.now + self.timers.timeout;
+        }
+        self.deadline = self.next_quorum_check.min(cx.now + self.timers.heartbeat);
+        proposer.repeat_proposals(cx);
+        cx.broadcast(&Message::Heartbeat {
+            ballot: proposer.ballot,
+            chosen: self.acceptor.applied.index,
+        });
+    }
+
+    fn deadline(&self) -> Nanos {
+        self.deadline
+    }
+
+    fn epoch_and_leader(&self) -> (u64, Option<NodeId>) {
+        (self.acceptor.promised, self.leader)
+    }
+
+    fn handle_request(&mut self, cx: &mut Context, Request { id, op }: Request) -> bool {
+        let command = match op {
+            Op::Get => Command::Noop,
+            Op::Set { value } => Command::Set(value),
+            Op::Cas { from, to } => Command::Cas { from, to },
+            Op::Digest => {
+                cx.report(self.acceptor.applied.replica_event(cx.name_of(cx.id)));
+                cx.answer(id, Outcome::Ok(Answer::Done));
+                return true;
+            }
+            _ => return false,
+        };
+        match self.proposer.as_mut().filter(|_| cx.is_leader()) {
+            None => cx.answer(id, Outcome::Fail("not-leader".into())),
+            Some(_) if op == Op::Get && self.mutant == Some(Mutant::LocalRead) => {
+                cx.answer(id, Outcome::Ok(Answer::Value(self.acceptor.applied.value)));
+            }
+            Some(proposer) => proposer.propose(cx, &mut self.acceptor, command, Some(id)),
+        }
+        true
+    }
+}

@@ -1,0 +1,55 @@
+//! The algorithm of Chang and Roberts ("An improved algorithm for decentralized extrema-finding in circular
+//! configurations of processes", 1979).
+//!
+//! ELECTION contains one id. A member forwards a higher id, and replaces a lower id with its own id. A member that
+//! already participates drops lower ids, which suppresses duplicate elections. A member that receives its own id leads.
+use super::definition::definition;
+use super::{Member, Message, build};
+use crate::ProtocolDefinition;
+use crate::complexity::{Initiators, StartCondition};
+use crate::election::{Algorithm, Context, NodeId};
+
+/// Description of the protocol for the registry.
+pub static DEFINITION: ProtocolDefinition = definition(
+    "the ring algorithm of Chang and Roberts: each member forwards the higher id",
+    &[
+        StartCondition {
+            name: "highest id starts",
+            initiators: Initiators::Highest,
+            options: &[],
+            closed_form: ("2n", |n| 2.0 * n),
+        },
+        StartCondition {
+            name: "all start, random order",
+            initiators: Initiators::All,
+            options: &[("order", StartCondition::SEED)],
+            closed_form: ("n·H(n)+n", |n| n * harmonic_number(n as u32) + n),
+        },
+        StartCondition {
+            name: "all start, descending order",
+            initiators: Initiators::All,
+            options: &[("order", "descending")],
+            closed_form: ("n(n+1)/2+n", |n| n * (n + 1.0) / 2.0 + n),
+        },
+    ],
+    |spec, _, rng| build(spec, rng, |id| Message::Election { id }),
+);
+
+fn harmonic_number(n: u32) -> f64 {
+    (1..=n).map(|k| 1.0 / f64::from(k)).sum()
+}
+
+impl Member {
+    pub(super) fn receive_election(&mut self, cx: &mut Context, id: NodeId) {
+        if id == cx.id {
+            if self.is_participant {
+                self.announce(cx, id, id);
+            }
+        } else if self.winner(id, cx.id) == id {
+            self.participate(cx);
+            self.forward(cx, id, Message::Election { id });
+        } else if !self.is_participant {
+            self.campaign(cx);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Order of the ring, and the successor of one member.
+//!
+//! In a *naive* ring, the successor never changes. In a *repaired* ring, a member pings its successor, and skips it
+//! after [`MAX_UNANSWERED`] unanswered pings. The member also pings all skipped members. The nearest member that
+//! answers becomes the successor again.
+use crate::election::NodeId;
+use rand::seq::SliceRandom;
+use splitbrain_core::seed;
+
+pub(super) const MAX_UNANSWERED: u64 = 2;
+
+pub(super) struct Successors {
+    /// All ids in the direction of the messages. The list starts after this member, and ends with this member.
+    order: Vec<NodeId>,
+    /// Number of skipped members at the start of `order`.
+    skipped: usize,
+    unanswered: u64,
+}
+
+impl Successors {
+    /// Creates the ring of the member `id`. `order` is the value of the option `order`.
+    pub fn new(id: NodeId, members: usize, order: Option<&str>) -> Result<Successors, String> {
+        let mut ids: Vec<NodeId> = (1..=members).collect();
+        match order {
+            None | Some("ascending") => {}
+            Some("descending") => ids.reverse(),
+            Some(text) => {
+                let invalid = |_| format!("option order = '{text}': expected ascending, descending or a number");
+                ids.shuffle(&mut seed::rng_for_label(text.parse().map_err(invalid)?, "ring"));
+            }
+        }
+        let position = ids
+            .iter()
+            .position(|other| *other == id)
+            .expect("the ring contains every id");
+        ids.rotate_left(position + 1);
+        Ok(Successors {
+            order: ids,
+            skipped: 0,
+            unanswered: 0,
+        })
+    }
+
+    /// Returns the successor. A member that has skipped all other members is its own successor.
+    pub fn current(&self) -> NodeId {
+        self.order[self.skipped]
+    }
+
+    pub fn skips(&self, id: NodeId) -> bool {
+        self.order[..self.skipped].contains(&id)
+    }
+
+    /// Skips a silent successor, and returns the receivers of the next ping.
+    pub fn next_ping(&mut self) -> impl Iterator<Item = NodeId> {
+        if self.unanswered >= MAX_UNANSWERED && self.skipped + 1 < self.order.len() {
+            (self.skipped, self.unanswered) = (self.skipped + 1, 0);
+        }
+        self.unanswered += 1;
+        self.order[..=self.skipped].iter().copied()
+    }
+
+    pub fn record_answer(&mut self, from: NodeId) {
+        if let Some(position) = self.order[..=self.skipped].iter().position(|id| *id == from) {
+            (self.skipped, self.unanswered) = (position, 0);
+        }
+    }
+}
