@@ -171,7 +171,11 @@ impl Ledger {
         if let Action::Unblock { links } = &mut action {
             // A link stays blocked if another partition also blocks it. An action without links is still executed, so
             // that the history contains the healing.
-            links.retain(|link| !self.is_blocked(*link));
+            *links = links
+                .to_vec()
+                .into_iter()
+                .filter(|link| !self.is_blocked(*link))
+                .collect();
         }
         fault.step(action)
     }

@@ -41,7 +41,7 @@ fn check_cut(hosts: &[HostSpec], shape: Grudge, target: Option<Target>, what: &s
         panic!("{action:?}");
     };
     assert_eq!(said, what);
-    assert_eq!(blocked.into_iter().collect::<BTreeSet<_>>(), links(cut));
+    assert_eq!(blocked.to_vec().into_iter().collect::<BTreeSet<_>>(), links(cut));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn process_faults_name_their_targets() {
     assert_eq!(pause.0, "pause storage");
     let (what, action) = inject(&five, FaultKind::Packet, None, Some(Target::Leader));
     assert!(what.starts_with("packet links of n1 (leader): "), "{what}");
-    assert!(matches!(action, Action::Shape { links, .. } if links.len() == 10));
+    assert!(matches!(action, Action::Shape { links, .. } if links.to_vec().len() == 10));
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_link_that_two_partitions_block_opens_with_the_second_healing() {
     let rig = Rig::run(&plan, 1, &members(3), Behaviour::default());
     let heals = rig.log.iter().filter_map(|event| match (&event.body, event.kind) {
         (Body::Heal(step), Kind::Ok) => match &step.action {
-            Action::Unblock { links } => Some(links.iter().copied().collect::<BTreeSet<_>>()),
+            Action::Unblock { links } => Some(links.to_vec().into_iter().collect::<BTreeSet<_>>()),
             _ => None,
         },
         _ => None,

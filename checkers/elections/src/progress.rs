@@ -15,6 +15,7 @@ use crate::figures::{figure, percentiles};
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
+use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, HostRole, HostSpec, Name, Nanos, Severity, Verdict, name};
 use std::collections::BTreeMap;
@@ -73,7 +74,14 @@ fn find_majority(state: &State) -> Option<Majority> {
         }
         group
     };
+    // Each attempt compares all pairs of hosts, so a large cluster gets only a few attempts.
+    let step = if voters.len() > LARGE_CLUSTER {
+        voters.len() / 3
+    } else {
+        1
+    };
     let servers = (0..voters.len())
+        .step_by(step)
         .map(group_from)
         .find(|group| 2 * group.len() > voters.len())?;
     let is_reachable =

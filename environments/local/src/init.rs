@@ -253,14 +253,14 @@ impl Init {
 
     fn verify_fault(&mut self, injection: &Action) -> Result<Vec<Proof>, String> {
         match injection {
-            Action::Block { links } => self.verify(links, |_| Ok(Expect::Blocked)),
+            Action::Block { links } => self.verify(&links.to_vec(), |_| Ok(Expect::Blocked)),
             Action::Shape { links, shape } => {
                 let switch = &self.cluster()?.switch;
                 let check = |link: &Link| match switch.link_state(*link).map_err(|e| e.to_string())?.shape {
                     found if found == *shape => Ok(Proof::new(link, "the traffic shape is unchanged")),
                     found => Err(format!("{link}: the traffic shape has changed to {found:?}")),
                 };
-                links.iter().map(check).collect()
+                links.to_vec().iter().map(check).collect()
             }
             other => self
                 .executor

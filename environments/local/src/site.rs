@@ -238,9 +238,9 @@ impl HostBackend for LocalCluster {
             Action::Clock { hosts, skew } => {
                 SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockTarget::Process))
             }
-            Action::Block { links } => SandboxCommand::Block(links),
-            Action::Unblock { links } => SandboxCommand::Unblock(links),
-            Action::Shape { links, shape } => SandboxCommand::Shape(links, shape),
+            Action::Block { links } => SandboxCommand::Block(links.to_vec()),
+            Action::Unblock { links } => SandboxCommand::Unblock(links.to_vec()),
+            Action::Shape { links, shape } => SandboxCommand::Shape(links.to_vec(), shape),
             Action::Verify { injection } => SandboxCommand::Verify(*injection),
             Action::Start { .. } => unreachable!("processes must be started with the method launch"),
         };

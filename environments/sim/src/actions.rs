@@ -8,8 +8,12 @@ use crate::net::Fate;
 use crate::shape_check::{self, MIN_PROBES};
 use crate::world::SimWorld;
 use rand::RngExt;
-use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, Name, Proof, Skew, TrafficShape};
+use splitbrain_core::host::LARGE_CLUSTER;
+use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
 use std::fmt::Display;
+
+/// Number of links that have their own proof in a large cluster.
+const LISTED_LINKS: usize = 20;
 
 impl SimWorld {
     /// Executes an action and reports its result. For a power cut, the result is reported after all selected hosts have
@@ -105,10 +109,11 @@ impl SimWorld {
     fn each_link(
         &mut self,
         verb: &str,
-        links: &[Link],
+        links: &LinkSet,
         execute: impl Fn(&mut SimWorld, Link) -> Result<String, String>,
     ) -> Result<Vec<Proof>, String> {
-        for link in links {
+        let links = links.to_vec();
+        for link in &links {
             if let Some(name) = [link.src, link.dst].iter().find(|name| !self.hosts.contains_key(name)) {
                 return Err(format!("{verb} {link}: there is no host {name}"));
             }
@@ -116,8 +121,23 @@ impl SimWorld {
                 return Err(format!("{verb} {link}: a host has no link to itself"));
             }
         }
-        let results = links.iter().map(|&link| (link, execute(self, link)));
-        merge_results(verb, results.collect())
+        let listed = if self.hosts.len() > LARGE_CLUSTER {
+            LISTED_LINKS
+        } else {
+            links.len()
+        };
+        let (first, rest) = links.split_at(listed.min(links.len()));
+        let mut proofs = merge_results(verb, first.iter().map(|&link| (link, execute(self, link))).collect())?;
+        for &link in rest {
+            execute(self, link).map_err(|why| format!("{verb} {link}: {why}"))?;
+        }
+        if !rest.is_empty() {
+            proofs.push(Proof::new(
+                format!("{} more links", rest.len()),
+                "verified in the same way",
+            ));
+        }
+        Ok(proofs)
     }
 
     fn kill(&mut self, name: Name) -> Result<&'static str, String> {

@@ -36,6 +36,7 @@ mod actions;
 mod clock;
 mod disk;
 mod host;
+mod name_map;
 mod net;
 mod queue;
 mod shape_check;

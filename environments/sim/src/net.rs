@@ -3,10 +3,10 @@
 //! On a link without faults, a packet takes between 0.5 and 1.5 times the mean latency. One packet in a hundred takes
 //! up to ten times longer, so packets can arrive in the wrong order. Packet faults are applied in the same order as in
 //! netem: first loss, then the limited bandwidth, then delay and jitter.
+use crate::name_map::NameMap;
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Link, Nanos, TrafficShape};
-use std::collections::BTreeMap;
 
 /// Maximum time that a packet waits on a link with limited bandwidth. Packets with a longer waiting time are dropped.
 const MAX_BACKLOG: Nanos = Nanos::secs(1);
@@ -39,9 +39,37 @@ struct LinkState {
     last_stream_arrival: Nanos,
 }
 
+/// States of all links. A map with a million links would be too slow, so each sender has a vector.
+#[derive(Default)]
+struct LinkTable {
+    indexes: NameMap<usize>,
+    senders: Vec<Vec<LinkState>>,
+}
+
+impl LinkTable {
+    fn get(&self, link: &Link) -> Option<&LinkState> {
+        self.senders[*self.indexes.get(&link.src)?].get(*self.indexes.get(&link.dst)?)
+    }
+
+    fn get_mut(&mut self, link: Link) -> &mut LinkState {
+        let [src, dst] = [link.src, link.dst].map(|host| {
+            self.indexes.get(&host).copied().unwrap_or_else(|| {
+                self.indexes.insert(host, self.senders.len());
+                self.senders.push(Vec::new());
+                self.senders.len() - 1
+            })
+        });
+        let states = &mut self.senders[src];
+        if dst >= states.len() {
+            states.resize(dst + 1, LinkState::default());
+        }
+        &mut states[dst]
+    }
+}
+
 pub(crate) struct Net {
     latency: Nanos,
-    links: BTreeMap<Link, LinkState>,
+    links: LinkTable,
     packets: Rng,
     /// Disables the effect of packet faults, for tests.
     ignores_shapes: bool,
@@ -54,7 +82,7 @@ impl Net {
     pub(crate) fn new(seed: u64, latency: Nanos) -> Net {
         Net {
             latency,
-            links: BTreeMap::new(),
+            links: LinkTable::default(),
             ignores_shapes: false,
             packets: seed::rng_for_label(seed, "net"),
             probes: seed::rng_for_label(seed, "probe"),
@@ -63,14 +91,14 @@ impl Net {
 
     /// Sends a datagram of `bytes` bytes at the time `now`. Returns whether and when the datagram arrives.
     pub(crate) fn datagram(&mut self, link: Link, bytes: usize, now: Nanos) -> Fate {
-        let state = self.links.entry(link).or_default();
+        let state = self.links.get_mut(link);
         send(state, self.latency, bytes, now, self.ignores_shapes, &mut self.packets)
     }
 
     /// Sends a packet of the ordered stream at the time `now`. Returns the arrival time of the packet, or `None` if the
     /// packet is lost. The packets of a stream arrive in order and without duplicates.
     pub(crate) fn stream(&mut self, link: Link, bytes: usize, now: Nanos) -> Option<Nanos> {
-        let state = self.links.entry(link).or_default();
+        let state = self.links.get_mut(link);
         match send(state, self.latency, bytes, now, self.ignores_shapes, &mut self.packets) {
             Fate::Delivered(Arrival { at, corruption: None }, _) => {
                 state.last_stream_arrival = state.last_stream_arrival.max(at);
@@ -82,7 +110,7 @@ impl Net {
 
     /// Sends an empty test packet at the time `now`.
     pub(crate) fn probe(&mut self, link: Link, now: Nanos) -> Fate {
-        let state = self.links.entry(link).or_default();
+        let state = self.links.get_mut(link);
         send(state, self.latency, 0, now, self.ignores_shapes, &mut self.probes)
     }
 
@@ -115,11 +143,11 @@ impl Net {
     }
 
     pub(crate) fn set_blocked(&mut self, link: Link, blocked: bool) {
-        self.links.entry(link).or_default().blocked = blocked;
+        self.links.get_mut(link).blocked = blocked;
     }
 
     pub(crate) fn set_shape(&mut self, link: Link, shape: TrafficShape) {
-        let state = self.links.entry(link).or_default();
+        let state = self.links.get_mut(link);
         state.shape = shape;
         state.idle_at = Nanos::ZERO;
     }

@@ -1,11 +1,20 @@
 //! Event queue. The earliest event is returned first.
 use splitbrain_core::Nanos;
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
+
+/// If the heap has this many items, new items wait in buckets. A heap with a million items would be slow, because it
+/// does not fit in the processor cache.
+const SMALL_HEAP: usize = 256;
+/// Length of the time interval of one bucket, in nanoseconds.
+const BUCKET_LENGTH: u64 = 8192;
 
 /// Queue that is ordered by time. Items with equal times are returned in the order of insertion.
 pub(crate) struct Queue<T> {
+    /// Contains the earliest item.
     heap: BinaryHeap<Reverse<Entry<T>>>,
+    /// Unsorted items, by the start time of their bucket.
+    buckets: BTreeMap<Nanos, Vec<Entry<T>>>,
     inserted: u64,
 }
 
@@ -45,6 +54,7 @@ impl<T> Queue<T> {
     pub(crate) fn new() -> Queue<T> {
         Queue {
             heap: BinaryHeap::new(),
+            buckets: BTreeMap::new(),
             inserted: 0,
         }
     }
@@ -52,7 +62,12 @@ impl<T> Queue<T> {
     pub(crate) fn push(&mut self, at: Nanos, item: T) {
         let sequence = self.inserted;
         self.inserted += 1;
-        self.heap.push(Reverse(Entry { at, sequence, item }));
+        let (entry, bucket) = (Entry { at, sequence, item }, Nanos(at.0 - at.0 % BUCKET_LENGTH));
+        if self.heap.len() >= SMALL_HEAP && self.next_at() < Some(bucket) {
+            self.buckets.entry(bucket).or_default().push(entry);
+        } else {
+            self.heap.push(Reverse(entry));
+        }
     }
 
     pub(crate) fn next_at(&self) -> Option<Nanos> {
@@ -60,13 +75,32 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn pop(&mut self) -> Option<(Nanos, T)> {
-        self.heap.pop().map(|Reverse(entry)| (entry.at, entry.item))
+        let Reverse(entry) = self.heap.pop()?;
+        let next = self.next_at().unwrap_or(Nanos::MAX);
+        if let Some(bucket) = self.buckets.first_entry().filter(|bucket| *bucket.key() <= next) {
+            self.heap.extend(bucket.remove().into_iter().map(Reverse));
+        }
+        Some((entry.at, entry.item))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_queue_keeps_the_order() {
+        let (mut queue, mut expected) = (Queue::new(), std::collections::BTreeSet::new());
+        for item in 0..20_000 {
+            let at = Nanos(item * 7919 % 1000 * 512);
+            queue.push(at, item);
+            expected.insert((at, item));
+            if item % 3 == 0 {
+                assert_eq!(queue.pop(), expected.pop_first());
+            }
+        }
+        assert!(std::iter::from_fn(|| queue.pop()).eq(expected));
+    }
 
     #[test]
     fn items_are_ordered_by_time_and_insertion() {

@@ -3,6 +3,7 @@
 //! Further methods of [`SimWorld`] are in [`crate::actions`] and [`crate::writes`].
 use crate::disk::{self, PowerCut};
 use crate::host::{Host, Process, ProcessInput, ProcessState, Program, Write};
+use crate::name_map::NameMap;
 use crate::net::{Arrival, Fate, Net};
 use crate::queue::Queue;
 use crate::{ProtocolFactory, SimConfig};
@@ -15,7 +16,6 @@ use splitbrain_core::{
 };
 use splitbrain_protocols::storage::{Storage, StoreReply, StoreRequest};
 use splitbrain_protocols::{Input, Output};
-use std::collections::BTreeMap;
 
 /// Assumed size of a message to or from the storage, in bytes.
 const STORE_MESSAGE_BYTES: usize = 100;
@@ -48,7 +48,7 @@ pub(crate) enum Packet {
 /// The simulator. The same [`SimConfig`] and the same method calls always produce the same events.
 pub struct SimWorld {
     pub(crate) now: Nanos,
-    pub(crate) hosts: BTreeMap<Name, Host>,
+    pub(crate) hosts: NameMap<Host>,
     pub(crate) net: Net,
     pub(crate) bypass: Option<FaultBypass>,
     pub(crate) disk_rng: Rng,
@@ -66,13 +66,12 @@ impl SimWorld {
     /// Creates a simulator. The simulated time starts at zero, and all hosts start shortly afterwards. Panics if two
     /// hosts have the same name, or if there are two storage servers.
     pub fn new(config: SimConfig, build: ProtocolFactory) -> SimWorld {
-        let mut hosts = BTreeMap::new();
+        let mut hosts = NameMap::default();
         let mut queue = Queue::new();
         let mut boot = seed::rng_for_label(config.seed, "boot");
         let mut storage = None;
         for &HostSpec { name, role, .. } in &config.hosts {
-            let duplicate = hosts.insert(name, Host::new(role));
-            assert!(duplicate.is_none(), "two hosts have the name {name}");
+            hosts.insert(name, Host::new(role));
             if role == HostRole::Storage {
                 assert!(storage.replace(name).is_none(), "two hosts are storages");
             }

@@ -187,12 +187,14 @@ fn a_partitioned_leader_steps_down_and_is_replaced() {
     let (mut cluster, leader) = Cluster::led(2, 5);
     let epoch = cluster.reigns[&leader].0;
     let links = around(leader, 5);
-    cluster.act(Action::Block { links: links.clone() });
+    cluster.act(Action::Block {
+        links: links.clone().into(),
+    });
     let (next, _) = cluster.until_leader(epoch);
     assert_ne!(next, leader);
     cluster.run(Nanos::secs(2));
     assert_ne!(cluster.status(leader).role, Role::Leader);
-    cluster.act(Action::Unblock { links });
+    cluster.act(Action::Unblock { links: links.into() });
     cluster.run(Nanos::secs(2));
     assert_eq!(cluster.status(leader).leader, Some(next));
 }
@@ -228,7 +230,12 @@ fn run_with_faults(seed: u64) -> Cluster {
                 Action::Start { hosts },
             ),
             1 => (Action::Pause { hosts: hosts.clone() }, Action::Resume { hosts }),
-            _ => (Action::Block { links: links.clone() }, Action::Unblock { links }),
+            _ => (
+                Action::Block {
+                    links: links.clone().into(),
+                },
+                Action::Unblock { links: links.into() },
+            ),
         };
         cluster.act(fault);
         cluster.reigns.remove(&victim);

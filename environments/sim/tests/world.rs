@@ -5,7 +5,7 @@ mod shapes;
 
 use heartbeat::{CORRUPT, MS, RECEIVED, RECOVERED, STORE, TestWorld, hosts, link, name};
 use splitbrain_core::{
-    Action, HostRole, HostSpec, Nanos, Op, Outcome, TrafficShape, UnsolicitedEvent, World, WorldEvent,
+    Action, HostRole, HostSpec, LinkSet, Nanos, Op, Outcome, TrafficShape, UnsolicitedEvent, World, WorldEvent,
 };
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_sim::SimConfig;
@@ -44,7 +44,7 @@ fn all_hosts_start() {
 #[test]
 fn a_block_applies_to_one_direction_until_it_ends() {
     let mut world = TestWorld::ready(2);
-    let links = vec![link("n1>n2")];
+    let links = LinkSet::from(vec![link("n1>n2")]);
     let proofs = saw(world.act(Action::Block { links: links.clone() }));
     assert_eq!(proofs, ["n1>n2: probe dropped"]);
     let from = world.log.len();
@@ -131,7 +131,7 @@ fn a_pause_delays_outputs_that_wait_for_the_disk() {
 #[test]
 fn a_block_drops_packets_in_flight() {
     let mut world = TestWorld::ready(3);
-    let links = vec![link("n1>n2")];
+    let links = LinkSet::from(vec![link("n1>n2")]);
     let shape = TrafficShape {
         delay: Nanos::millis(500),
         ..TrafficShape::default()
@@ -263,7 +263,7 @@ fn the_storage_reports_writes_and_replies_over_links() {
     );
     assert_eq!(world.applied(0, "n1", STORE)[0].2, 1);
     assert_eq!(world.applied(0, "n2", STORE)[0].2, 0);
-    let links = vec![link("n1>storage")];
+    let links = LinkSet::from(vec![link("n1>storage")]);
     world.act(Action::Block { links }).unwrap();
     world.submit("n1", Op::Write { value: 6 });
     world.run(Nanos::millis(50));
@@ -277,7 +277,7 @@ fn a_storage_reply_does_not_reach_the_next_incarnation() {
         delay: Nanos::secs(1),
         ..TrafficShape::default()
     };
-    let links = vec![link("storage>n1")];
+    let links = LinkSet::from(vec![link("storage>n1")]);
     world.act(Action::Shape { links, shape }).unwrap();
     world.submit("n1", Op::Write { value: 5 });
     world.run(Nanos::millis(50));
@@ -309,7 +309,7 @@ fn shaped_links_lose_duplicate_and_corrupt_messages() {
         ("n1>n3", shape(0, 1_000_000, 0)),
         ("n2>n1", shape(0, 0, 1_000_000)),
     ] {
-        let links = vec![link(to)];
+        let links = LinkSet::from(vec![link(to)]);
         world.act(Action::Shape { links, shape }).unwrap();
     }
     let from = world.log.len();
@@ -347,13 +347,13 @@ fn repeated_actions_have_no_effect() {
     check(Action::Start { hosts: one("n1") }, "n1: its process handles inputs");
     check(
         Action::Block {
-            links: vec![link("n1>n2")],
+            links: vec![link("n1>n2")].into(),
         },
         "n1>n2: probe dropped",
     );
     check(
         Action::Block {
-            links: vec![link("n1>n2")],
+            links: vec![link("n1>n2")].into(),
         },
         "n1>n2: probe dropped",
     );
@@ -378,13 +378,13 @@ fn an_invalid_action_is_an_error_without_effect() {
         ),
         (
             Action::Block {
-                links: vec![link("n1>n2"), link("n7>n1")],
+                links: vec![link("n1>n2"), link("n7>n1")].into(),
             },
             "block n7>n1: there is no host n7",
         ),
         (
             Action::Unblock {
-                links: vec![link("n1>n1")],
+                links: vec![link("n1>n1")].into(),
             },
             "unblock n1>n1: a host has no link to itself",
         ),
@@ -402,7 +402,7 @@ fn verification_detects_actions_without_effect() {
         (
             FaultBypass(FaultKind::Partition),
             Action::Block {
-                links: vec![link("n1>n2")],
+                links: vec![link("n1>n2")].into(),
             },
             "block n1>n2: a probe was not dropped",
         ),
@@ -475,7 +475,7 @@ fn run_with_faults(seed: u64) -> Vec<(Nanos, WorldEvent)> {
     world.submit("n1", Op::Set { value: 1 });
     world
         .act(Action::Block {
-            links: vec![link("n1>n2")],
+            links: vec![link("n1>n2")].into(),
         })
         .unwrap();
     world.submit("n2", Op::Write { value: 2 });

@@ -243,8 +243,11 @@ fn check(plan: &Plan) -> Result<(), String> {
             rate = plan.rate
         ));
     }
-    if plan.nodes > 50 || plan.candidates > 50 {
-        return Err("too many hosts: at most 50 nodes and 50 candidates are supported".to_string());
+    let limit = if plan.environment == Environment::Sim { 1000 } else { 50 };
+    if plan.nodes > limit || plan.candidates > limit {
+        return Err(
+            "too many hosts: at most 50 nodes and 50 candidates are supported, or 1000 with --env sim".to_string(),
+        );
     }
     if !(Nanos::secs(1)..=Nanos::secs(86_400)).contains(&plan.time_limit) {
         return Err(format!(

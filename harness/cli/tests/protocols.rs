@@ -148,3 +148,19 @@ fn invalid_options_are_refused_with_a_remedy() {
         assert!(ran.err.contains(remedy), "{}", ran.err);
     }
 }
+
+#[test]
+fn a_large_cluster_has_a_verdict_and_a_report_of_its_leaders() {
+    let bench = Bench::new();
+    let run = "run --env sim --system bully --nodes 200 --faults partition --shapes halves --time-limit 10s --seed 1";
+    bench.run(run).exits(0);
+    assert_eq!(
+        verdict(&bench.verdicts("bully"), "exclusion")["validity"],
+        "valid with hazards"
+    );
+    let report = std::fs::read_to_string(bench.latest("bully").join("report.html")).unwrap();
+    assert!(report.contains("hosts that were never elected") && report.contains("more links"));
+    bench.run(&format!("{run} --sabotage block")).exits(4);
+    bench.run("run --env sim --nodes 1001").exits(2);
+    bench.run("run --nodes 51").exits(2);
+}

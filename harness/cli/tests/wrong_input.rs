@@ -129,11 +129,11 @@ fn a_history_with_too_many_hosts_is_refused() {
     let bench = Bench::new();
     bench.run("run --env sim --faults none --time-limit 2s --seed 1");
     let mut header = bench.history("raft").header;
-    header.hosts = vec![header.hosts[0]; 257];
+    header.hosts = vec![header.hosts[0]; 1025];
     std::fs::write(
         bench.dir.path().join("h"),
         serde_json::to_string(&header).unwrap() + "\n",
     )
     .unwrap();
-    assert!(bench.run("check h").exits(2).err.contains("more than 256 hosts"));
+    assert!(bench.run("check h").exits(2).err.contains("more than 1024 hosts"));
 }

@@ -6,45 +6,11 @@
 //!
 //! If several partitions block the same link, a single `Unblock` action opens the link. Before the nemesis unblocks a
 //! link, it must therefore check that no other partition blocks the link.
+use crate::link::LinkSet;
 use crate::name::Name;
 use crate::time::{self, Nanos, Offset};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-
-/// Link from one host to another, in one direction. The text form of a link is `n1>n2`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Link {
-    /// Name of the sending host.
-    pub src: Name,
-    /// Name of the receiving host.
-    pub dst: Name,
-}
-
-impl fmt::Display for Link {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}>{}", self.src, self.dst)
-    }
-}
-
-impl Serialize for Link {
-    fn serialize<S: serde::Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Link {
-    fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Link, D::Error> {
-        use serde::de::Error;
-        let s = String::deserialize(d)?;
-        let (src, dst) = s
-            .split_once('>')
-            .ok_or_else(|| D::Error::custom(format!("invalid link '{s}': expected SRC>DST")))?;
-        Ok(Link {
-            src: src.parse().map_err(D::Error::custom)?,
-            dst: dst.parse().map_err(D::Error::custom)?,
-        })
-    }
-}
 
 /// Delay, loss and other disturbances of the packets on a link. By default, the packets are not disturbed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -284,17 +250,17 @@ pub enum Action {
     /// Drops all packets on these links.
     Block {
         /// Links that are blocked.
-        links: Vec<Link>,
+        links: LinkSet,
     },
     /// Stops dropping packets on these links.
     Unblock {
         /// Links on which packets are no longer dropped.
-        links: Vec<Link>,
+        links: LinkSet,
     },
     /// Sets the delay, the packet loss and the other disturbances of these links.
     Shape {
         /// Links whose packets are disturbed.
-        links: Vec<Link>,
+        links: LinkSet,
         /// New delay, packet loss and other disturbances of the links. The default value removes all disturbances.
         shape: TrafficShape,
     },

@@ -21,7 +21,7 @@ pub const SCHEMA: u32 = 1;
 /// Maximum length of a line in bytes.
 pub const MAX_LINE: u64 = 16 << 20;
 /// Maximum number of hosts. Some checkers compare all pairs of hosts.
-const MAX_HOSTS: usize = 256;
+const MAX_HOSTS: usize = 1024;
 
 /// First line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -39,6 +39,15 @@ impl Name {
         Packed(u128::from_le_bytes(all))
     }
 
+    /// Returns the number that the digits of the name form, for example 12 for `n12`. Returns 0 without digits.
+    #[inline]
+    pub fn number(&self) -> usize {
+        let digits = self.bytes[..self.len as usize]
+            .iter()
+            .filter(|byte| byte.is_ascii_digit());
+        digits.fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
+    }
+
     /// Returns a key that sorts names with the same prefix by their numbers, for example `n9` before `n10`.
     #[inline]
     pub fn numeric_key(&self) -> (u8, Name) {

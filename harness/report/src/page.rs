@@ -56,7 +56,7 @@ const MAX_TEXT_BYTES: usize = 3_000_000;
 const MAX_TAGS: usize = 40_000;
 /// If a history has more operations than this number, the browser delays the layout of invisible sections.
 const LONG_HISTORY: usize = 100_000;
-/// Maximum number of hosts in a page with drawings. A plan has at most 101 hosts.
+/// Maximum number of hosts in a page with drawings.
 const MAX_HOSTS: usize = 500;
 /// Maximum number of items per list, and of anomalies. The first level whose page is small enough is used.
 const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), (30, 20), (3, 3)];
@@ -113,6 +113,12 @@ fn full_page(
                         p.warning {
                             b { "! Drawings and tables show only a sample of this long history." }
                             " Verdicts and statistics use all events."
+                        }
+                    }
+                    @if !timeline.hidden_hosts.is_empty() {
+                        p.warning {
+                            b { "! This page omits " (timeline.hidden_hosts.len()) " hosts that were never elected." }
+                            " The verdicts use all hosts."
                         }
                     }
                     (navigation(anomalies.len()))
@@ -271,7 +277,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
     html! {
         dl.facts {
             (fact("system", show_hidden_chars(&plan.system).into_owned(), variant(run)))
-            (fact("environment", plan.environment.to_string(), plural(timeline.host_timelines.len() as u64, "host",
+            (fact("environment", plan.environment.to_string(), plural(run.header.hosts.len() as u64, "host",
                 "hosts")))
             (fact("workload", plan.workload.name().into(), String::new()))
             (fact("storage", storage.into(), String::new()))

@@ -17,8 +17,9 @@ use splitbrain_core::availability::{AvailableInterval, Pauses, available_interva
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{Action, Body, Epoch, Event, Header, HostRole, HostSpec, Kind, Name, Nanos, Process, Token};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Describes how an operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +114,8 @@ pub struct Timeline {
     pub problems: Vec<(Nanos, Name, String)>,
     /// Total number of problems, including those that are not stored.
     pub problem_count: u64,
+    /// Hosts of a large cluster that were never elected. The timeline omits these hosts and their operations.
+    pub hidden_hosts: BTreeSet<Name>,
     /// Limit for drawings and tables. Counts and statistics always use all data.
     pub detail: Detail,
 }
@@ -123,7 +126,7 @@ impl Timeline {
 
     /// Computes the timeline of a history.
     pub fn from_events(header: &Header, events: &[Event]) -> Timeline {
-        let mut fold = Fold::new(header);
+        let mut fold = Fold::new(header, hidden_hosts(header, events));
         for event in events {
             fold.event(event);
         }
@@ -181,6 +184,25 @@ impl Timeline {
     }
 }
 
+fn hidden_hosts(header: &Header, events: &[Event]) -> BTreeSet<Name> {
+    if header.hosts.len() <= LARGE_CLUSTER {
+        return BTreeSet::new();
+    }
+    let mut hidden = BTreeSet::from_iter(
+        header
+            .hosts
+            .iter()
+            .filter(|host| host.accepts_operations)
+            .map(|host| host.name),
+    );
+    for event in events {
+        if let Body::Elected { host, .. } = &event.body {
+            hidden.remove(host);
+        }
+    }
+    hidden
+}
+
 struct Fold {
     timeline: Timeline,
     by_name: BTreeMap<Name, usize>,
@@ -194,9 +216,12 @@ struct Fold {
 }
 
 impl Fold {
-    fn new(header: &Header) -> Fold {
+    fn new(header: &Header, hidden_hosts: BTreeSet<Name>) -> Fold {
         let mut fold = Fold {
-            timeline: Timeline::default(),
+            timeline: Timeline {
+                hidden_hosts: hidden_hosts.clone(),
+                ..Timeline::default()
+            },
             by_name: BTreeMap::new(),
             pending: BTreeMap::new(),
             aims: Vec::new(),
@@ -205,7 +230,7 @@ impl Fold {
             pauses: Pauses::default(),
             last: None,
         };
-        for host in &header.hosts {
+        for host in header.hosts.iter().filter(|host| !hidden_hosts.contains(&host.name)) {
             fold.add(*host);
         }
         fold
@@ -240,6 +265,10 @@ impl Fold {
         self.pauses.apply_event(event);
         self.last = Some(event.position());
         match (&event.body, event.process) {
+            (body, _)
+                if body
+                    .host()
+                    .is_some_and(|host| self.timeline.hidden_hosts.contains(&host)) => {}
             (body, Process::Client(client)) if body.is_operation() => self.operation(event, client),
             (Body::Fault(step), _) | (Body::Heal(step), _) => {
                 faults::step(&mut self.timeline.faults, event, step);
@@ -357,8 +386,10 @@ impl Fold {
             _ => return,
         };
         for host in hosts {
-            let lane = self.lane(*host);
-            apply(&mut self.timeline.host_timelines[lane], now);
+            if !self.timeline.hidden_hosts.contains(host) {
+                let lane = self.lane(*host);
+                apply(&mut self.timeline.host_timelines[lane], now);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use rand::RngExt;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::ScheduledFault;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Action, Link, Nanos, TrafficShape};
+use splitbrain_core::{Action, Link, LinkSet, Nanos, TrafficShape};
 
 /// Minimum bandwidth in bytes per second. This bandwidth is sufficient for heartbeats.
 const MIN_RATE: u64 = 1_000;
@@ -51,7 +51,7 @@ impl Fault for Packet {
         if links.is_empty() {
             return None;
         }
-        let shape = self.0;
+        let (links, shape) = (LinkSet::from(links), self.0);
         Some(OpenEffect {
             kind: FaultKind::Packet,
             what: format!("packet links of {}: {}", strike.names(), describe(shape)),

@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::ScheduledFault;
-use splitbrain_core::{Action, HostRole, Name};
+use splitbrain_core::{Action, HostRole, LinkSet, Name};
 
 pub(super) struct Partition;
 
@@ -27,7 +27,7 @@ impl Fault for Partition {
         if cut.links.is_empty() {
             return None;
         }
-        let links: Vec<_> = cut.links.into_iter().collect();
+        let links: LinkSet = cut.links.into_iter().collect();
         Some(OpenEffect {
             kind: FaultKind::Partition,
             what: format!("{}: {}", grudge.name(), cut.words),

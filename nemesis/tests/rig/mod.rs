@@ -324,13 +324,13 @@ impl Rig {
             }
             Action::Pause { hosts } => self.paused.extend(hosts),
             Action::Resume { hosts } => self.paused.retain(|h| !hosts.contains(h)),
-            Action::Block { links } => self.blocked.extend(links),
+            Action::Block { links } => self.blocked.extend(links.to_vec()),
             Action::Unblock { links } => self.blocked.retain(|l| !links.contains(l)),
             Action::Shape { links, shape } if *shape == TrafficShape::default() => {
                 self.shaped.retain(|l, _| !links.contains(l));
             }
             Action::Shape { links, shape } => {
-                for link in links {
+                for link in &links.to_vec() {
                     assert!(self.shaped.insert(*link, *shape).is_none(), "{link} has two shapes");
                 }
             }
@@ -368,7 +368,7 @@ impl Rig {
             Action::Block { links } => Some(links),
             _ => None,
         });
-        let held: BTreeSet<Link> = cuts.flatten().copied().collect();
+        let held: BTreeSet<Link> = cuts.flat_map(|links| links.to_vec()).collect();
         assert_eq!(held, self.blocked);
     }
 
@@ -396,8 +396,10 @@ impl Rig {
 /// Returns the links and hosts that an action affects, as text.
 fn places(action: &Action) -> Vec<String> {
     match action {
-        Action::Block { links } | Action::Unblock { links } => links.iter().map(|l| format!("cut {l}")).collect(),
-        Action::Shape { links, .. } => links.iter().map(|l| format!("shape {l}")).collect(),
+        Action::Block { links } | Action::Unblock { links } => {
+            links.to_vec().iter().map(|l| format!("cut {l}")).collect()
+        }
+        Action::Shape { links, .. } => links.to_vec().iter().map(|l| format!("shape {l}")).collect(),
         _ => action.hosts().iter().map(Name::to_string).collect(),
     }
 }

@@ -23,7 +23,13 @@ mod tests;
 use poll_schedule::{Due, PollSchedule};
 use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView, plan};
+
+/// Time between two searches for due clients in a large cluster. A search after each event would be too slow.
+const SEARCH_INTERVAL: Nanos = Nanos::millis(10);
+/// In a large cluster, the time between two observations of a follower is longer by this factor.
+const FOLLOWER_GAP_FACTOR: u64 = 10;
 
 /// Generator for the operations of one workload.
 pub struct Workload {
@@ -31,6 +37,8 @@ pub struct Workload {
     source: Box<dyn OperationSource>,
     /// `None` if the system cannot report the state of its servers.
     digests: Option<digests::Digests>,
+    /// Time and host index at which the search for due clients continues in a large cluster.
+    next_search: (Nanos, usize),
 }
 
 impl Workload {
@@ -45,6 +53,7 @@ impl Workload {
             plan::Workload::Register => Box::new(register::Register::new(plan)),
         };
         Workload {
+            next_search: (Nanos::ZERO, 0),
             schedule: PollSchedule::new(seed, hosts),
             digests: operations.contains(&Op::Digest.name()).then(Default::default),
             source,
@@ -64,7 +73,13 @@ impl Generator for Workload {
             };
         }
         let mut wake = Nanos::MAX;
-        for i in 0..self.schedule.hosts.len() {
+        let is_large = self.schedule.hosts.len() > LARGE_CLUSTER;
+        let (search_at, first) = if is_large { self.next_search } else { (now, 0) };
+        if now < search_at {
+            return NextCommand::Wait(search_at);
+        }
+        for i in first..self.schedule.hosts.len() {
+            self.next_search = (now, i);
             let host = self.schedule.hosts[i];
             for l in 0..=self.source.client_kinds().len() {
                 let lane = l
@@ -78,6 +93,9 @@ impl Generator for Workload {
                     lane,
                 };
                 let gap = match lane {
+                    ClientKind::Observe if is_large && !slot.leads() => {
+                        poll_schedule::observation_gap(phase).map(|gap| gap * FOLLOWER_GAP_FACTOR)
+                    }
                     ClientKind::Observe => poll_schedule::observation_gap(phase),
                     _ => self.source.mean_interval(&slot),
                 };
@@ -96,6 +114,7 @@ impl Generator for Workload {
                 }
             }
         }
+        self.next_search = (now + SEARCH_INTERVAL, 0);
         NextCommand::Wait(wake)
     }
 

@@ -99,6 +99,10 @@ impl Context {
 
     /// Returns the id of the node `name`, or `None` if it is not a peer.
     pub fn id_of(&self, name: Name) -> Option<NodeId> {
+        // This shortcut for members saves a fifth of the time of a large simulation.
+        if self.names.get(name.number().wrapping_sub(1)) == Some(&name) {
+            return Some(name.number());
+        }
         let index = self.names.binary_search_by_key(&name.numeric_key(), Name::numeric_key);
         index.ok().map(|index| index + 1)
     }

@@ -368,12 +368,12 @@ impl HostBackend for Fleet {
                     self.send_all(scopes.map(|(host, scope)| (host, HostCommand::Clock(*skew, scope).into())))?;
                 Ok(proofs_of(hosts, replies))
             }
-            Action::Block { links } => self.block(links),
-            Action::Unblock { links } => self.unblock(links),
-            Action::Shape { links, shape } => self.shape(links, *shape),
+            Action::Block { links } => self.block(&links.to_vec()),
+            Action::Unblock { links } => self.unblock(&links.to_vec()),
+            Action::Shape { links, shape } => self.shape(&links.to_vec(), *shape),
             Action::Verify { injection } => match &**injection {
-                Action::Block { links } => self.verify_blocked(links),
-                Action::Shape { links, .. } => self.verify_rules(links),
+                Action::Block { links } => self.verify_blocked(&links.to_vec()),
+                Action::Shape { links, .. } => self.verify_rules(&links.to_vec()),
                 other => self.send_same(other.hosts(), &HostCommand::Verify(other.clone())),
             },
             Action::Start { .. } => unreachable!("processes are started by launch"),

@@ -1,7 +1,7 @@
 //! Tests each kind of action and its effect on the test candidates.
 use crate::Case;
 use crate::rig::{Rig, config, host, link, toys};
-use splitbrain_core::{Action, Answer, Nanos, Op, TrafficShape, UnsolicitedEvent, World, WorldEvent};
+use splitbrain_core::{Action, Answer, LinkSet, Nanos, Op, TrafficShape, UnsolicitedEvent, World, WorldEvent};
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_live::LiveWorld;
 use splitbrain_local::LocalCluster;
@@ -70,7 +70,7 @@ fn six_hosts_are_up_soon() {
 fn a_block_is_one_way_and_heals() {
     let mut rig = Rig::new(None);
     let proofs = rig.done(Action::Block {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
     });
     assert_eq!(proofs.len(), 1);
     assert_eq!(
@@ -81,10 +81,10 @@ fn a_block_is_one_way_and_heals() {
     rig.hears(1, 2);
     // A link may be blocked twice without an error. One unblock action opens the link again.
     rig.done(Action::Block {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
     });
     let proofs = rig.done(Action::Unblock {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
     });
     assert_eq!(proofs[0].observed, "probe arrived");
     rig.hears(2, 1);
@@ -99,7 +99,7 @@ fn twenty_links_are_proven_fast() {
         dir,
     );
     let pairs = (1..=5).flat_map(|src| (1..=5).filter(move |dst| *dst != src).map(move |dst| link(src, dst)));
-    let links: Vec<_> = pairs.collect();
+    let links: LinkSet = pairs.collect();
     for _ in 0..3 {
         let start = Instant::now();
         assert_eq!(rig.done(Action::Block { links: links.clone() }).len(), 20);
@@ -130,7 +130,7 @@ fn twenty_links_are_proven_fast() {
 
 fn a_shape_delays_and_loses() {
     let mut rig = Rig::new(None);
-    let links = vec![link(1, 2), link(2, 1)];
+    let links = LinkSet::from(vec![link(1, 2), link(2, 1)]);
     let delay = TrafficShape {
         delay: Nanos::millis(30),
         jitter: Nanos::millis(5),
@@ -148,7 +148,7 @@ fn a_shape_delays_and_loses() {
     );
     // A blocked link gets a delay and stays blocked. After the unblock action, the delay applies.
     rig.done(Action::Block {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
     });
     let proofs = rig.done(Action::Shape {
         links: links.clone(),
@@ -156,7 +156,7 @@ fn a_shape_delays_and_loses() {
     });
     assert!(proofs[0].observed.starts_with("probe dropped"), "{proofs:?}");
     let proofs = rig.done(Action::Unblock {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
     });
     assert!(proofs[0].observed.starts_with("probe arrived after "), "{proofs:?}");
     let loss = TrafficShape {
@@ -369,7 +369,7 @@ fn a_flood_is_not_everybodys() {
     // 15,000 lines are more than the event queue and the pipe can store, but fewer than the limit per second.
     rig.submit(1, Op::Set { value: 15_000 });
     rig.done(Action::Block {
-        links: vec![link(2, 3)],
+        links: vec![link(2, 3)].into(),
     });
     rig.ask(2, Op::Observe);
     // The test does not read events yet, so the output of the host fills the runner's event queue and then the pipe.
@@ -420,7 +420,7 @@ fn sabotage_is_noticed() {
     let mut rig = Rig::new(Some(FaultBypass(FaultKind::Partition)));
     let error = rig
         .act(Action::Block {
-            links: vec![link(1, 2)],
+            links: vec![link(1, 2)].into(),
         })
         .unwrap_err();
     assert!(
@@ -479,12 +479,12 @@ fn a_shape_that_does_nothing_is_noticed() {
             "none was delayed, none was sent without the delay",
         ),
     ] {
-        let links = vec![link(1, 2), link(2, 3)];
+        let links = LinkSet::from(vec![link(1, 2), link(2, 3)]);
         let error = rig.act(Action::Shape { links, shape }).unwrap_err();
         assert!(error.contains("n1>n2: ") && error.contains(want), "{want}: {error}");
     }
     rig.done(Action::Shape {
-        links: vec![link(1, 2)],
+        links: vec![link(1, 2)].into(),
         shape: clean,
     });
 }

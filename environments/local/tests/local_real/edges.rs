@@ -135,8 +135,16 @@ fn many_links_are_proven() {
     });
     let links: Vec<Link> = pairs.collect();
     let start = Instant::now();
-    assert_eq!(rig.done(Action::Block { links: links.clone() }).len(), links.len());
-    let proofs = rig.done(Action::Unblock { links: links.clone() });
+    assert_eq!(
+        rig.done(Action::Block {
+            links: links.clone().into()
+        })
+        .len(),
+        links.len()
+    );
+    let proofs = rig.done(Action::Unblock {
+        links: links.clone().into(),
+    });
     assert!(proofs.iter().all(|proof| proof.observed == "probe arrived"));
     println!(
         "  {HOSTS} hosts in {made:?}; {} links blocked and opened in {:?}",
@@ -182,8 +190,11 @@ fn strangers_are_refused() {
         assert_eq!(error, "host n9 has no processes");
     }
     for links in [vec![link(1, 9)], vec![link(9, 1)], vec![link(1, 1)]] {
-        rig.act(Action::Block { links: links.clone() }).unwrap_err();
-        rig.act(Action::Unblock { links }).unwrap_err();
+        rig.act(Action::Block {
+            links: links.clone().into(),
+        })
+        .unwrap_err();
+        rig.act(Action::Unblock { links: links.into() }).unwrap_err();
     }
     rig.world.submit_operation(999, host(9), Op::Observe);
     rig.hears(1, 2);

@@ -51,7 +51,7 @@ fn shapes_are_verified_by_their_effects() {
         ),
     ] {
         let action = Action::Shape {
-            links: vec![link("n1>n2")],
+            links: vec![link("n1>n2")].into(),
             shape,
         };
         let mut config = SimConfig::new(12, hosts(3));
@@ -66,7 +66,10 @@ fn shapes_are_verified_by_their_effects() {
     }
     let rare = TrafficShape { loss_ppm: 100, ..clean };
     let links = vec![link("n1>n2")];
-    let proofs = saw(TestWorld::new(SimConfig::new(12, hosts(3))).act(Action::Shape { links, shape: rare }));
+    let proofs = saw(TestWorld::new(SimConfig::new(12, hosts(3))).act(Action::Shape {
+        links: links.into(),
+        shape: rare,
+    }));
     assert!(
         proofs[0].ends_with("too rare to show in 2100 probes: lost"),
         "{proofs:?}"

@@ -1,7 +1,7 @@
 //! Generator of random events of every kind, for tests and benchmarks.
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use splitbrain_core::action::Link;
+use splitbrain_core::Link;
 use splitbrain_core::event::{FaultStep, RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::op::{Role, Status};
@@ -338,9 +338,12 @@ impl Dice {
             1 => Action::Start { hosts },
             2 => Action::Pause { hosts },
             3 => Action::Resume { hosts },
-            4 => Action::Block { links },
-            5 => Action::Unblock { links },
-            6 => Action::Shape { links, shape },
+            4 => Action::Block { links: links.into() },
+            5 => Action::Unblock { links: links.into() },
+            6 => Action::Shape {
+                links: links.into(),
+                shape,
+            },
             7 => Action::Clock { hosts, skew },
             _ => Action::Disk { hosts, disk },
         }

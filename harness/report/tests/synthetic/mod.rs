@@ -115,7 +115,7 @@ impl Script {
             self.say(ms(t), Process::Nemesis, Kind::Invoke, body(step.clone()));
             let places: Vec<String> = match &step.action {
                 Action::Block { links } | Action::Unblock { links } | Action::Shape { links, .. } => {
-                    links.iter().map(|l| l.to_string()).collect()
+                    links.to_vec().iter().map(|l| l.to_string()).collect()
                 }
                 other => other.hosts().iter().map(|h| h.to_string()).collect(),
             };
@@ -145,7 +145,7 @@ impl Script {
     }
 }
 
-fn links(of: usize) -> Vec<Link> {
+fn links(of: usize) -> splitbrain_core::LinkSet {
     (1..=5)
         .filter(|n| *n != of)
         .flat_map(|n| {
