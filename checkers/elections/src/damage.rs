@@ -349,6 +349,7 @@ impl Checker for Damage {
         }
         let mut verdict = findings.verdict(CHECKER.name, state, summary);
         verdict.measurements = vec![
+            figure("writes accepted", self.accepted as f64, ""),
             figure("stale writes accepted", stale as f64, ""),
             figure("stale writes refused", self.rejected as f64, ""),
             figure("lost updates", lost as f64, ""),

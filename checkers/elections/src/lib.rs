@@ -45,6 +45,7 @@ mod restart;
 mod stability;
 mod state;
 mod step_down;
+mod stonith;
 mod storage_order;
 mod tokens;
 
@@ -71,6 +72,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
     real_time::TOKENS,
     storage_order::CHECKER,
     damage::CHECKER,
+    stonith::CHECKER,
     lock_out::CHECKER,
     ids::UNIQUE,
     ids::INCREASING,

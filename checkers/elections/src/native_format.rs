@@ -142,6 +142,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Started { host, .. } => ("started", name(*host)),
         Body::Ready { host } => ("ready", name(*host)),
         Body::Exited { how, .. } => ("exited", text(how)),
+        Body::Stonith { host, .. } => ("stonith", name(*host)),
         Body::Abandoned { host, .. } => ("abandoned", name(*host)),
         Body::Renewed { ttl_ms, .. } => ("renewed", number(*ttl_ms)),
         Body::Expired { age_ms, .. } => ("expired", number(*age_ms)),

@@ -2,7 +2,8 @@
 //!
 //! Some systems promise a guarantee only if certain kinds of faults do not occur (`Unless`). When the harness tries to
 //! inject a fault that the promise excludes, the promise no longer holds. A failed injection also cancels the promise,
-//! because the fault may still have had an effect. A process that exits by itself counts as a killed process.
+//! because the fault may still have had an effect. A process that exits by itself, or that STONITH stops, counts as a
+//! killed process.
 use crate::active_faults::ActiveFaults;
 use splitbrain_core::agreement::{Agreement, Answers};
 use splitbrain_core::availability::Pauses;
@@ -73,6 +74,9 @@ impl State {
             match event.body {
                 Body::Stalled { .. } => self.recovery_disturbance = Some("the control process was stopped"),
                 Body::Exited { .. } => self.recovery_disturbance = Some("a process crashed"),
+                Body::Stonith { .. } if !event.dead_hosts().is_empty() => {
+                    self.recovery_disturbance = Some("STONITH stopped a host")
+                }
                 _ => {}
             }
         }
@@ -89,7 +93,9 @@ impl State {
             }
             Body::Heal(step) if event.kind == Kind::Ok => drop(self.unhealed.remove(&step.fault)),
             Body::Heal(step) => drop(self.unhealed.insert(step.fault)),
-            Body::Exited { .. } => drop(self.attempted.insert(FaultKind::Kill)),
+            Body::Exited { .. } | Body::Stonith { .. } if !event.dead_hosts().is_empty() => {
+                self.attempted.insert(FaultKind::Kill);
+            }
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
             Body::Started { host, .. } => drop(self.abandoned.remove(host)),
             Body::Abandoned { host, .. } => drop(self.abandoned.insert(*host, at)),

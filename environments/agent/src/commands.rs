@@ -86,7 +86,7 @@ impl Worker {
         )
         .map_err(|e| format!("failed to block SIGCHLD: {e}"))?;
         executor.process_table.isolation = hello.isolation.clone();
-        let worker = Worker {
+        let mut worker = Worker {
             host: hello.host,
             run: hello.run_id.clone(),
             ledger: Ledger::open(&state, head)?,
@@ -97,6 +97,9 @@ impl Worker {
             streams: Arc::new(Streams::new(out.clone())),
             out,
         };
+        if worker.state.hosts_dir().exists() {
+            worker.ledger.write_entry(&Entry::Resumed)?;
+        }
         Ok((worker, greeting))
     }
 

@@ -221,6 +221,18 @@ pub(super) fn leftovers(state: &State) -> Result<Vec<String>, String> {
     Ok(left)
 }
 
+/// If the machine was reset during the run `run_id`, empties the ledger and returns `true`. A reset has undone all
+/// changes except the files, which the run still needs.
+pub(super) fn resume_after_reset(state: &State, run_id: &str) -> Result<bool, String> {
+    let boot = boot_id().map_err(|e| format!("failed to read the boot id: {e}"))?;
+    match ledger::read(&state.ledger_path())?.first() {
+        Some(Entry::Run { run, boot_id, .. }) if run == run_id && *boot_id != boot => {
+            ledger::clear(&state.ledger_path()).map(|()| true)
+        }
+        _ => Ok(false),
+    }
+}
+
 fn run(entries: &[Entry]) -> String {
     match entries.first() {
         Some(Entry::Run { run, .. }) => format!("run {run}"),

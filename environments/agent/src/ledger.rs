@@ -21,6 +21,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(super) enum Entry {
     /// First line of the ledger file, which identifies the run that made the changes.
     Run { run: String, host: String, boot_id: String },
+    /// The files of the run exist from before a reset of the machine.
+    Resumed,
     /// The agent is about to start a process.
     Spawn { process: String },
     /// The agent has started a process.

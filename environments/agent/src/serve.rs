@@ -127,7 +127,7 @@ fn admit(hello: &Hello, state: &State, lock: &Lock, watchdog: &OwnedFd) -> Resul
     });
     lock.write_owner(&owner.map_err(|e| format!("failed to read /proc: {e}"))?)?;
     let left = heal::leftovers(state)?;
-    if !left.is_empty() {
+    if !left.is_empty() && !heal::resume_after_reset(state, &hello.run_id)? {
         return Err(format!(
             "an earlier run has left changes on this host: {changes}; run `splitbrain heal`",
             changes = left.join(", ")

@@ -91,8 +91,12 @@ pub(super) fn put(piece: &FilePart) -> Result<(), String> {
         content,
         executable: piece.executable,
     };
-    let written = file.write(&fuse::backing_dir(&piece.dir, piece.use_fault_disk), piece.append);
-    written.map_err(|e| at(e.to_string()))
+    let dir = fuse::backing_dir(&piece.dir, piece.use_fault_disk);
+    file.write(&dir, piece.append).map_err(|e| at(e.to_string()))?;
+    // The file must survive a reset of the machine.
+    std::fs::File::open(dir.join(&file.name))
+        .and_then(|file| file.sync_all())
+        .map_err(|e| at(e.to_string()))
 }
 
 pub(super) fn check_program(program: &str, env: &[(String, String)]) -> Result<(), String> {

@@ -191,7 +191,7 @@ impl Machine {
             return Err(format!("host {unknown} has no processes"));
         }
         match action {
-            Action::Kill { hosts, .. } => self.kill(hosts, action),
+            Action::Kill { .. } | Action::Fence { .. } => self.kill(action.hosts(), action),
             Action::Start { hosts } => self.start_each(hosts),
             other => self.shared.backend.execute_action(other),
         }

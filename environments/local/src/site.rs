@@ -238,6 +238,10 @@ impl HostBackend for LocalCluster {
             Action::Clock { hosts, skew } => {
                 SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockTarget::Process))
             }
+            Action::Fence { host } => {
+                let (hosts, unsynced) = (vec![host], Default::default());
+                return self.execute_action(&Action::Kill { hosts, unsynced });
+            }
             Action::Block { links } => SandboxCommand::Block(links.to_vec()),
             Action::Unblock { links } => SandboxCommand::Unblock(links.to_vec()),
             Action::Shape { links, shape } => SandboxCommand::Shape(links.to_vec(), shape),

@@ -32,7 +32,7 @@ impl SimWorld {
     /// Executes and verifies an action. The error text starts with a verb, so that it can follow the words "failed to".
     fn execute(&mut self, action: &Action) -> Result<Vec<Proof>, String> {
         match action {
-            Action::Kill { hosts, .. } => self.each_host("kill", hosts, SimWorld::kill),
+            Action::Kill { .. } | Action::Fence { .. } => self.each_host("kill", action.hosts(), SimWorld::kill),
             Action::Verify { injection } => self.verify_fault(injection),
             Action::Start { hosts } => self.each_host("start", hosts, SimWorld::restart),
             Action::Pause { hosts } => self.each_host("pause", hosts, SimWorld::pause),

@@ -7,7 +7,7 @@ use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, RUN_HELP};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::{Storage, Workload};
+use splitbrain_core::plan::{FencingDevice, Storage, Workload};
 use splitbrain_core::{Environment, Nanos};
 use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
@@ -136,6 +136,10 @@ pub struct RunArgs {
     /// Use a storage that accepts all writes; same as --storage unfenced
     #[arg(long, conflicts_with = "storage")]
     pub unfenced: bool,
+    /// Stop the old leader before a new leader may write; the fencing device is reliable (default), failing, late or
+    /// lying, see `study fencing`
+    #[arg(long, value_name = "DEVICE", num_args = 0..=1, default_missing_value = "reliable")]
+    pub stonith: Option<FencingDevice>,
     /// Number of write requests that each leader receives per second [default: 20]
     #[arg(long)]
     pub rate: Option<f64>,

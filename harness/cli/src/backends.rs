@@ -143,6 +143,12 @@ pub static BACKENDS: &[Backend] = &[
                 help: "ssh: folder on the hosts for the splitbrain binary [default: ~/.cache/splitbrain]",
             },
             Flag {
+                name: "reset-command",
+                key: "ssh.reset-command",
+                values: Values::SingleValue("CMD"),
+                help: "ssh, vagrant: --stonith runs `CMD N` to power off and boot machine N [default: kill processes]",
+            },
+            Flag {
                 name: "accept-new-host-keys",
                 key: "ssh.host-keys",
                 values: Values::Fixed("accept-new"),

@@ -1,9 +1,9 @@
 //! Checks whether the selected system and environment support a plan. A run starts only if these checks succeed.
 use crate::backends::backend;
 use crate::exit::Failure;
-use splitbrain_core::plan::Storage;
-use splitbrain_core::{Environment, HostRole, Plan};
-use splitbrain_nemesis::InjectionSupport;
+use splitbrain_core::plan::{Storage, Workload};
+use splitbrain_core::{Environment, FaultKind, HostRole, Plan};
+use splitbrain_nemesis::{InjectionSupport, Platform};
 use splitbrain_protocols::registry;
 use splitbrain_systems::System;
 
@@ -59,6 +59,7 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
             "{name} has no separate candidates: remove --candidates and use --nodes"
         ));
     }
+    check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)
 }
@@ -79,4 +80,29 @@ fn check_faults(plan: &Plan, system: &dyn System) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+fn check_stonith(plan: &Plan, system: &dyn System) -> Result<(), String> {
+    if plan.stonith.is_none() {
+        return Ok(());
+    }
+    let has_storage = system.hosts(plan).iter().any(|host| host.role == HostRole::Storage);
+    let resets = plan.ssh.reset_command.is_some();
+    let problem = if !has_storage || plan.storage == Storage::Guarded {
+        "--stonith protects the storage server, which this run does not use: select a system such as raft or \
+         etcd-election, with --storage fenced or unfenced"
+    } else if matches!(plan.workload, Workload::Lock | Workload::Register) {
+        "--stonith needs the workload leadership, sequence or jobs"
+    } else if resets && backend(plan.environment).platform != Platform::Machine {
+        "--reset-command needs --env ssh or vagrant"
+    } else if resets
+        && !plan
+            .fault_kinds()
+            .is_disjoint(&[FaultKind::Clock, FaultKind::Disk].into())
+    {
+        "a reset would end clock faults and disk faults: remove these faults or --reset-command"
+    } else {
+        return Ok(());
+    };
+    Err(problem.to_string())
 }

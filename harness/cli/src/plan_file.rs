@@ -19,7 +19,7 @@ const MAX_PLAN_BYTES: u64 = 1 << 20;
 
 /// Flags of the command `run`. Each entry contains the name of a flag and the plan key that the flag sets.
 /// [`replay_command`] uses the flags in this order.
-const FLAGS: [(&str, &str); 15] = [
+const FLAGS: [(&str, &str); 16] = [
     ("--system", "system"),
     ("--env", "environment"),
     ("--candidate", "deploy.candidate.command"),
@@ -34,6 +34,7 @@ const FLAGS: [(&str, &str); 15] = [
     ("--time-limit", "time-limit"),
     ("--workload", "workload"),
     ("--storage", "storage"),
+    ("--stonith", "stonith"),
     ("--mutant", "mutant"),
 ];
 
@@ -184,6 +185,7 @@ fn apply(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
         plan.storage = Storage::Unfenced;
     }
     set(&mut plan.name, &args.name);
+    plan.stonith = args.stonith.or(plan.stonith);
     plan.seed = args.seed.or(plan.seed);
     plan.mutant = args.mutant.clone().or(plan.mutant.take());
     if let Some(choices) = &args.faults {

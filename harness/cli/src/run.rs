@@ -161,6 +161,7 @@ fn record(
                 header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY),
             )
         },
+        fencing_device: plan.stonith,
         record_event: &mut sink,
         stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
             0 => violated.borrow().clone(),

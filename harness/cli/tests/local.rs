@@ -345,8 +345,25 @@ fn hosts_run_the_example_protocol() {
     assert!(elections(&bench.history("highest-id")) >= 1);
 }
 
+fn stonith_stops_a_paused_leader() {
+    let bench = Bench::new();
+    let plan = "system = 'lease-server'\nenvironment = 'local'\ntime-limit = '6s'\n\
+                [[script]]\nat = '1s'\nlasting = '4s'\nfault = 'pause'\ntarget = 'leader'";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    bench.run("run plan.toml --unfenced --stonith --seed 1").exits(0);
+    let is_proven = |body: &Body| matches!(body, Body::Stonith { proofs, .. } if !proofs.is_empty());
+    assert!(
+        bench
+            .history("lease-server")
+            .events
+            .iter()
+            .any(|event| is_proven(&event.body))
+    );
+}
+
 fn main() {
     trials::run!(
+        stonith_stops_a_paused_leader,
         hosts_run_the_example_protocol,
         run_has_a_verdict_and_a_report,
         pcap_records_the_network,

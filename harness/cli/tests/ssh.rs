@@ -224,3 +224,22 @@ fn leftovers_on_a_host_stop_the_next_run() {
     assert!(rules.contains("192.0.2.1"), "what is not ours stays: {rules}");
     bench.run(&line).exits(0);
 }
+
+#[test]
+fn stonith_kills_processes_and_detects_a_reset_without_effect() {
+    let hosts = SshHosts::start(4);
+    let bench = Bench::new();
+    let plan = "system = 'multi-paxos'\nenvironment = 'ssh'\nnodes = 3\ntime-limit = '8s'\nstonith = 'reliable'\n\
+                [[script]]\nat = '1s'\nlasting = '6s'\nfault = 'pause'\ntarget = 'leader'";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    let run = format!("run plan.toml {} --unfenced --seed 5", hosts.flags(4));
+    bench.run(&run).exits(0);
+    for (command, error) in [("true", "must reset this machine"), ("false", "exit status: 1")] {
+        let ran = bench.run(&format!("{run} --reset-command {command}")).exits(4);
+        assert!(
+            ran.err.contains("STONITH failed") && ran.err.contains(error),
+            "{}",
+            ran.err
+        );
+    }
+}

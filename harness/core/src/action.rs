@@ -231,6 +231,12 @@ pub enum Action {
         #[serde(default, skip_serializing_if = "UnsyncedWrites::survive_kill")]
         unsynced: UnsyncedWrites,
     },
+    /// Stops an old leader (STONITH). The action resets the machine if the plan has a reset command. Otherwise, it
+    /// equals [`Action::Kill`].
+    Fence {
+        /// Host of the old leader.
+        host: Name,
+    },
     /// Starts the processes of these hosts again. The data on the disks is kept. Processes that are already running are
     /// not affected.
     Start {
@@ -296,6 +302,7 @@ impl Action {
             | Action::Clock { hosts, .. }
             | Action::Disk { hosts, .. } => hosts,
             Action::Block { .. } | Action::Unblock { .. } | Action::Shape { .. } => &[],
+            Action::Fence { host } => std::slice::from_ref(host),
             Action::Verify { injection } => injection.hosts(),
         }
     }

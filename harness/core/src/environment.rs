@@ -185,6 +185,10 @@ pub struct Ssh {
     /// Folder on the hosts for the splitbrain binary (default: `~/.cache/splitbrain`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_dir: Option<String>,
+    /// Shell command with which STONITH powers a machine off and boots it again. The command runs on the control host.
+    /// Its last argument is the position of the machine in the list of hosts, counted from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reset_command: Option<String>,
 }
 
 /// Policy for unknown SSH host keys. A host key that differs from the known key is always rejected.

@@ -108,6 +108,22 @@ pub enum TargetMatch {
     Moved,
 }
 
+/// Step of STONITH, which stops an old leader before a new leader may write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StonithStep {
+    /// The runner has asked the fencing device to stop the host.
+    Requested,
+    /// The device has reported an error.
+    Failed,
+    /// The device has stopped all processes of the host.
+    Stopped,
+    /// The device has reported success, but has not stopped the host.
+    FalselyConfirmed,
+    /// The host is the new leader, and receives operations from now on.
+    Released,
+}
+
 /// One step of a fault: an action that injects or heals the fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultStep {
@@ -174,7 +190,12 @@ impl Event {
                 Action::Kill { hosts, .. } => hosts,
                 _ => &[],
             },
-            Body::Exited { host, .. } => std::slice::from_ref(host),
+            Body::Exited { host, .. }
+            | Body::Stonith {
+                host,
+                step: StonithStep::Stopped,
+                ..
+            } => std::slice::from_ref(host),
             _ => &[],
         }
     }

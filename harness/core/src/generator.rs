@@ -82,6 +82,8 @@ pub struct RunView {
     pub ready_hosts: BTreeSet<Name>,
     /// Status of all hosts, derived from the history.
     pub beliefs: Beliefs,
+    /// New leaders that must not write yet, because STONITH has not stopped the old leader.
+    pub waiting_leaders: BTreeSet<Name>,
 }
 
 impl RunView {
@@ -91,9 +93,9 @@ impl RunView {
         self.ready_hosts.contains(&host) && !self.busy_clients.contains(&(host, lane))
     }
 
-    /// Returns `true` if `host` is ready and believes that it leads.
+    /// Returns `true` if `host` is ready, believes that it leads, and does not wait for STONITH.
     pub fn leads(&self, host: Name) -> bool {
-        self.ready_hosts.contains(&host) && self.beliefs.leads(host)
+        self.ready_hosts.contains(&host) && self.beliefs.leads(host) && !self.waiting_leaders.contains(&host)
     }
 
     /// Returns `true` if at least one host is ready and believes that it leads.

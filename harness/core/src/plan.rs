@@ -55,6 +55,9 @@ pub struct Plan {
     /// Policy of the storage for fencing tokens.
     #[serde(default)]
     pub storage: Storage,
+    /// Behaviour of the fencing device that stops old leaders. `None` disables STONITH.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stonith: Option<FencingDevice>,
     /// Duration of the faults phase.
     #[serde(with = "time::text", default = "default_time_limit")]
     pub time_limit: Nanos,
@@ -116,6 +119,7 @@ impl Plan {
             candidates: 0,
             workload: Workload::default(),
             storage: Storage::default(),
+            stonith: None,
             time_limit: default_time_limit(),
             seed: None,
             rate: default_rate(),
@@ -150,6 +154,20 @@ named_enum! {
         /// Leaders write to the coordination service of the system, for example etcd. Each write is a transaction that
         /// succeeds only while the leader's key exists. Not all systems support the storage policy `guarded`.
         Guarded = "guarded",
+    }
+}
+
+named_enum! {
+    /// Behaviour of the device that stops an old leader (STONITH). A fault of the device lasts for the faults phase.
+    pub enum FencingDevice: "fencing device" {
+        /// The device stops the host immediately.
+        Reliable = "reliable",
+        /// The device reports an error, and does not stop the host.
+        Failing = "failing",
+        /// The device stops the host after two seconds.
+        Late = "late",
+        /// The device reports success, but does not stop the host.
+        Lying = "lying",
     }
 }
 

@@ -265,6 +265,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
         (_, splitbrain_core::plan::Storage::Unfenced) => "unfenced",
         (_, splitbrain_core::plan::Storage::Guarded) => "guarded",
     };
+    let stonith = plan.stonith.map(|device| format!("STONITH, {} device", device.name()));
     let no_epochs = match timeline.epochs.is_empty() && timeline.elections() > 0 {
         true => "no epochs",
         false => "",
@@ -280,7 +281,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
             (fact("environment", plan.environment.to_string(), plural(run.header.hosts.len() as u64, "host",
                 "hosts")))
             (fact("workload", plan.workload.name().into(), String::new()))
-            (fact("storage", storage.into(), String::new()))
+            (fact("storage", storage.into(), stonith.unwrap_or_default()))
             (fact("seed", run.header.seed.to_string(), String::new()))
             (fact("duration", format_duration(timeline.end), String::new()))
             (fact("operations", format_count(timeline.ops.len() as u64), String::new()))

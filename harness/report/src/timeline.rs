@@ -16,6 +16,7 @@ pub use lane::{DownReason, DownSpan, HostTimeline, ReignSpan};
 use splitbrain_core::availability::{AvailableInterval, Pauses, available_intervals};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::disk::ExpectedExits;
+use splitbrain_core::event::StonithStep;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{Action, Body, Epoch, Event, Header, HostRole, HostSpec, Kind, Name, Nanos, Process, Token};
@@ -366,6 +367,10 @@ impl Fold {
                 }
                 self.timeline.host_timelines[lane].exit(now, how);
             }
+            Body::Stonith {
+                step: StonithStep::Stopped,
+                ..
+            } => self.timeline.host_timelines[lane].go_down(now, DownReason::Fenced),
             Body::Garbage { what, .. } => self.problem(now, host, what),
             _ => {}
         }

@@ -153,6 +153,7 @@ fn run(hosts: &[HostSpec], mut sink: impl FnMut(&Event) -> Result<(), String>) -
     let mut answered = 0u64;
     let (began, cpu) = (Instant::now(), cpu_time());
     let ended = execute_run(EventLoopInputs {
+        fencing_device: None,
         belief_source: "",
         world: &mut world,
         hosts,

@@ -25,11 +25,13 @@
 mod actions;
 mod phases;
 mod restarts;
+mod stonith;
 
 use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::op::Outcome;
+use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
 use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand};
 use std::collections::BTreeMap;
@@ -90,6 +92,8 @@ pub struct EventLoopInputs<'a> {
     pub workload: &'a mut dyn Generator,
     /// Time limits of the phases and operations.
     pub limits: Limits,
+    /// Device that stops old leaders. `None` disables STONITH.
+    pub fencing_device: Option<FencingDevice>,
     /// Function that records an event. The loop calls this function before the generators receive the event. If the
     /// function returns an error, the run ends.
     pub record_event: &'a mut dyn FnMut(&Event) -> Result<(), String>,
@@ -109,6 +113,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         state,
         checks: ProtocolChecks::default(),
         restarts: restarts::Restarts::default(),
+        stonith: stonith::Stonith::default(),
         index: 0,
         last: Nanos::ZERO,
         failure: None,
@@ -135,6 +140,7 @@ struct Loop<'a> {
     state: RunState,
     checks: ProtocolChecks,
     restarts: restarts::Restarts,
+    stonith: stonith::Stonith,
     /// Index of the next event in the history.
     index: u64,
     /// Time of the last event.
@@ -168,6 +174,7 @@ impl Loop<'_> {
         if self.failure.is_some() && self.phase() < RunPhase::Heal {
             self.enter(RunPhase::Heal);
         }
+        self.advance_stonith(now);
         let wake = self.run_generators(now);
         self.generators_done = wake.is_none();
         self.verify_due_faults(now);
@@ -396,6 +403,9 @@ impl Loop<'_> {
         }
         self.state.apply_event(&event);
         self.restarts.apply_event(&event);
+        if self.input.fencing_device.is_some() {
+            self.stonith.apply_event(&event, &mut self.state.view);
+        }
         self.input.nemesis.notify(&event);
         self.input.workload.notify(&event);
     }

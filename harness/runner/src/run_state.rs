@@ -161,6 +161,7 @@ impl RunState {
                 self.acknowledged = self.acknowledged.max(*seq);
             }
             Body::Stored { seq, .. } => self.stored = self.stored.max(*seq),
+            Body::Stonith { .. } => event.dead_hosts().iter().for_each(|host| self.host_down(*host)),
             Body::Started { host, .. } | Body::Exited { host, .. } => self.host_down(*host),
             Body::Fault(step) | Body::Heal(step) if event.kind != Kind::Fail => {
                 if let Action::Kill { hosts, .. } = &step.action {

@@ -211,6 +211,7 @@ fn run(mut world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Ev
         }
     };
     let ended = execute_run(EventLoopInputs {
+        fencing_device: None,
         world: &mut world,
         hosts: &hosts,
         belief_source: "the toy",

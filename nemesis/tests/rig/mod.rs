@@ -313,7 +313,7 @@ impl Rig {
 
     fn carry_out(&mut self, action: &Action) {
         match action {
-            Action::Verify { .. } => unreachable!("only the runner verifies faults"),
+            Action::Verify { .. } | Action::Fence { .. } => unreachable!("only the runner starts this action"),
             Action::Kill { hosts, .. } => {
                 self.dead.extend(hosts);
                 self.view.ready_hosts.retain(|h| !hosts.contains(h));

@@ -4,7 +4,7 @@ use crate::checker::Checker;
 use crate::findings::{Findings, anomaly};
 use crate::state::State;
 use crate::{CheckerInfo, Judge, coverage};
-use splitbrain_core::plan::Storage;
+use splitbrain_core::plan::{FencingDevice, Storage};
 
 #[test]
 fn every_checker_applies_to_some_workload_under_its_own_name() {
@@ -12,6 +12,10 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
         let header = Workload::ALL
             .map(asked)
             .into_iter()
+            .map(|mut header| {
+                header.plan.stonith = Some(FencingDevice::Reliable);
+                header
+            })
             .find(|header| (checker.applies)(header));
         let mut judge = Judge::with(&header.expect(checker.name), &[*checker]);
         history("10 n1 elected 1/1")

@@ -267,6 +267,11 @@ impl AgentConnection {
         self.state_changed.notify_all();
     }
 
+    /// Prepares a power-off: a loss of the connection will not be reported as an exit of the processes.
+    pub fn expect_loss(&self) {
+        self.state().running.clear();
+    }
+
     /// Closes the connection, and waits until its threads have ended. The exits of the host's processes are not
     /// reported.
     pub fn close(&self) {

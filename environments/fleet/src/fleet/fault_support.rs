@@ -42,7 +42,7 @@ impl Fleet {
     }
 
     fn missing(&self, host: Name, capability: &str) -> Option<String> {
-        let host = &self.hosts[&host];
+        let host = self.host(host).ok()?;
         let why = host.greeting.missing_capabilities.get(capability)?;
         Some(format!("{}: {why}", host.connection.label))
     }

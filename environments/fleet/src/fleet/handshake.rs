@@ -73,7 +73,7 @@ pub(super) fn connect_all(
     }
 }
 
-fn connect(
+pub(super) fn connect(
     config: &HostBackendConfig,
     name: Name,
     remote: &Arc<dyn Remote>,

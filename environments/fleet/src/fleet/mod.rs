@@ -32,6 +32,7 @@ mod links;
 mod observations;
 mod process_exits;
 mod process_io;
+mod reset;
 mod shape_test;
 mod shutdown;
 mod stream_state;
@@ -70,10 +71,15 @@ const BYPASS_VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Remote hosts of a run, with their agents. Dropping this value heals all hosts and ends their agents.
 pub struct Fleet {
+    /// Command with which [`Action::Fence`] resets a machine. Without a command, the action kills the processes.
+    pub reset_command: Option<String>,
     config: HostBackendConfig,
     site: ClusterLayout,
     logs: Logs,
-    hosts: BTreeMap<Name, Host>,
+    /// A host is replaced after a reset of its machine.
+    hosts: BTreeMap<Name, Mutex<Arc<Host>>>,
+    /// Selected network of the cluster.
+    network: Option<String>,
     exits: Arc<ProcessExits>,
     /// Maps each host with a shared clock to the names of the other machines with this clock.
     shared_clocks: BTreeMap<Name, String>,
@@ -113,14 +119,13 @@ impl Fleet {
         let exits = Arc::new(ProcessExits::new(config.hosts.len()));
         let connected = handshake::connect_all(&config, remotes, network, &logs, &exits)?;
         let mut places = BTreeMap::new();
-        let mut addresses = BTreeMap::new();
+
         for host in &connected {
             let place = HostLocation {
                 ip: host.ip,
                 dir: host.greeting.dir.join("hosts").join(host.name.as_str()),
             };
             places.insert(host.name, place);
-            addresses.insert(host.name, (host.ip, host.greeting.addresses.clone()));
         }
         let program = connected.first().map(|host| host.greeting.program.clone());
         let shared_clocks = handshake::shared_clocks(&connected);
@@ -130,10 +135,12 @@ impl Fleet {
                 remote: connected.remote,
                 greeting: connected.greeting,
             };
-            (connected.name, host)
+            (connected.name, Mutex::new(Arc::new(host)))
         });
         // If a later step fails, `fleet` is dropped, which heals the hosts.
         let fleet = Fleet {
+            reset_command: None,
+            network: network.map(String::from),
             site: ClusterLayout {
                 host_locations: places,
                 program: program.unwrap_or_default(),
@@ -148,20 +155,33 @@ impl Fleet {
             heal_failures: Mutex::new(None),
             config,
         };
-        let peers = addresses::peers(&addresses);
-        let other_hosts = |host: &Name| {
-            let mut others = peers.clone();
-            others.remove(host);
-            (*host, proto::AgentCommand::Peers(others))
-        };
         fleet
-            .send_all(fleet.hosts.keys().map(other_hosts))
+            .send_all(fleet.hosts.keys().map(|host| (*host, fleet.peers_command(*host))))
             .map_err(|error| anyhow::anyhow!("failed to exchange the hosts' addresses: {error}"))?;
         Ok(fleet)
     }
 
-    fn host(&self, name: Name) -> Result<&Host, String> {
-        self.hosts.get(&name).ok_or_else(|| format!("unknown host {name}"))
+    /// Returns the command that sends the addresses of all other hosts to the host `to`.
+    fn peers_command(&self, to: Name) -> proto::AgentCommand {
+        let addresses = self.all_hosts().into_iter().map(|host| {
+            let name = host.connection.host;
+            (
+                name,
+                (self.site.host_locations[&name].ip, host.greeting.addresses.clone()),
+            )
+        });
+        let mut peers = addresses::peers(&addresses.collect());
+        peers.remove(&to);
+        proto::AgentCommand::Peers(peers)
+    }
+
+    fn host(&self, name: Name) -> Result<Arc<Host>, String> {
+        let host = self.hosts.get(&name).ok_or_else(|| format!("unknown host {name}"))?;
+        Ok(host.lock().expect("the mutex is not poisoned").clone())
+    }
+
+    fn all_hosts(&self) -> Vec<Arc<Host>> {
+        self.hosts.keys().flat_map(|name| self.host(*name)).collect()
     }
 
     /// Sends commands concurrently and waits for all answers. Returns the successful answers and the errors.
@@ -212,7 +232,7 @@ impl Fleet {
 
     /// Sends heartbeats immediately, to measure the current clock differences.
     fn request_heartbeats(&self, hosts: &BTreeSet<Name>) {
-        for host in hosts.iter().filter_map(|host| self.hosts.get(host)) {
+        for host in hosts.iter().flat_map(|host| self.host(*host)) {
             host.connection.notify_watcher(WatcherEvent::Heartbeat);
         }
     }
@@ -234,7 +254,7 @@ impl Fleet {
     /// Whether two hosts have the same clock `CLOCK_MONOTONIC_RAW`. Hosts with the same kernel can still have different
     /// clocks, because of time namespaces.
     fn share_clock(&self, one: Name, other: Name) -> bool {
-        let (Some(one), Some(other)) = (self.hosts.get(&one), self.hosts.get(&other)) else {
+        let (Ok(one), Ok(other)) = &(self.host(one), self.host(other)) else {
             return false;
         };
         let bounds = |host: &Host| host.connection.state().clock.to_runner_time(clock_bounds::raw_now());
@@ -359,6 +379,10 @@ impl HostBackend for Fleet {
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
         match action {
             Action::Kill { hosts, unsynced } => self.send_same(hosts, &HostCommand::Kill(*unsynced)),
+            Action::Fence { host } => match &self.reset_command {
+                Some(command) => self.reset_machine(*host, command),
+                None => self.send_same(&[*host], &HostCommand::Kill(Default::default())),
+            },
             Action::Pause { hosts } => self.send_same(hosts, &HostCommand::Pause),
             Action::Resume { hosts } => self.send_same(hosts, &HostCommand::Resume),
             Action::Disk { hosts, disk } => self.send_same(hosts, &HostCommand::Disk(*disk)),
@@ -394,8 +418,8 @@ impl HostBackend for Fleet {
 
     fn failure_reason(&self) -> String {
         let lost: Vec<String> = self
-            .hosts
-            .values()
+            .all_hosts()
+            .iter()
             .filter_map(|host| host.connection.loss_reason())
             .collect();
         match &*self.heal_failures.lock().expect("the mutex is not poisoned") {

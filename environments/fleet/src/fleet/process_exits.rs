@@ -37,6 +37,10 @@ impl ProcessExits {
         *self.sender.lock().expect("the mutex is not poisoned") = None;
     }
 
+    pub fn add_connection(&self) {
+        *self.connected.lock().expect("the mutex is not poisoned") += 1;
+    }
+
     pub fn mark_host_lost(&self) {
         let mut connected = self.connected.lock().expect("the mutex is not poisoned");
         *connected -= 1;

@@ -16,9 +16,9 @@ impl Fleet {
     pub(super) fn heal_all(&self) -> Vec<String> {
         self.exits.close_queue();
         let mut failures = Vec::new();
-        let pending: Vec<_> = self
-            .hosts
-            .values()
+        let hosts = self.all_hosts();
+        let pending: Vec<_> = hosts
+            .iter()
             .map(|host| (host, host.connection.send_command(AgentCommand::Heal)))
             .collect();
         let mut unreachable = Vec::new();
@@ -32,11 +32,11 @@ impl Fleet {
                 Err(error) => unreachable.push((host, error)),
             }
         }
-        for host in self.hosts.values() {
+        for host in &hosts {
             host.connection.close();
         }
         failures.extend(self.heal_with_new_agents(&unreachable));
-        let remotes: Vec<Arc<dyn Remote>> = self.hosts.values().map(|host| host.remote.clone()).collect();
+        let remotes: Vec<Arc<dyn Remote>> = hosts.iter().map(|host| host.remote.clone()).collect();
         failures.extend(release_all(&remotes));
         for failure in &failures {
             splitbrain_host::stderr_note!("splitbrain: {failure}");
@@ -45,7 +45,7 @@ impl Fleet {
     }
 
     /// Starts a new agent on each host whose agent was lost. The new agent heals the host.
-    fn heal_with_new_agents(&self, hosts: &[(&Host, String)]) -> Vec<String> {
+    fn heal_with_new_agents(&self, hosts: &[(&Arc<Host>, String)]) -> Vec<String> {
         let heal_lost = |host: &Host, loss: &str| -> Result<Option<String>> {
             let label = &host.connection.label;
             let log = self

@@ -214,7 +214,8 @@ pub fn start_remote(
         fault_bypass: launch.bypass,
     };
     let machines = connect(&config)?;
-    let fleet = Fleet::start(config, machines, launch.plan.ssh.network.clone())?;
+    let mut fleet = Fleet::start(config, machines, launch.plan.ssh.network.clone())?;
+    fleet.reset_command.clone_from(&launch.plan.ssh.reset_command);
     launch.deploy(Arc::new(fleet), &launch.system.requirements(launch.plan))
 }
 

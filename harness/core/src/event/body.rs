@@ -1,5 +1,6 @@
 //! Content of the events in a history.
-use super::{FaultStep, RunPhase, TargetMatch};
+use super::{FaultStep, RunPhase, StonithStep, TargetMatch};
+use crate::action::Proof;
 use crate::fault::Target;
 use crate::name::Name;
 use crate::op::Status;
@@ -250,6 +251,16 @@ pub enum Body {
     Heal(FaultStep),
     /// Result of a check that an injected fault is still active. The event has the type `ok` or `fail`.
     Verify(FaultStep),
+    /// A step of STONITH.
+    Stonith {
+        /// The old leader, or the new leader in the step `released`.
+        host: Name,
+        /// Step that has occurred.
+        step: StonithStep,
+        /// Observations that prove the step `stopped`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        proofs: Vec<Proof>,
+    },
     /// The control process did not run for some time, for example because it was stopped by a signal.
     Stalled {
         /// Length of the gap, which ended at the time of this event.
@@ -306,6 +317,7 @@ impl Body {
             | Body::Ready { host }
             | Body::Exited { host, .. }
             | Body::Abandoned { host, .. }
+            | Body::Stonith { host, .. }
             | Body::Garbage { host, .. } => Some(host),
             Body::Stored { .. } | Body::Rejected { .. } | Body::Verify(_) | Body::Stalled { .. } => None,
             Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Phase { .. } | Body::Aborted { .. } => None,

@@ -340,6 +340,7 @@ impl Event {
                 | Body::Verify(_)
                 | Body::Exited { .. }
                 | Body::Abandoned { .. }
+                | Body::Stonith { .. }
                 | Body::Digest { .. }
                 | Body::Renewed { .. }
                 | Body::Expired { .. }

@@ -88,7 +88,7 @@ fn legend(timeline: &Timeline) -> Markup {
                 @if timeline.epochs.is_empty() { "reigns, one colour each" } @else { "reigns, one colour per epoch" }
             }
             (swatch("possible e0", "possibly a leader, not proven"))
-            (swatch("killed", "killed or exited"))
+            (swatch("killed", "killed, fenced or exited"))
             (swatch("paused", "paused"))
             li {
                 svg viewBox="0 0 22 12" width="22" height="12" aria-hidden="true" { rect.band.partition.line y="4"

@@ -55,6 +55,8 @@ impl ReignSpan {
 pub enum DownReason {
     /// A fault killed the processes of the host.
     Killed,
+    /// STONITH stopped the processes of the host.
+    Fenced,
     /// A process of the host exited, but no fault killed it.
     Exited,
     /// A fault paused the processes of the host.
@@ -66,6 +68,7 @@ impl DownReason {
     pub fn name(self) -> &'static str {
         match self {
             DownReason::Killed => "killed",
+            DownReason::Fenced => "fenced",
             DownReason::Exited => "exited",
             DownReason::Paused => "paused",
         }

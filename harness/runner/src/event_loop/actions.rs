@@ -59,6 +59,7 @@ impl Loop<'_> {
     }
 
     pub(super) fn acted(&mut self, time: Nanos, id: u64, result: Result<Vec<Proof>, String>) {
+        self.complete_stonith(time, id, &result);
         if let (Some(host), Err(why)) = (self.restarts.pending.remove(&id), &result) {
             self.fail(format!("failed to restart {host}: {why}"));
         }

@@ -10,6 +10,8 @@ impl Loop<'_> {
         match self.phase() {
             RunPhase::Setup => began + self.input.limits.setup_timeout,
             RunPhase::Faults => began + self.input.limits.time_limit,
+            // The reset of a machine can take longer than these phases.
+            RunPhase::Heal | RunPhase::Recovery if self.stonith.is_stopping() => Nanos::MAX,
             RunPhase::Heal => began + self.input.limits.heal_timeout,
             RunPhase::Recovery => began + self.input.limits.recovery_timeout,
             RunPhase::Final if self.is_finished() => began + self.input.limits.operation_timeout * 2,
@@ -47,6 +49,7 @@ impl Loop<'_> {
             }
             RunPhase::Setup if over => self.fail(self.setup_failure()),
             RunPhase::Faults if over => self.enter(RunPhase::Heal),
+            _ if self.stonith.is_stopping() => return false,
             RunPhase::Heal if self.nemesis_done && self.state.actions.is_empty() => {
                 let cut_short = self.failure.is_some() || self.interrupted;
                 self.enter(if cut_short { RunPhase::End } else { RunPhase::Recovery });

@@ -3,12 +3,14 @@
 //! The delay doubles after each restart. After [`MAX_RESTARTS`] restarts, the runner records an `abandoned` event. A
 //! fault may have caused the crashes, so the count starts again after each healing and in the recovery phase.
 use super::Loop;
-use splitbrain_core::event::RunPhase;
+use splitbrain_core::event::{RunPhase, StonithStep};
 use splitbrain_core::{Action, Body, Event, Kind, Name, Nanos, Process};
 use std::collections::BTreeMap;
 
 const MAX_RESTARTS: u32 = 3;
 const FIRST_DELAY: Nanos = Nanos::millis(250);
+/// Additional delay before the restart of a host that STONITH has stopped.
+const STONITH_DELAY: Nanos = Nanos::secs(1);
 /// Time for which a restarted process must run before the run can end.
 const MIN_UPTIME: Nanos = Nanos::secs(3);
 
@@ -32,6 +34,17 @@ impl Restarts {
         let crashed = HostState::CrashedAt(event.time);
         match (&event.body, event.kind) {
             (Body::Exited { host, crash: true, .. }, _) => self.hosts.entry(*host).or_insert((crashed, 0)).0 = crashed,
+            (
+                Body::Stonith {
+                    host,
+                    step: StonithStep::Stopped,
+                    ..
+                },
+                _,
+            ) => drop(
+                self.hosts
+                    .insert(*host, (HostState::CrashedAt(event.time + STONITH_DELAY), 0)),
+            ),
             (Body::Started { host, incarnation: 2.. }, _) => {
                 self.hosts.entry(*host).or_insert((crashed, 0)).0 = HostState::RunningSince(event.time)
             }

@@ -300,7 +300,13 @@ impl CandidateRuntime {
             Op::Observe => Outcome::Ok(Answer::Status(self.status())),
             Op::Write { value } => self.write(value).await,
             Op::Read => match self.storage.request(StoreOp::ReadNewest { token: None }).await {
-                Some(StoreResult::NewestWrite { value, .. }) => Outcome::Ok(Answer::Value(value)),
+                Some(StoreResult::NewestWrite { seq, value }) => {
+                    // This read has no token, so it must not replace the first read of a leader.
+                    if let Some(leadership) = self.leadership().filter(|own| own.newest.borrow().is_some()) {
+                        leadership.record(seq, value.unwrap_or(0));
+                    }
+                    Outcome::Ok(Answer::Value(value))
+                }
                 other => unknown(other),
             },
             Op::Next => self.next_id().await,

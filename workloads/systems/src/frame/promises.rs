@@ -1,7 +1,8 @@
 //! Promises that several systems share, and functions that create promises. A promise is a guarantee that a system
 //! declares and the checkers verify.
-use splitbrain_core::plan::{Storage, Workload};
-use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
+use splitbrain_core::fault::Target;
+use splitbrain_core::plan::{FencingDevice, Storage, Workload};
+use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Plan, Promise};
 
 /// Promises of every installed system that uses Raft.
 const RAFT: [(Guarantee, Holds, &str); 7] = [
@@ -135,6 +136,9 @@ pub(crate) fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
             },
         ),
     };
+    let (damage, damage_why) = stonith_promise(plan)
+        .filter(|_| damage == Never)
+        .unwrap_or((damage, damage_why));
     let mut promises = vec![
         promise(Guarantee::StorageOrder, Always, order_why),
         promise(Guarantee::NoDamage, damage.clone(), damage_why),
@@ -151,4 +155,37 @@ pub(crate) fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
         }
     }
     promises
+}
+
+/// Returns the conditions under which STONITH prevents damage, and the reason. Returns `None` without STONITH.
+fn stonith_promise(plan: &Plan) -> Option<(Holds, &'static str)> {
+    let storage = [
+        Target::Role(HostRole::Storage),
+        Target::Host(super::processes::storage_host().name),
+    ];
+    let mut targets = plan
+        .faults
+        .targets
+        .iter()
+        .chain(plan.script.iter().filter_map(|fault| fault.target.as_ref()));
+    let mut delaying = vec![FaultKind::Partition, FaultKind::Packet];
+    delaying.extend(
+        targets
+            .any(|target| storage.contains(target))
+            .then_some(FaultKind::Pause),
+    );
+    Some(match plan.stonith? {
+        FencingDevice::Lying => (
+            Holds::Never,
+            "STONITH relies on its fencing device, but this device confirms without stopping the host",
+        ),
+        _ if !plan.deploy.candidate.command.is_empty() => (
+            Holds::Never,
+            "STONITH prevents lost updates only if the candidate updates its base after each read",
+        ),
+        _ => (
+            Holds::Unless(delaying),
+            "STONITH stops the old leader first, but cannot stop a delayed write (Pacemaker Explained, 'Fencing')",
+        ),
+    })
 }

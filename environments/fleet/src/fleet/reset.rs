@@ -1,0 +1,97 @@
+//! Resets a machine for STONITH with a command of the user, for example `environments/vm/cluster reset DIR`.
+//!
+//! The command must power the machine off, boot it, and exit when the machine accepts connections. The fleet then
+//! starts a new agent. A new boot id proves the reset. The faults on the links of the host are injected again.
+//!
+//! Caveats: other actions wait during the reset. If the run ends before the new agent has started, the files of the
+//! run remain on the machine until `splitbrain heal` removes them.
+use super::links::LinkEnd;
+use super::{Fleet, Host, handshake};
+use anyhow::{Context, Result, bail, ensure};
+use splitbrain_core::{Name, Proof, TrafficShape};
+use splitbrain_host::proto::AgentCommand;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const RESET_TIMEOUT: Duration = Duration::from_secs(300);
+
+impl Fleet {
+    pub(super) fn reset_machine(&self, name: Name, command: &str) -> Result<Vec<Proof>, String> {
+        let old = self.host(name)?;
+        let number = 1 + self.config.hosts.iter().take_while(|host| host.name != name).count();
+        let command = format!("{command} {number}");
+        old.connection.expect_loss();
+        self.run_reset_command(name, &command)
+            .and_then(|()| self.reconnect(name, &old))
+            .map_err(|error| format!("`{command}`: {error:#}"))?;
+        self.restore_links(name)?;
+        Ok(vec![Proof::new(name, "the machine has a new boot id")])
+    }
+
+    fn run_reset_command(&self, name: Name, command: &str) -> Result<()> {
+        let log = self.logs.process_log(name, "reset")?;
+        let (start, deadline, output) = (log.position(), Instant::now() + RESET_TIMEOUT, log.writer()?);
+        // The command has its own process group, so that Ctrl-C does not leave the machine powered off.
+        let mut child = Command::new("sh")
+            .args(["-c", command])
+            .process_group(0)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            .spawn()?;
+        while Instant::now() < deadline {
+            if let Some(status) = child.try_wait()? {
+                ensure!(
+                    status.success(),
+                    "{status}: {}",
+                    log.tail(start).unwrap_or_else(|| "no output".into())
+                );
+                return Ok(());
+            }
+            self.sleep(Duration::from_millis(50)).map_err(anyhow::Error::msg)?;
+        }
+        child.kill()?;
+        child.wait()?;
+        bail!("the command did not end within {RESET_TIMEOUT:?}")
+    }
+
+    fn reconnect(&self, name: Name, old: &Host) -> Result<()> {
+        let network = self.network.as_ref().and_then(|network| network.parse().ok());
+        let new = handshake::connect(&self.config, name, &old.remote, network, &self.logs, &self.exits)
+            .context("the command must reset this machine, and wait until it accepts connections")?;
+        self.exits.add_connection();
+        old.connection.close();
+        let is_reset = new.greeting.boot_id != old.greeting.boot_id;
+        let host = Host {
+            connection: new.connection,
+            remote: new.remote,
+            greeting: new.greeting,
+        };
+        *self.hosts[&name].lock().expect("the mutex is not poisoned") = Arc::new(host);
+        ensure!(is_reset, "the machine was not reset: its boot id is unchanged");
+        Ok(())
+    }
+
+    fn restore_links(&self, name: Name) -> Result<(), String> {
+        let mut commands = vec![self.peers_command(name)];
+        for (link, state) in self.links.lock().expect("the mutex is not poisoned").iter() {
+            if state.blocked && link.dst == name {
+                commands.push(AgentCommand::Block(vec![link.src]));
+            }
+            if state.shape != TrafficShape::default() {
+                commands.extend(match self.shaping_end(*link)? {
+                    LinkEnd::Sender => {
+                        (link.src == name).then(|| AgentCommand::ShapeTrafficTo(vec![link.dst], state.shape))
+                    }
+                    LinkEnd::Receiver => {
+                        (link.dst == name).then(|| AgentCommand::ShapeTrafficFrom(vec![link.src], state.shape))
+                    }
+                });
+            }
+        }
+        self.send_all(commands.into_iter().map(|command| (name, command)))
+            .map(drop)
+    }
+}
