@@ -59,6 +59,8 @@ pub struct SimConfig {
     pub fenced: bool,
     /// Mean latency of a link without faults, in one direction.
     pub latency: Nanos,
+    /// Whether the messages between two peers arrive in order, as with TCP.
+    pub ordered_links: bool,
     /// Kind of fault whose injection is skipped. Tests use this field to check that the simulator detects faults that
     /// have no effect.
     pub bypass: Option<FaultBypass>,
@@ -74,6 +76,7 @@ impl SimConfig {
             fenced: true,
             latency: Nanos::millis(1),
             bypass: None,
+            ordered_links: false,
         }
     }
 }

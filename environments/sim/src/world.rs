@@ -57,6 +57,7 @@ pub struct SimWorld {
     control_rng: Rng,
     storage: Option<Name>,
     is_fenced: bool,
+    ordered_links: bool,
     build: ProtocolFactory,
     /// Time at which the last action takes effect.
     last_action_at: Nanos,
@@ -93,6 +94,7 @@ impl SimWorld {
             control_rng: seed::rng_for_label(config.seed, "control"),
             storage,
             is_fenced: config.fenced,
+            ordered_links: config.ordered_links,
             build,
             last_action_at: Nanos::ZERO,
         }
@@ -315,6 +317,7 @@ impl SimWorld {
                 return;
             };
             match output {
+                Output::Send { to, bytes } if self.ordered_links => self.send_stream(name, to, Packet::Peer(bytes)),
                 Output::Send { to, bytes } => self.send_datagram(name, to, bytes),
                 Output::StoreRequest(request) => {
                     if let Some(storage) = self.storage {

@@ -1,5 +1,6 @@
 //! Defines the command line: commands, flags and their help texts.
 mod help;
+pub mod study;
 
 use crate::backends::EnvironmentArgs;
 use crate::exit::FailOn;
@@ -43,6 +44,8 @@ pub enum Command {
     /// table, an HTML page and a JUnit file
     #[command(after_help = MATRIX_HELP)]
     Matrix(Box<MatrixArgs>),
+    /// Compare the message complexity of protocols, or compare fencing tokens with STONITH
+    Study(study::StudyArgs),
     /// Check the histories of stored runs again; incomplete histories are also supported
     #[command(after_help = RUN_HELP)]
     Check(CheckArgs),

@@ -4,6 +4,7 @@
 //! - [`plan_file`] and [`plan_keys`] convert the flags to a plan. [`plan_check`] checks the plan.
 //! - [`backends`] contains the list of environments. [`uploads`] copies the user's files to the hosts.
 //! - [`run`] executes one experiment, and [`matrix`] executes many experiments.
+//! - [`study`] compares protocols, and protections of the storage.
 //! - [`judge`] checks stored histories of Splitbrain, and [`foreign`] checks histories of other tools.
 //! - [`conform`] tests whether a user's program implements the candidate protocol.
 //! - [`list`] prints information, and [`maintenance`] implements the commands `doctor` and `heal`.
@@ -29,6 +30,7 @@ mod plan_file;
 mod plan_keys;
 mod progress;
 mod run;
+mod study;
 mod uploads;
 
 use args::{Args, Command};
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
         Command::Run(args) => run::run(&args),
         Command::Conform(args) => conform::test_conformance(&args),
         Command::Matrix(args) => matrix::run_matrix(&args),
+        Command::Study(args) => study::run_study(&args),
         Command::Check(args) => judge::check_stored_runs(&args),
         Command::Convert(args) => foreign::convert(&args),
         Command::Report(args) => judge::write_report(&args),

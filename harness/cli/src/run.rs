@@ -104,7 +104,8 @@ pub fn random_seed() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish() & 0xffff_ffff
 }
 
-fn header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
+/// Creates the header of the history of a run.
+pub fn header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
     Header {
         schema_version: SCHEMA,
         seed,

@@ -361,8 +361,15 @@ fn stonith_stops_a_paused_leader() {
     );
 }
 
+fn real_nodes_of_all_protocols_send_the_expected_messages() {
+    Bench::new()
+        .run("study complexity --env local --sizes 3 --seeds 2")
+        .exits(0);
+}
+
 fn main() {
     trials::run!(
+        real_nodes_of_all_protocols_send_the_expected_messages,
         stonith_stops_a_paused_leader,
         hosts_run_the_example_protocol,
         run_has_a_verdict_and_a_report,

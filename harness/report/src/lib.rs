@@ -6,6 +6,7 @@
 //! - [`junit`] creates a JUnit file, which CI services can show.
 //! - [`terminal_text`] and [`run_summary`] format the verdicts as text for a terminal.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
+//! - [`study`] creates the tables and pages of `splitbrain study`.
 //! - [`timeline`] computes the time intervals that the drawings show, for example the duration of each fault.
 //!
 //! Text from hosts can contain HTML code or control characters. The library maud escapes this text in the page. The
@@ -18,6 +19,8 @@ mod columns;
 mod junit;
 pub mod matrix;
 mod page;
+mod static_page;
+pub mod study;
 mod table;
 mod terminal;
 pub mod text;

@@ -16,6 +16,7 @@ use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::{LiveWorld, preflight};
 use splitbrain_local::{LocalCluster, LocalConfig};
+use splitbrain_protocols::complexity::COUNT_OPTION;
 use splitbrain_protocols::registry;
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_sim::{SimConfig, SimWorld};
@@ -123,6 +124,7 @@ pub fn start_sim(launch: &RunStartInput) -> Result<StartedRun, Failure> {
     let seed = header.seed;
     let mut config = SimConfig::new(seed, header.hosts.clone());
     config.fenced = plan.storage == Storage::Fenced;
+    config.ordered_links = plan.options.contains_key(COUNT_OPTION);
     config.bypass = launch.bypass;
     let build = move |name, records, incarnation| {
         let rng = splitbrain_core::seed::rng_for_label(seed, &format!("{name}/{incarnation}"));

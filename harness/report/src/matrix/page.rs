@@ -4,11 +4,9 @@
 //! The page is one file without a script. The content security policy allows only the page's own style sheet. All
 //! text from the runs is escaped. Links can lead only to files in the folder of the matrix, see [`link`].
 use super::{Cell, CellResult, Matrix, Row, rows};
+use crate::static_page::head;
 use crate::text::{format_count, show_hidden_chars, truncate_text};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
-use sha2::{Digest, Sha256};
+use maud::{DOCTYPE, Markup, html};
 use splitbrain_core::Validity;
 
 const STYLE: &str = concat!(
@@ -20,10 +18,11 @@ const STYLE: &str = concat!(
 pub fn html(matrix: &Matrix) -> String {
     let worst = CellResult::ALL.into_iter().find(|e| matrix.count(*e) > 0);
     let worst = worst.unwrap_or(CellResult::NotRun);
+    let title = format!("{} {}: matrix {}", worst.symbol(), worst.name(), matrix.title);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
-            (head(matrix, worst))
+            (head(&title, STYLE))
             body {
                 header.top { (summary(matrix, worst)) }
                 main {
@@ -36,25 +35,6 @@ pub fn html(matrix: &Matrix) -> String {
         }
     };
     page.into_string()
-}
-
-fn head(matrix: &Matrix, worst: CellResult) -> Markup {
-    let hash = STANDARD.encode(Sha256::digest(STYLE.as_bytes()));
-    let policy =
-        format!("default-src 'none'; style-src 'sha256-{hash}'; img-src data:; base-uri 'none'; form-action 'none'");
-    html! {
-        head {
-            meta charset="utf-8";
-            meta http-equiv="Content-Security-Policy" content=(policy);
-            meta name="viewport" content="width=device-width, initial-scale=1";
-            meta name="color-scheme" content="light dark";
-            meta name="referrer" content="no-referrer";
-            title { (worst.symbol()) " " (worst.name()) ": matrix "
-                (show_hidden_chars(&matrix.title)) " – splitbrain" }
-            link rel="icon" href="data:,";
-            style { (PreEscaped(STYLE)) }
-        }
-    }
 }
 
 fn class(ending: CellResult) -> &'static str {

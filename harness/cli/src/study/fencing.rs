@@ -1,0 +1,112 @@
+//! Runs one plan with each protection of the storage, and compares the damage.
+//!
+//! Each run is a child process. If the study is interrupted or killed, the current run heals its faults and ends.
+use crate::args::{Args, Command};
+use crate::exit::{self, Failure};
+use crate::output::print;
+use crate::{judge, plan_check, plan_file};
+use anyhow::{Result, bail};
+use clap::Parser;
+use splitbrain_core::plan::FencingDevice;
+use splitbrain_core::verdict::worst_validity;
+use splitbrain_host::subprocess::{Streams, Subprocess, WaitResult};
+use splitbrain_report::study::{FencingRun, fencing_page, fencing_table};
+use splitbrain_runner::run_store::RunDir;
+use std::fs::File;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const DEFAULT_FLAGS: &str = "--env sim --system bully -o variant=invitation --faults partition --time-limit 2m";
+
+/// Name, description and flags of each run.
+const PROTECTIONS: [(&str, &str, &str); 6] = [
+    ("unfenced", "unfenced storage", "--unfenced"),
+    ("fenced", "fenced storage", "--storage fenced"),
+    ("stonith", "unfenced, STONITH", "--unfenced --stonith reliable"),
+    ("late", "unfenced, late STONITH", "--unfenced --stonith late"),
+    ("failing", "unfenced, failing STONITH", "--unfenced --stonith failing"),
+    ("lying", "unfenced, lying STONITH", "--unfenced --stonith lying"),
+];
+
+pub(super) fn run(flags: &[String], store: &Path) -> Result<ExitCode, Failure> {
+    let flags = check_and_add_seed(if flags.is_empty() {
+        words(DEFAULT_FLAGS)
+    } else {
+        flags.to_vec()
+    })?;
+    let dir = RunDir::create(store, "study-fencing").map_err(Failure::usage_error)?;
+    let mut runs = Vec::new();
+    for (name, protection, own_flags) in PROTECTIONS {
+        print(&format!("[{}/{}] {protection}\n", runs.len() + 1, PROTECTIONS.len()))?;
+        let mut arguments = [
+            words("run"),
+            flags.clone(),
+            words(&format!("{own_flags} --name {name} --store")),
+        ]
+        .concat();
+        arguments.push(dir.path.display().to_string());
+        execute(&arguments, &dir.file_path(&format!("logs/{name}.log")))?;
+        let verdicts = judge::judge(&judge::load_history(&dir.path.join(name).join("latest"))?);
+        runs.push(FencingRun {
+            name,
+            protection,
+            verdicts,
+        });
+    }
+    let quoted = Vec::from_iter(flags.iter().map(|flag| plan_file::shell_quote(flag)));
+    let command = format!("splitbrain study fencing -- {}", quoted.join(" "));
+    super::present(
+        &dir,
+        &fencing_page(&runs, &command),
+        fencing_table(&runs),
+        &format!("replay: {command}"),
+    )?;
+    let verdicts = Vec::from_iter(runs.into_iter().flat_map(|run| run.verdicts));
+    Ok(ExitCode::from(exit::from_validity(worst_validity(&verdicts))))
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split(' ').map(String::from).collect()
+}
+
+/// Checks the flags before the first run. Adds a random seed if the plan has no seed.
+fn check_and_add_seed(mut flags: Vec<String>) -> Result<Vec<String>, Failure> {
+    let Command::Run(args) = Args::parse_from([words("splitbrain run"), flags.clone()].concat()).command else {
+        unreachable!("the command is `run`");
+    };
+    let mut plan = plan_file::plan_from_args(&args)?;
+    let reserved = ["--unfenced", "--storage", "--name", "--store", "--fail-on"];
+    let is_reserved = |flag: &String| flag.split('=').next().is_some_and(|name| reserved.contains(&name));
+    if plan.stonith.is_some() || flags.iter().any(is_reserved) {
+        return Err(Failure::usage_error(format!(
+            "the study sets these flags itself, so remove them: --stonith, {}",
+            reserved.join(", ")
+        )));
+    }
+    plan.stonith = Some(FencingDevice::Reliable);
+    plan_check::system_for_plan(&plan)?;
+    if plan.seed.is_none() {
+        flags.extend(words(&format!("--seed {}", crate::run::random_seed())));
+    }
+    Ok(flags)
+}
+
+/// Executes one run. Returns an error with the output of the run if it has failed.
+fn execute(arguments: &[String], log: &Path) -> Result<()> {
+    let out = File::create(log)?;
+    let streams = Streams {
+        lock_file: File::open(log)?,
+        err: out.try_clone()?,
+        out,
+    };
+    let mut child = Subprocess::start(arguments, Path::new("."), streams)?;
+    loop {
+        if let WaitResult::Exited(status) = child.wait(None, Duration::from_secs(60))? {
+            return match status.code().map(|code| code as u8) {
+                Some(0 | exit::PROMISE_VIOLATED | exit::UNKNOWN_VERDICT) => Ok(()),
+                _ => bail!("the run failed ({status}):\n{}", std::fs::read_to_string(log)?),
+            };
+        }
+    }
+}

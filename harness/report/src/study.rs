@@ -1,0 +1,196 @@
+//! Creates the tables and HTML pages of studies. A study compares the results of several experiments.
+use crate::static_page::head;
+use crate::text::{format_count, show_hidden_chars};
+use crate::verdict_text::validity_name;
+use maud::{DOCTYPE, Markup, html};
+use splitbrain_core::verdict::worst_validity;
+use splitbrain_core::{Environment, Verdict};
+
+const STYLE: &str = concat!(include_str!("../assets/page.css"), include_str!("../assets/study.css"));
+
+/// Message counts of one protocol under one start condition.
+pub struct MessageSeries {
+    /// Name of the protocol.
+    pub system: &'static str,
+    /// Description of the start condition.
+    pub condition: &'static str,
+    /// Expected number of messages for `n` members, as text and as a function.
+    pub closed_form: (&'static str, fn(f64) -> f64),
+    /// Measurements, ordered by environment and size.
+    pub counts: Vec<MessageCount>,
+}
+
+/// Measured number of messages per election.
+pub struct MessageCount {
+    /// Environment that has counted the messages.
+    pub environment: Environment,
+    /// Number of members or candidates.
+    pub size: u32,
+    /// Number of messages, or its average over several seeds.
+    pub messages: f64,
+}
+
+/// Returns the header and the rows of a table with one column for each of `sizes`. A cell also contains the value of
+/// the closed form, if this value differs from the measurement.
+pub fn complexity_table(all: &[MessageSeries], sizes: &[u32]) -> Vec<Vec<String>> {
+    let header = ["protocol", "start", "closed form", "env"]
+        .map(String::from)
+        .into_iter();
+    let mut rows = vec![Vec::from_iter(header.chain(sizes.iter().map(|n| format!("n={n}"))))];
+    for series in all {
+        for counts in series.counts.chunk_by(|a, b| a.environment == b.environment) {
+            let cell = |size: &u32| {
+                let expected = series.closed_form.1(f64::from(*size));
+                match counts.iter().find(|count| count.size == *size) {
+                    None => "-".to_string(),
+                    Some(count) if count.messages == expected => expected.to_string(),
+                    Some(count) => format!("{:.1}\n({expected:.1})", count.messages),
+                }
+            };
+            let labels = [
+                series.system,
+                series.condition,
+                series.closed_form.0,
+                counts[0].environment.name(),
+            ];
+            rows.push(
+                labels
+                    .map(String::from)
+                    .into_iter()
+                    .chain(sizes.iter().map(cell))
+                    .collect(),
+            );
+        }
+    }
+    rows
+}
+
+/// Creates the page of the study `complexity`. `summary` states whether the counts match the closed forms.
+pub fn complexity_page(all: &[MessageSeries], sizes: &[u32], summary: &str) -> String {
+    let most = all
+        .iter()
+        .flat_map(|series| &series.counts)
+        .map(|count| count.messages)
+        .fold(10.0, f64::max);
+    let content = html! {
+        p.sentence { (summary) }
+        p.quiet {
+            "Each plot shows messages over members, on the same logarithmic axes. The line is the closed form. "
+            "Dots are counts in the simulator, and rings are counts of real processes."
+        }
+        div.plots { @for series in all { (plot(series, sizes, most.log10().ceil() as u32)) } }
+        (table(&complexity_table(all, sizes), |_| None))
+    };
+    page("Messages per election", content)
+}
+
+/// `sizes` must be sorted. The vertical axis ends at 10 to the power of `decades`.
+fn plot(series: &MessageSeries, sizes: &[u32], decades: u32) -> Markup {
+    let [low, high] = [sizes[0], sizes[sizes.len() - 1]].map(|n| f64::from(n).log10());
+    let x = |n: u32| {
+        format!(
+            "{:.1}",
+            78.0 + 186.0 * (f64::from(n).log10() - low) / (high - low).max(0.01)
+        )
+    };
+    let y = |messages: f64| format!("{:.1}", 170.0 - 160.0 * messages.max(1.0).log10() / f64::from(decades));
+    let curve = sizes
+        .iter()
+        .map(|&n| format!("{},{} ", x(n), y(series.closed_form.1(f64::from(n)))));
+    html! {
+        figure.card {
+            figcaption { b { (series.system) } span.quiet { (series.condition) ": " (series.closed_form.0) } }
+            svg viewBox="0 0 280 200" role="img" aria-label=(series.closed_form.0) {
+                @for messages in (0..=decades).map(|decade| 10_u64.pow(decade)) {
+                    @let y = y(messages as f64);
+                    line x1="70" x2="272" y1=(y) y2=(y) {}
+                    text x="65" y=(y) dy="4" text-anchor="end" { (format_count(messages)) }
+                }
+                text x="65" y="188" text-anchor="end" { "members" }
+                @for &n in sizes { text x=(x(n)) y="188" text-anchor="middle" { (n) } }
+                polyline points=(String::from_iter(curve)) {}
+                @for count in &series.counts {
+                    @let radius = if count.environment == Environment::Sim { 3 } else { 6 };
+                    circle class=(count.environment) cx=(x(count.size)) cy=(y(count.messages)) r=(radius) {
+                        title { (count.size) " members: " (count.messages) " messages" }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// One run of the study `fencing`.
+pub struct FencingRun {
+    /// Name of the run in the folder of the study.
+    pub name: &'static str,
+    /// Description of the storage and the fencing device.
+    pub protection: &'static str,
+    /// Verdicts of the run.
+    pub verdicts: Vec<Verdict>,
+}
+
+/// Measurements of the checkers that the study `fencing` compares.
+const FENCING_FIGURES: [&str; 6] = [
+    "writes accepted",
+    "stale writes accepted",
+    "lost updates",
+    "stale writes refused",
+    "hosts stopped",
+    "longest wait",
+];
+
+/// Returns the header and the rows of a table with one row for each run.
+pub fn fencing_table(runs: &[FencingRun]) -> Vec<Vec<String>> {
+    let row = |run: &FencingRun| {
+        let cell = |name| {
+            let mut figures = run.verdicts.iter().flat_map(|verdict| &verdict.measurements);
+            match figures.find(|figure| figure.name == name) {
+                None => "-".to_string(),
+                Some(figure) if figure.unit.is_empty() => figure.value.to_string(),
+                Some(figure) => format!("{:.2} {}", figure.value, figure.unit),
+            }
+        };
+        let labels = [run.protection, validity_name(worst_validity(&run.verdicts))].map(String::from);
+        labels.into_iter().chain(FENCING_FIGURES.map(cell)).collect()
+    };
+    let header = ["protection", "verdict"]
+        .into_iter()
+        .chain(FENCING_FIGURES)
+        .map(|name| name.replace(' ', "\n"));
+    std::iter::once(header.collect()).chain(runs.iter().map(row)).collect()
+}
+
+/// Creates the page of the study `fencing`. `command` repeats the study.
+pub fn fencing_page(runs: &[FencingRun], command: &str) -> String {
+    let content = html! {
+        p.sentence { "All runs have the same plan and seed. They differ only in the protection of the storage." }
+        (table(&fencing_table(runs), |row| Some(format!("{}/latest/report.html", runs[row].name))))
+        ul {
+            li { "A stale write has a lower token than an earlier write. A fenced storage refuses stale writes." }
+            li { "In a lost update, a leader overwrites a value that it has not read." }
+            li { "STONITH needs no tokens. It stops the old leader, and the new leader waits for the confirmation." }
+            li { "A late or failing device delays the new leader. A lying device gives no protection." }
+        }
+        div.copy { span.quiet { "Replay" } pre { (show_hidden_chars(command)) } }
+    };
+    page("Fencing tokens and STONITH", content)
+}
+
+/// The first of `rows` is the header. `link` returns the link for the first cell of each other row.
+fn table(rows: &[Vec<String>], link: impl Fn(usize) -> Option<String>) -> Markup {
+    html! {
+        section { div.scroll tabindex="0" { table {
+            thead { tr { @for name in &rows[0] { th { (name) } } } }
+            tbody { @for (index, row) in rows[1..].iter().enumerate() { tr {
+                td { @match link(index) { Some(href) => a href=(href) { (row[0]) }, None => (row[0]) } }
+                @for cell in &row[1..] { td { (cell) } }
+            } } }
+        } } }
+    }
+}
+
+fn page(title: &str, content: Markup) -> String {
+    let page = html! { (DOCTYPE) html lang="en" { (head(title, STYLE)) body { main { h1 { (title) } (content) } } } };
+    page.into_string()
+}
