@@ -12,7 +12,7 @@ use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
 use std::fmt::Display;
 
-/// Number of links that have their own proof in a large cluster.
+/// Maximum number of links that the proof of a fault lists in a large cluster.
 const LISTED_LINKS: usize = 20;
 
 impl SimWorld {

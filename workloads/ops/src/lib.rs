@@ -24,7 +24,9 @@ use poll_schedule::{Due, PollSchedule};
 use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::host::LARGE_CLUSTER;
-use splitbrain_core::{ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView, plan};
+use splitbrain_core::{
+    Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView, plan,
+};
 
 /// Time between two searches for due clients in a large cluster. A search after each event would be too slow.
 const SEARCH_INTERVAL: Nanos = Nanos::millis(10);
@@ -120,6 +122,11 @@ impl Generator for Workload {
 
     fn notify(&mut self, event: &Event) {
         self.source.notify(event);
+        if let Body::Elected { host, .. } = event.body
+            && self.schedule.hosts.len() > LARGE_CLUSTER
+        {
+            self.schedule.observe_now(host);
+        }
         if let Some(digests) = &mut self.digests {
             digests.revisions.apply_event(event);
         }

@@ -59,6 +59,11 @@ impl PollSchedule {
         Due::Now
     }
 
+    /// Makes the next observation of `host` due immediately.
+    pub(crate) fn observe_now(&mut self, host: Name) {
+        self.next.remove(&(host, ClientKind::Observe));
+    }
+
     /// Returns the next observation in the final phase. Each ready host is observed once in this phase.
     pub(crate) fn final_observation(&mut self, view: &RunView) -> NextCommand {
         let mut left = self.hosts.iter().filter(|&host| !self.observed.contains(host));
