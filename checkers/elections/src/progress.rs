@@ -36,6 +36,8 @@ struct Progress {
     late_answers: BTreeMap<Name, Position>,
     /// Whether the current period without a leader is already reported.
     is_reported: bool,
+    /// Whether a fault or a process has changed since the last search for a majority.
+    is_outdated: bool,
     anomalies: Vec<Anomaly>,
 }
 
@@ -131,7 +133,12 @@ impl Majority {
 impl Checker for Progress {
     fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
-        if state.faults.last_change == Some(at) || matches!(event.body, Body::Phase { .. }) {
+        self.is_outdated |= state.faults.last_change == Some(at) || matches!(event.body, Body::Phase { .. });
+        // Hundreds of hosts can start together. One search after the last start is enough.
+        if state.header.hosts.len() > LARGE_CLUSTER && matches!(event.body, Body::Started { .. } | Body::Ready { .. }) {
+            return;
+        }
+        if std::mem::take(&mut self.is_outdated) {
             let majority = find_majority(state).filter(|_| state.is_faults_phase());
             if majority != self.majority || matches!(event.body, Body::Stalled { .. }) {
                 (self.majority, self.since, self.late_answers) = (majority, Some(at), BTreeMap::new());
