@@ -1,13 +1,16 @@
-//! Checks that an old leader does not write after STONITH has released its successor, and measures the waiting times.
+//! Checks that an old leader does not write after its successor. Also measures how long new leaders wait until STONITH
+//! *releases* them, that is, allows them to write.
 //!
 //! Anomaly: the fencing device confirmed that a host was stopped, but this host wrote after a write of a new leader.
 //! The checker `no-damage` reports the damaged data. This checker names the cause, and needs no fencing tokens.
 //!
-//! The verdict is unknown if the plan has a faulty device that received no request in the faults phase.
+//! The verdict is unknown if the plan has a faulty device that received no request in the faults phase, or if the final
+//! leader was never released.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
+use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, StonithStep};
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Verdict};
@@ -30,7 +33,8 @@ struct Stonith {
     stopped: u64,
     failed: u64,
     falsely_confirmed: u64,
-    longest_wait: Nanos,
+    /// Maps the index of each released reign to the time of its release.
+    releases: BTreeMap<usize, Nanos>,
     findings: Findings,
 }
 
@@ -62,10 +66,32 @@ impl Stonith {
             StonithStep::Released => {
                 self.fenced.remove(&host);
                 self.released = Some((host, at));
-                if let Some(reign) = state.beliefs.reigns().iter().rfind(|reign| reign.host == host) {
-                    self.longest_wait = self.longest_wait.max(at.time - reign.first_evidence.time);
-                }
+                let reign = state.beliefs.reigns().iter().rposition(|reign| reign.host == host);
+                self.releases.extend(reign.map(|index| (index, at.time)));
             }
+        }
+    }
+
+    /// Returns the longest time for which a leader received no writes.
+    fn longest_wait(&self, state: &State) -> Nanos {
+        let waits = state.beliefs.reigns().iter().enumerate().map(|(index, reign)| {
+            let end = self.releases.get(&index).copied();
+            end.unwrap_or(reign.definitely_led_until().time) - reign.first_evidence.time
+        });
+        waits.max().unwrap_or_default()
+    }
+
+    fn unknown_reason(&self, state: &State) -> Option<String> {
+        if state.header.plan.stonith != Some(FencingDevice::Reliable) && !self.is_device_used {
+            return Some(
+                "the faulty fencing device received no request, because no other host replaced a running leader".into(),
+            );
+        }
+        match state.final_agreement() {
+            Agreement::Agreed(leader, _) if self.released.is_none_or(|(host, _)| host != leader.host) => {
+                Some(format!("the final leader {} was not released", leader.host))
+            }
+            _ => None,
         }
     }
 
@@ -127,24 +153,20 @@ impl Checker for Stonith {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        if state.header.plan.stonith != Some(FencingDevice::Reliable)
-            && !self.is_device_used
-            && self.findings.is_empty()
-        {
-            let why = "the faulty fencing device received no request: add pauses or partitions of the leader";
-            return Verdict::unknown(CHECKER.name, why.to_string());
+        if let Some(why) = self.unknown_reason(state).filter(|_| self.findings.is_empty()) {
+            return Verdict::unknown(CHECKER.name, why);
         }
+        let longest_wait = self.longest_wait(state);
         let summary = format!(
-            "{} stopped, {}, {}; released leaders waited for up to {}",
+            "{} stopped, {}, {}; new leaders waited for up to {longest_wait}",
             count(self.stopped, "old leader", "old leaders"),
             count(self.failed, "failed request", "failed requests"),
             count(self.falsely_confirmed, "false confirmation", "false confirmations"),
-            self.longest_wait
         );
         let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
         verdict.measurements = vec![
             figure("hosts stopped", self.stopped as f64, ""),
-            figure("longest wait", self.longest_wait.as_secs_f64(), "s"),
+            figure("longest wait", longest_wait.as_secs_f64(), "s"),
         ];
         verdict
     }

@@ -187,3 +187,18 @@ fn errors_name_a_remedy() {
     assert!(ran.err.contains("disk"), "{}", ran.err);
     assert_eq!(left(), Vec::<String>::new());
 }
+
+#[test]
+fn a_protocol_with_a_server_runs_with_stonith() {
+    let _alone = alone();
+    let bench = Bench::new();
+    let faults = "--faults pause --targets leader --lasting 6s --time-limit 12s --unfenced --stonith --seed 1";
+    bench
+        .run(&format!(
+            "run --env docker --image {} --system lease-server {faults}",
+            base_image()
+        ))
+        .exits(0);
+    assert!(elections(&bench.history("lease-server")) >= 2);
+    assert_eq!(left(), Vec::<String>::new());
+}

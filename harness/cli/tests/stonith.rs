@@ -45,6 +45,7 @@ fn a_late_device_delays_the_new_leader() {
     };
     assert!((0.1..0.5).contains(&longest_wait("reliable")));
     assert!(longest_wait("late") > 2.0);
+    assert!(longest_wait("failing") > 2.5);
 }
 
 #[test]
@@ -86,5 +87,41 @@ fn plans_that_stonith_cannot_protect_are_refused() {
     ] {
         let ran = Bench::new().run(&format!("run --stonith {arguments}")).exits(2);
         assert!(ran.err.contains(remedy), "{}", ran.err);
+    }
+}
+
+#[test]
+fn the_run_waits_until_the_final_leader_is_released() {
+    for seed in 1..=5 {
+        Bench::new()
+            .run(&format!(
+                "run --env sim --faults pause --targets leader --stonith failing --seed {seed}"
+            ))
+            .exits(0);
+    }
+}
+
+#[test]
+fn a_late_device_does_not_stop_a_restarted_host() {
+    let bench = Bench::new();
+    bench
+        .run("run --env sim --system bully --stonith late --every 1s --lasting 1s --seed 3")
+        .exits(0);
+    let mut requested = None;
+    for event in bench.history("bully").events {
+        match event.body {
+            Body::Stonith {
+                host,
+                step: StonithStep::Requested,
+                ..
+            } => requested = Some(host),
+            Body::Stonith {
+                host,
+                step: StonithStep::Stopped,
+                ..
+            } => assert_eq!(requested, Some(host)),
+            Body::Started { host, .. } => requested = requested.filter(|old| *old != host),
+            _ => {}
+        }
     }
 }

@@ -158,7 +158,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// Behaviour of the device that stops an old leader (STONITH). A fault of the device lasts for the faults phase.
+    /// Behaviour of the device that stops an old leader (STONITH). A faulty device works again after the faults phase.
     pub enum FencingDevice: "fencing device" {
         /// The device stops the host immediately.
         Reliable = "reliable",

@@ -68,6 +68,7 @@ impl Loop<'_> {
                 Some(why) => self.fail(why),
                 None => self.enter(RunPhase::Final),
             },
+            RunPhase::Recovery if self.stonith.has_waiting_leader() => return false,
             RunPhase::Recovery if self.state.hosts_agree(|host| self.restarts.is_abandoned(host)) => {
                 self.enter(RunPhase::Final)
             }

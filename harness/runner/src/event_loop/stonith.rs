@@ -3,11 +3,11 @@
 //! Fencing tokens need a storage that compares them. STONITH also protects an unfenced storage. The runner has the
 //! role of a cluster manager such as Pacemaker:
 //!
-//! 1. A new leader receives no writes. The old leader receives writes for as long as it believes that it leads.
+//! 1. The runner does not ask a new leader to write yet. The old leader writes while it believes that it leads.
 //! 2. The fencing device stops the old leader, even if it has stepped down. A failed request is repeated.
 //! 3. After the confirmation, the runner waits for [`DRAIN_TIME`].
 //! 4. The new leader reads the storage again, because the old leader may have written after the election.
-//! 5. The new leader is *released*: it receives writes. The stopped host is restarted like a crashed host.
+//! 5. The new leader is *released*: it may write. The stopped host is restarted like a crashed host.
 //!
 //! Caveats: a write that the network delays for longer than [`DRAIN_TIME`] still reaches the storage. A leader with a
 //! lower epoch than a released leader is never released. Two sides of a partition may stop each other repeatedly.
@@ -80,6 +80,10 @@ impl Stonith {
         );
         if is_false || self.writer.is_some_and(|writer| event.dead_hosts().contains(&writer)) {
             (self.writer, self.not_before) = (None, event.time + DRAIN_TIME);
+            // A pending request must not stop the next incarnation of the host.
+            if matches!(self.state, State::Requested { .. }) {
+                self.state = State::Idle;
+            }
         }
         if let (State::Reading { reign }, Body::Read { host, .. }) = (self.state, &event.body)
             && *host == reigns[reign].host
@@ -90,6 +94,11 @@ impl Stonith {
                 Kind::Fail | Kind::Info => (self.state, self.not_before) = (State::Idle, event.time + RETRY_DELAY),
             }
         }
+    }
+
+    /// Returns `true` if a leader waits for its release.
+    pub fn has_waiting_leader(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Returns `true` while the environment stops a host.
@@ -114,7 +123,6 @@ impl Loop<'_> {
                 self.record_step(now, host, StonithStep::Failed, Vec::new());
             }
             (State::Requested { host, .. }, FencingDevice::Lying) => {
-                self.stonith.state = State::Idle;
                 self.record_step(now, host, StonithStep::FalselyConfirmed, Vec::new());
             }
             (State::Requested { since, .. }, FencingDevice::Late) if now < since + LATE_DELAY => {}
@@ -170,7 +178,7 @@ impl Loop<'_> {
         }
         self.stonith.state = State::Idle;
         if self.phase() > RunPhase::Faults {
-            self.phase_extension += time - since;
+            self.phase_extension += time - since.max(self.state.view.phase_start);
         }
         match result {
             Ok(proofs) => {

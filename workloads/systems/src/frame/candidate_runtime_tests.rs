@@ -136,6 +136,18 @@ fn the_storage_rejects_a_write_after_the_next_leader_has_read() {
 }
 
 #[test]
+fn a_leader_continues_from_the_write_that_it_has_read() {
+    check(false, |bench| async move {
+        bench.lead(5);
+        assert_eq!(bench.request(Op::Next).await, value(1));
+        let (token, base) = (Token(5), 1);
+        bench.memory.request(StoreOp::Write { token, base, value: 9 }).await;
+        assert_eq!(bench.request(Op::Read).await, value(9));
+        assert_eq!(bench.request(Op::Next).await, value(10));
+    });
+}
+
+#[test]
 fn no_id_is_tried_twice() {
     check(false, |bench| async move {
         bench.lead(5);
