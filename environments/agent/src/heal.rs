@@ -221,8 +221,8 @@ pub(super) fn leftovers(state: &State) -> Result<Vec<String>, String> {
     Ok(left)
 }
 
-/// If the machine was reset during the run `run_id`, empties the ledger and returns `true`. A reset has undone all
-/// changes except the files, which the run still needs.
+/// If the machine was reset during the run `run_id`, empties the ledger and returns `true`. Only files survive a reset.
+/// They are kept, because the run still needs them.
 pub(super) fn resume_after_reset(state: &State, run_id: &str) -> Result<bool, String> {
     let boot = boot_id().map_err(|e| format!("failed to read the boot id: {e}"))?;
     match ledger::read(&state.ledger_path())?.first() {

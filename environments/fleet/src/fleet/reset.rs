@@ -3,11 +3,13 @@
 //! The command must power the machine off, boot it, and exit when the machine accepts connections. The fleet then
 //! starts a new agent. A new boot id proves the reset. The faults on the links of the host are injected again.
 //!
-//! Caveats: other actions wait during the reset. If the run ends before the new agent has started, the files of the
-//! run remain on the machine until `splitbrain heal` removes them.
+//! Caveats: other actions wait during the reset, even after the first interrupt. If the run ends before the new agent
+//! has started, the files of the run remain on the machine until `splitbrain heal` removes them.
 use super::links::LinkEnd;
 use super::{Fleet, Host, handshake};
 use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use splitbrain_core::{Name, Proof, TrafficShape};
 use splitbrain_host::proto::AgentCommand;
 use std::os::unix::process::CommandExt;
@@ -52,7 +54,7 @@ impl Fleet {
             }
             self.sleep(Duration::from_millis(50)).map_err(anyhow::Error::msg)?;
         }
-        child.kill()?;
+        killpg(Pid::from_raw(child.id().try_into()?), Signal::SIGKILL)?;
         child.wait()?;
         bail!("the command did not end within {RESET_TIMEOUT:?}")
     }
