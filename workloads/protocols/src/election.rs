@@ -211,6 +211,9 @@ impl Timers {
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Timers, String> {
         let heartbeat = options::parse_duration(options, Timers::HEARTBEAT_OPTION.0, Timers::default().heartbeat)?;
         let timeout = options::parse_duration(options, Timers::TIMEOUT_OPTION.0, Timers::default().timeout)?;
+        if heartbeat < Nanos::millis(10) || timeout > Nanos::secs(10) {
+            return Err("option heartbeat must be at least 10ms, and election-timeout must be at most 10s".to_string());
+        }
         if heartbeat * 3 > timeout {
             return Err(format!(
                 "option election-timeout = {timeout} must be at least three times heartbeat = {heartbeat}"
@@ -235,7 +238,7 @@ pub fn epoch_promises(source: &str) -> [Promise; 5] {
 
 /// Returns the promises of an algorithm whose leader needs answers from a majority in each `timeout`.
 pub fn quorum_promises(timeout: Nanos) -> [Promise; 7] {
-    // A clock that was set back delays the timers of a member.
+    // A clock fault can stall the monotonic clock, which delays the timers.
     let holds = Holds::Unless(vec![FaultKind::Clock]);
     let failover = timeout * 10 + Nanos::secs(2);
     let random = "election timeouts are random, so conflicts between candidates rarely repeat (Raft paper, 9.3)";

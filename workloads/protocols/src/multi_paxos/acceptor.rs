@@ -59,7 +59,7 @@ impl Acceptor {
             .map(|(_, proposal)| *proposal)
     }
 
-    /// Applies the slots up to `chosen`, as far as they contain proposals of the leader with this `ballot`. A proposal
+    /// Applies the slots up to `chosen`. Stops at the first slot without a proposal of this `ballot`. A proposal
     /// of another ballot may differ from the chosen command.
     pub fn learn(&mut self, cx: &mut Context, ballot: u64, chosen: u64) {
         while let Some(next) = self.accepted.get(&(self.applied.index + 1))

@@ -162,6 +162,10 @@ impl Algorithm for Member {
             }
             Message::Accept(proposal @ Proposal { ballot, slot, .. }) => {
                 if self.mutant == Some(Mutant::AcceptLower) || self.admit(cx, from, ballot) {
+                    // A heartbeat can be delayed by many proposals, so a proposal also resets the election timer.
+                    if self.proposer.is_none() {
+                        self.deadline = cx.random_deadline(self.timers.timeout);
+                    }
                     self.acceptor.accept(cx, proposal);
                     cx.send([from], &Message::Accepted { ballot, slot });
                 }
