@@ -251,7 +251,7 @@ fn lost_updates(series: &Series) -> Anomaly {
         ));
     }
     if over.token == Token::NONE {
-        story.push("The leaders have no fencing tokens, so fencing cannot prevent this.".to_string());
+        story.push("The leaders have no fencing tokens, so a fenced storage cannot prevent this.".to_string());
     }
     let title = format!(
         "{host} (token {token}) overwrote write {lost} of {other} (token {other_token}) without reading it first",

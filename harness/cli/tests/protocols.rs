@@ -2,9 +2,12 @@
 mod common;
 
 use common::{Bench, elections, verdict};
+use splitbrain_protocols::MutantInfo;
 use splitbrain_protocols::registry::ProtocolKind;
+use std::collections::BTreeSet;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+const README: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/protocols/README.md");
 
 /// Runs a simulation, and returns its verdicts.
 fn simulate(bench: &Bench, arguments: &str) -> serde_json::Value {
@@ -57,28 +60,89 @@ fn one_or_two_members_elect_a_leader() {
     }
 }
 
+/// Returns the first seed with which the named checker finds the mutant, and all checkers that fail with this seed.
+fn find_mutant(system: &str, mutant: &MutantInfo) -> (u64, BTreeSet<String>) {
+    let arguments = mutant.arguments.replace("nemesis/", &format!("{ROOT}/nemesis/"));
+    let failure = if arguments.contains("hazard") {
+        "valid with hazards"
+    } else {
+        "invalid"
+    };
+    let failed_checkers = |more: String| {
+        let outcome = simulate(&Bench::new(), &format!("{arguments} --system {system} {more}"));
+        let failed = outcome["verdicts"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|verdict| verdict["validity"] == failure);
+        BTreeSet::from_iter(failed.map(|verdict| verdict["checker"].as_str().unwrap().to_string()))
+    };
+    let mut runs = (1..=200).map(|seed| (seed, failed_checkers(format!("--mutant {} --seed {seed}", mutant.name))));
+    let found = runs.find(|(_, checkers)| checkers.contains(mutant.checker));
+    let (seed, checkers) = found.unwrap_or_else(|| panic!("{system}: {mutant:?} was not found"));
+    // A plan file contains its mutant, so it has no clean run.
+    assert!(
+        arguments.contains(".toml") || failed_checkers(format!("--seed {seed}")).is_empty(),
+        "{mutant:?}"
+    );
+    (seed, checkers)
+}
+
+fn mutant_table(kind: &ProtocolKind) -> String {
+    let mutants = kind.definition().mutants;
+    let found = Vec::from_iter(mutants.iter().map(|mutant| find_mutant(kind.name(), mutant)));
+    let columns = Vec::from_iter(BTreeSet::from_iter(mutants.iter().map(|mutant| mutant.checker)));
+    let mut table = format!(
+        "\n| mutant of `{}` | bug | arguments | {} |\n",
+        kind.name(),
+        columns.join(" | ")
+    );
+    table += &format!("|---|---|---|{}\n", ":-:|".repeat(columns.len()));
+    for (mutant, (seed, checkers)) in mutants.iter().zip(found) {
+        let marks = columns.iter().map(|column| match checkers.contains(*column) {
+            true if *column == mutant.checker => " ● |",
+            true => " ○ |",
+            false => " |",
+        });
+        let arguments = format!("{} --seed {seed}", mutant.arguments);
+        table += &format!(
+            "| `{}` | {} | `{}` |{}\n",
+            mutant.name,
+            mutant.bug,
+            arguments.trim(),
+            String::from_iter(marks)
+        );
+    }
+    table
+}
+
 #[test]
 fn the_named_checker_finds_each_mutant() {
-    for kind in ProtocolKind::ALL {
-        for mutant in kind.definition().mutants {
-            let arguments = mutant.arguments.replace("nemesis/", &format!("{ROOT}/nemesis/"));
-            let clean = format!("{arguments} --system {}", kind.name());
-            let expected = if arguments.contains("hazard") {
-                "valid with hazards"
-            } else {
-                "invalid"
-            };
-            let is_found = |arguments: String| {
-                verdict(&simulate(&Bench::new(), &arguments), mutant.checker)["validity"] == expected
-            };
-            let seed = (1..=200).find(|seed| is_found(format!("{clean} --mutant {} --seed {seed}", mutant.name)));
-            let seed = seed.unwrap_or_else(|| panic!("{clean}: {mutant:?} was not found"));
-            // A plan file contains its mutant, so it has no clean run.
-            assert!(
-                arguments.contains(".toml") || !is_found(format!("{clean} --seed {seed}")),
-                "{clean}"
-            );
-        }
+    const MARKER: &str = "<!-- generated tables -->\n";
+    let tables = String::from_iter(listed_protocols().map(mutant_table));
+    let readme = std::fs::read_to_string(README).unwrap();
+    let (text, known) = readme.split_once(MARKER).unwrap();
+    if std::env::var("UPDATE").is_ok() {
+        std::fs::write(README, [text, MARKER, &tables].concat()).unwrap();
+    } else {
+        assert!(
+            known == tables,
+            "run this test with UPDATE=1, and review the README:\n{tables}"
+        );
+    }
+}
+
+#[test]
+fn the_commands_of_the_readme_print_the_stated_text() {
+    let readme = std::fs::read_to_string(README).unwrap();
+    let commands = Vec::from_iter(readme.lines().filter_map(|line| line.strip_prefix("splitbrain ")));
+    assert!(commands.len() >= 10);
+    for line in commands {
+        let (command, text) = line.split_once("  # ").expect(line);
+        let out = Bench::new()
+            .run(&command.replace("nemesis/", &format!("{ROOT}/nemesis/")))
+            .out;
+        assert!(out.contains(text), "{line}\n{out}");
     }
 }
 
@@ -108,7 +172,7 @@ fn a_partition_causes_damage_unless_the_leaders_have_epochs() {
         assert_eq!(verdict(&outcome, "no-damage")["validity"], damage, "{system}");
         let report = std::fs::read_to_string(bench.latest("test").join("report.html")).unwrap();
         assert_eq!(
-            report.contains("fencing cannot prevent this"),
+            report.contains("a fenced storage cannot prevent this"),
             damage != "valid",
             "{system}"
         );
@@ -139,6 +203,7 @@ fn invalid_options_are_refused_with_a_remedy() {
         ("bully --mutant shared-epochs", "add -o variant=invitation"),
         ("ring-collect -o order=up", "expected ascending"),
         ("multi-paxos -o heartbeat=1s", "at least three times"),
+        ("bully -o heartbeat=1ns", "at least 10ms"),
         ("lease-server --nodes 3", "use --candidates"),
         ("lease-server -o drift=1s", "at most half"),
     ] {

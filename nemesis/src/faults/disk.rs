@@ -106,7 +106,7 @@ impl Fault for Disk {
         match platform {
             Platform::Simulator => InjectionSupport::RequiresDiskLayer {
                 mechanism: "simulated",
-                reason: "the simulator runs only the protocols of this project",
+                reason: "this protocol writes nothing to disk",
             },
             Platform::Container => InjectionSupport::RequiresDiskLayer {
                 mechanism: "the node's storage layer",

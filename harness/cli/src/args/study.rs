@@ -16,7 +16,8 @@ pub struct StudyArgs {
 pub enum Study {
     /// Count the messages of one election, and compare the counts with the closed forms
     ///
-    /// The election has no faults and no timeouts. The exit code is 1 if a count differs from its closed form.
+    /// The election has no faults and no timeouts. The exit code is 1 if a count differs from its closed form. An
+    /// average of 100 seeds may differ by 5 %.
     Complexity(ComplexityArgs),
     /// Run one plan with an unfenced storage, with a fenced storage, and with each STONITH device
     ///
@@ -40,7 +41,7 @@ pub struct ComplexityArgs {
     /// Environments, comma separated: sim, local; local runs only the sizes up to 10
     #[arg(long, value_delimiter = ',', default_value = "sim")]
     pub env: Vec<Environment>,
-    /// Number of elections for a closed form that is an average
+    /// Number of elections to average for a ring in random order
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub seeds: u32,
 }

@@ -70,7 +70,7 @@ pub(super) fn run(args: &ComplexityArgs, store: &Path) -> Result<ExitCode, Failu
     }
     let total = all.len() * clusters.len();
     let summary = format!(
-        "{} of {total} counts match their closed forms. An average of {} seeds may differ by {:.0} %.\n\
+        "{} of {total} counts match their closed forms. An average (--seeds {}) may differ by {:.0} %.\n\
          If a count differs, the table shows the expected value in parentheses.",
         total - mismatches,
         args.seeds,

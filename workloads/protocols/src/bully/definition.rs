@@ -77,7 +77,7 @@ fn promises(options: &BTreeMap<String, String>, _: usize) -> Vec<Promise> {
             "an epoch consists of a durable counter and the id of its leader (Garcia-Molina 1982, group numbers)";
         promises.extend(election::epoch_promises(source));
     } else {
-        let source = "the textbook variant has no epochs, so fencing cannot help; use -o variant=invitation";
+        let source = "the textbook variant has no epochs, so fencing tokens cannot help; use -o variant=invitation";
         promises.push(Promise::new(TokenPerReign, Never, source));
     }
     promises

@@ -9,8 +9,8 @@
 //! invitation. The leader then forms a new group with a higher epoch, so that the groups merge after a partition.
 //!
 //! Caveats: each side of a partition elects its own leader. Unlike the paper, the variant `invitation` selects its
-//! leaders with ELECTION and OK, and invites all members directly. ELECTION messages make a member start at most one
-//! election per timeout. Without this limit, late messages would start elections again and again.
+//! leaders with ELECTION and OK, and invites all members directly. A member starts at most one election per timeout in
+//! response to ELECTION. Without this limit, late messages would start elections again and again.
 mod definition;
 
 pub use definition::DEFINITION;

@@ -6,8 +6,8 @@
 //! The holder counts the duration from the time at which it *sent* its request, and subtracts the allowed drift. With
 //! correct clocks, the holder therefore stops before the lease expires on the server.
 //!
-//! Caveats: no candidate leads while the server is down. A holder that is paused after checking its clock still writes,
-//! so the storage must compare tokens.
+//! Caveats: no candidate can acquire or renew the lease while the server is down. A holder that is paused after
+//! checking its clock still writes, so the storage must compare tokens.
 mod candidate;
 mod definition;
 mod server;

@@ -56,7 +56,7 @@ fn promises(options: &BTreeMap<String, String>, members: usize) -> Vec<Promise> 
         Promise::new(
             TokenPerReign,
             Never,
-            "the algorithm has no epochs, so fencing cannot help",
+            "the algorithm has no epochs, so fencing tokens cannot help",
         ),
         Promise::new(FinalAgreement, Always, elects),
         Promise::new(HighestLeads, Always, elects),

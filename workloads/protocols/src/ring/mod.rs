@@ -6,11 +6,11 @@
 //!
 //! The textbooks do not specify failure detection. Here, the leader repeats COORDINATOR as its heartbeat. A member that
 //! receives no COORDINATOR in time starts an election. The same timeout repeats an election after a lost message or
-//! a crash of the initiator. A member drops a message if it has skipped the origin of this message, because the message
-//! would circulate forever.
+//! a crash of the initiator. The round of a message ends at its origin. A member that skips this origin drops the
+//! message. Otherwise, the message would circulate forever.
 //!
-//! Caveats: a naive ring has no leader while one member or link is down. In a repaired ring, each side of a partition
-//! elects its own leader. The algorithms have no epochs, so fencing cannot help.
+//! Caveats: if one member or link is down, a naive ring loses its leader and cannot elect another one. In a repaired
+//! ring, each side of a partition elects its own leader. The algorithms have no epochs, so fencing tokens cannot help.
 pub mod chang_roberts;
 pub mod collect;
 mod definition;
