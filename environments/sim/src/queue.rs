@@ -89,6 +89,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_item_in_a_bucket_precedes_a_later_item_with_the_same_time() {
+        let mut queue = Queue::new();
+        (0..SMALL_HEAP).for_each(|_| queue.push(Nanos::ZERO, "early"));
+        queue.push(Nanos(BUCKET_LENGTH), "first");
+        queue.pop();
+        queue.push(Nanos(BUCKET_LENGTH), "second");
+        assert_eq!(
+            std::iter::from_fn(|| queue.pop()).last(),
+            Some((Nanos(BUCKET_LENGTH), "second"))
+        );
+    }
+
+    #[test]
     fn a_large_queue_keeps_the_order() {
         let (mut queue, mut expected) = (Queue::new(), std::collections::BTreeSet::new());
         for item in 0..20_000 {
