@@ -13,7 +13,7 @@ use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, StonithStep};
 use splitbrain_core::plan::FencingDevice;
-use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Token, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -41,8 +41,8 @@ struct Stonith {
 struct Confirmation {
     at: Position,
     is_false: bool,
-    /// Host and event of the first write of a later leader.
-    successor: Option<(Name, Position)>,
+    /// Host, token and event of the first write of a later leader.
+    successor: Option<(Name, Token, Position)>,
 }
 
 impl Stonith {
@@ -95,24 +95,28 @@ impl Stonith {
         }
     }
 
-    fn apply_write(&mut self, host: Name, write: Position) {
+    fn apply_write(&mut self, host: Name, token: Token, write: Position) {
         if let Some((_, released)) = self.released.filter(|(leader, _)| *leader == host) {
             for confirmation in self
                 .fenced
                 .values_mut()
                 .filter(|confirmation| confirmation.at < released)
             {
-                confirmation.successor.get_or_insert((host, write));
+                confirmation.successor.get_or_insert((host, token, write));
             }
         }
         let Some(&Confirmation {
             at,
             is_false,
-            successor: Some((new, first)),
+            successor: Some((new, new_token, first)),
         }) = self.fenced.get(&host)
         else {
             return;
         };
+        // A host that was not stopped can win a later election. Its writes are then not stale.
+        if token > new_token {
+            return;
+        }
         self.fenced.remove(&host);
         let story = vec![
             format!("The fencing device confirmed that {host} was stopped (#{}).", at.index),
@@ -143,7 +147,7 @@ impl Checker for Stonith {
     fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
             Body::Stonith { host, step, .. } => self.apply_step(host, step, event.position(), state),
-            Body::Stored { by, .. } => self.apply_write(by, event.position()),
+            Body::Stored { by, token, .. } => self.apply_write(by, token, event.position()),
             _ => {}
         }
     }

@@ -16,6 +16,7 @@
 //! 20 n1 exited text             20 n1 garbage text           20 phase recovery     20 aborted text
 //! 20 n1 crashed text            20 n1 abandoned              20 n1 replica 7 99
 //! 20 n1 renewed 3000            20 n1 expired 1000           20 n1 key-missing 5
+//! 20 n1 stopped                 20 n2 released
 //! ```
 mod availability;
 mod crashes;
@@ -29,7 +30,7 @@ mod storage;
 mod workloads;
 
 use super::judge;
-use splitbrain_core::event::{FaultStep, RunPhase, TargetMatch};
+use splitbrain_core::event::{FaultStep, RunPhase, StonithStep, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::history::SCHEMA;
 use splitbrain_core::plan::Workload;
@@ -251,6 +252,18 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             how: w.rest(),
             crash: word == "crashed",
         }),
+        word @ ("stopped" | "released") => {
+            let step = if word == "stopped" {
+                StonithStep::Stopped
+            } else {
+                StonithStep::Released
+            };
+            note(Body::Stonith {
+                host,
+                step,
+                proofs: Vec::new(),
+            })
+        }
         "abandoned" => note(Body::Abandoned { host, restarts: 3 }),
         "renewed" => note(Body::Renewed {
             host,

@@ -1,6 +1,6 @@
 //! Tests of the checkers for the storage's order, damaged data, rejected leaders, and applied entries.
 use super::{hazard, header, history, holds, invalid, judge, unknown, valid, verdict};
-use splitbrain_core::plan::Storage;
+use splitbrain_core::plan::{FencingDevice, Storage};
 use splitbrain_core::{Guarantee, Holds, Validity};
 
 #[test]
@@ -264,4 +264,17 @@ fn members_apply_the_same() {
         "10 n1 elected 1/1",
         "no member reported an applied entry",
     );
+}
+
+#[test]
+fn a_stopped_leader_must_not_write_after_its_successor() {
+    let mut header = header();
+    header.plan.stonith = Some(FencingDevice::Reliable);
+    let check = |text: &str, expected| {
+        let text = format!("10 n1 stopped; 20 n2 released; 30 stored 1 t5 v1 base0 n2; {text}");
+        assert_eq!(verdict(&header, "stonith", &text).validity, expected, "{text}");
+    };
+    check("40 stored 2 t4 v2 base0 n1", Validity::Invalid);
+    check("40 stored 2 t6 v2 base1 n1", Validity::Valid);
+    check("25 stored 0 t4 v2 base0 n1", Validity::Valid);
 }
