@@ -72,10 +72,20 @@ pub fn all_faults_are_proven() {
     let links = links_between(&[1, 2], &[3, 4, 5]);
     // The first block of a link can take longer than the second block, so the test blocks the links twice.
     for _ in 0..2 {
-        let proofs = act(&fleet, &Action::Block { links: links.clone() });
+        let proofs = act(
+            &fleet,
+            &Action::Block {
+                links: links.clone().into(),
+            },
+        );
         let is_proven = |link: &&Link| proofs.iter().any(|proof| proof.host_or_link == link.to_string());
         assert_eq!(links.iter().filter(is_proven).count(), 12, "{proofs:?}");
-        act(&fleet, &Action::Unblock { links: links.clone() });
+        act(
+            &fleet,
+            &Action::Unblock {
+                links: links.clone().into(),
+            },
+        );
     }
     let delay = Nanos::millis(20);
     for shape in [
@@ -86,7 +96,13 @@ pub fn all_faults_are_proven() {
         TrafficShape::default(),
     ] {
         let links = links_between(&[1], &[2]);
-        act(&fleet, &Action::Shape { links, shape });
+        act(
+            &fleet,
+            &Action::Shape {
+                links: links.into(),
+                shape,
+            },
+        );
     }
     let hosts = vec![host(1)];
     act(&fleet, &Action::Pause { hosts: hosts.clone() });
@@ -113,7 +129,7 @@ pub fn a_lost_container_does_not_affect_others() {
         exit.exit_reason
     );
     let links = links_between(&[2], &[3]);
-    act(&fleet, &Action::Block { links });
+    act(&fleet, &Action::Block { links: links.into() });
     let error = fleet
         .execute_action(&Action::Pause { hosts: vec![host(1)] })
         .unwrap_err();
@@ -126,7 +142,9 @@ pub fn an_ineffective_block_is_detected() {
     let mut run = Run::new();
     let fleet = start_fleet(&mut run, 2, Some(FaultBypass(FaultKind::Partition)));
     let links = links_between(&[1], &[2]);
-    let error = fleet.execute_action(&Action::Block { links }).unwrap_err();
+    let error = fleet
+        .execute_action(&Action::Block { links: links.into() })
+        .unwrap_err();
     println!("  {error}");
     assert!(error.contains("n1>n2"), "{error}");
 }

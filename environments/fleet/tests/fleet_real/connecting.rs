@@ -56,7 +56,7 @@ pub fn the_end_of_a_run_heals_all_hosts() {
     let before = rules();
     let (fleet, mut rig) = network.world(None);
     rig.done(Action::Block {
-        links: vec![link(1, 2), link(3, 2)],
+        links: vec![link(1, 2), link(3, 2)].into(),
     });
     rig.done(Action::Pause { hosts: vec![host(3)] });
     assert!(!network.leftovers().is_empty());

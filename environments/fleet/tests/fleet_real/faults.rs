@@ -23,19 +23,25 @@ pub fn a_block_has_one_direction() {
     let network = Network::new(3);
     let (_fleet, mut rig) = network.world(None);
     let links = vec![link(1, 2)];
-    let proofs = rig.done(Action::Block { links: links.clone() });
+    let proofs = rig.done(Action::Block {
+        links: links.clone().into(),
+    });
     let [proof] = &proofs[..] else { panic!("{proofs:?}") };
     assert_eq!(proof.host_or_link, "n1>n2");
     assert_eq!(proof.observed, "probe dropped by n2, 2 rules in SPLITBRAIN-IN");
     rig.deaf(2, 1, 3);
     rig.hears(1, 2);
-    rig.done(Action::Block { links: links.clone() });
-    let proofs = rig.done(Action::Unblock { links: links.clone() });
+    rig.done(Action::Block {
+        links: links.clone().into(),
+    });
+    let proofs = rig.done(Action::Unblock {
+        links: links.clone().into(),
+    });
     assert_eq!(proofs[0].observed, "probe arrived, no rule in SPLITBRAIN-IN");
     rig.hears(2, 1);
-    rig.done(Action::Unblock { links });
+    rig.done(Action::Unblock { links: links.into() });
     let links = vec![link(1, 9)];
-    let error = rig.act(Action::Block { links }).unwrap_err();
+    let error = rig.act(Action::Block { links: links.into() }).unwrap_err();
     assert!(error.contains("unknown host n9"), "{error}");
 }
 
@@ -47,9 +53,21 @@ pub fn a_partition_is_fast() {
     assert_eq!(links.len(), 12);
     for _ in 0..5 {
         let start = Instant::now();
-        assert_eq!(rig.done(Action::Block { links: links.clone() }).len(), 12);
+        assert_eq!(
+            rig.done(Action::Block {
+                links: links.clone().into()
+            })
+            .len(),
+            12
+        );
         let blocked = start.elapsed();
-        assert_eq!(rig.done(Action::Unblock { links: links.clone() }).len(), 12);
+        assert_eq!(
+            rig.done(Action::Unblock {
+                links: links.clone().into()
+            })
+            .len(),
+            12
+        );
         let unblocked = start.elapsed() - blocked;
         println!("  5 hosts partitioned in {blocked:?}, healed in {unblocked:?}");
     }
@@ -115,7 +133,7 @@ pub fn a_flood_does_not_block_others() {
     let start = Instant::now();
     let links = vec![link(1, 2), link(2, 1)];
     let id = 1_000_000;
-    rig.world.start_action(id, &Action::Block { links });
+    rig.world.start_action(id, &Action::Block { links: links.into() });
     rig.until("the block", |event| match event {
         WorldEvent::ActionCompleted { id: acted, result } if *acted == id => {
             Some(result.clone().expect("it is proven"))
@@ -200,7 +218,7 @@ pub fn ineffective_faults_are_detected() {
     };
     let links = vec![link(1, 2)];
     let arrived = "n1>n2: a probe arrived although the link is blocked";
-    check(FaultKind::Partition, Action::Block { links }, arrived);
+    check(FaultKind::Partition, Action::Block { links: links.into() }, arrived);
     let alive = "host n1 (machine 1): still running after SIGKILL: toy on n1";
     check(FaultKind::Kill, kill(1), alive);
     let hosts = vec![host(1)];
@@ -231,7 +249,7 @@ pub fn rules_of_others_prove_no_block() {
     let (_fleet, mut rig) = network.world(Some(FaultBypass(FaultKind::Partition)));
     network.hosts[1].sh("iptables -t raw -A PREROUTING -s 10.9.0.1 -j DROP");
     let links = vec![link(1, 2)];
-    let error = rig.act(Action::Block { links }).unwrap_err();
+    let error = rig.act(Action::Block { links: links.into() }).unwrap_err();
     assert!(
         error.starts_with("n1>n2: ") && error.ends_with("n2 counted no dropped packets"),
         "{error}"

@@ -26,13 +26,17 @@ fn check_other_hosts(network: &Network, rig: &mut Rig, reason: &str) {
     rig.started(2, 2);
     rig.ready(2);
     let links = vec![link(1, 2), link(1, 3), link(3, 1)];
-    let error = rig.act(Action::Block { links: links.clone() }).unwrap_err();
+    let error = rig
+        .act(Action::Block {
+            links: links.clone().into(),
+        })
+        .unwrap_err();
     assert!(
         error.contains(&lost) && error.contains("link n3>n1 cannot be tested"),
         "{error}"
     );
     rig.deaf(2, 1, 4);
-    let error = rig.act(Action::Unblock { links }).unwrap_err();
+    let error = rig.act(Action::Unblock { links: links.into() }).unwrap_err();
     assert!(error.contains(&lost), "{error}");
     rig.hears(2, 1);
     assert!(matches!(rig.ask(1, Op::Observe), Answer::Status(_)));
@@ -44,7 +48,7 @@ pub fn a_killed_agent_loses_its_host() {
     let network = Network::new(4);
     let (fleet, mut rig) = network.world(None);
     rig.done(Action::Block {
-        links: vec![link(2, 3)],
+        links: vec![link(2, 3)].into(),
     });
     network.hosts[2].signal(Signal::SIGKILL);
     check_other_hosts(&network, &mut rig, "the agent exited without a message");

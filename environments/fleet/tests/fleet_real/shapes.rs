@@ -52,14 +52,17 @@ pub fn each_shape_is_proven_and_removed() {
         let links = links.clone();
         let start = Instant::now();
         let proofs = rig.done(Action::Shape {
-            links: links.clone(),
+            links: links.clone().into(),
             shape,
         });
         assert_eq!(proofs.len(), 3);
         println!("  {} ({:?})", proofs[0].observed, start.elapsed());
         rig.hears(2, 1);
         let start = Instant::now();
-        let proofs = rig.done(Action::Shape { links, shape: CLEAN });
+        let proofs = rig.done(Action::Shape {
+            links: links.into(),
+            shape: CLEAN,
+        });
         println!("    {} ({:?})", proofs[0].observed, start.elapsed());
         assert!(proofs[0].observed.contains("no more "), "{proofs:?}");
     }
@@ -72,7 +75,12 @@ pub fn ineffective_shapes_are_detected() {
         let links = vec![link(1, 2), link(2, 3)];
         // The error names the link on which the missing effect was detected first.
         let names: Vec<String> = links.iter().map(|link| format!("{link}: ")).collect();
-        let error = rig.act(Action::Shape { links, shape }).unwrap_err();
+        let error = rig
+            .act(Action::Shape {
+                links: links.into(),
+                shape,
+            })
+            .unwrap_err();
         let names_a_link = names.iter().any(|name| error.contains(name));
         assert!(names_a_link && error.contains(want), "{want}: {error}");
     }
@@ -93,7 +101,10 @@ pub fn many_links_are_shaped_at_once() {
     for shape in [shape, CLEAN] {
         let start = Instant::now();
         let links = links.clone();
-        let proofs = rig.done(Action::Shape { links, shape });
+        let proofs = rig.done(Action::Shape {
+            links: links.into(),
+            shape,
+        });
         assert_eq!(proofs.len(), 20);
         println!("  20 links: {} ({:?})", proofs[7].observed, start.elapsed());
     }
@@ -104,15 +115,22 @@ pub fn a_shaped_link_can_be_blocked() {
     let (_fleet, mut rig) = network.world(None);
     let links = vec![link(1, 2)];
     let delay = Nanos::millis(30);
-    rig.done(Action::Block { links: links.clone() });
+    rig.done(Action::Block {
+        links: links.clone().into(),
+    });
     let proofs = rig.done(Action::Shape {
-        links: links.clone(),
+        links: links.clone().into(),
         shape: TrafficShape { delay, ..CLEAN },
     });
     assert!(proofs[0].observed.starts_with("probe dropped by n2"), "{proofs:?}");
-    let proofs = rig.done(Action::Unblock { links: links.clone() });
+    let proofs = rig.done(Action::Unblock {
+        links: links.clone().into(),
+    });
     let time = proofs[0].observed.strip_prefix("probe arrived after ");
     let millis = time.and_then(|time| time.split_once("ms")?.0.parse::<f64>().ok());
     assert!(millis.is_some_and(|millis| millis >= 30.0), "{proofs:?}");
-    rig.done(Action::Shape { links, shape: CLEAN });
+    rig.done(Action::Shape {
+        links: links.into(),
+        shape: CLEAN,
+    });
 }

@@ -124,6 +124,7 @@ impl TestHost {
     pub fn settings(&self, user: &str) -> Ssh {
         let path = |name| self.path(name).display().to_string();
         Ssh {
+            reset_command: None,
             remote_dir: None,
             hosts: vec![self.target(user)],
             identity: Some(path("key")),
