@@ -19,7 +19,7 @@ mod columns;
 mod junit;
 pub mod matrix;
 mod page;
-mod static_page;
+mod page_head;
 pub mod study;
 mod table;
 mod terminal;

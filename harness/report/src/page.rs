@@ -19,10 +19,7 @@ use crate::columns::CompressedTables;
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::{Detail, Timeline};
 use crate::{Run, verdict_text};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use sha2::{Digest, Sha256};
 use splitbrain_core::event::TargetMatch;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Severity, Validity};
@@ -151,30 +148,14 @@ fn verdict_page(run: &Run) -> String {
     page.into_string()
 }
 
-fn source(text: &str) -> String {
-    format!("'sha256-{}'", STANDARD.encode(Sha256::digest(text.as_bytes())))
-}
-
 fn head(run: &Run) -> Markup {
-    let policy = format!(
-        "default-src 'none'; style-src {}; script-src {}; img-src data:; base-uri 'none'; form-action 'none'",
-        source(&STYLE),
-        source(SCRIPT)
+    let validity = worst_validity(run.verdicts);
+    let (symbol, name) = (
+        verdict_text::validity_symbol(validity),
+        verdict_text::validity_name(validity),
     );
-    html! {
-        head {
-            meta charset="utf-8";
-            meta http-equiv="Content-Security-Policy" content=(policy);
-            meta name="viewport" content="width=device-width, initial-scale=1";
-            meta name="color-scheme" content="light dark";
-            meta name="referrer" content="no-referrer";
-            @let validity = worst_validity(run.verdicts);
-            title { (verdict_text::validity_symbol(validity)) " " (verdict_text::validity_name(validity)) ": "
-                (truncate_text(run.title, 200)) " – splitbrain" }
-            link rel="icon" href="data:,";
-            style { (PreEscaped(STYLE.as_str())) }
-        }
-    }
+    let title = format!("{symbol} {name}: {}", truncate_text(run.title, 200));
+    crate::page_head::head(&title, &STYLE, Some(SCRIPT))
 }
 
 fn verdict(run: &Run, timeline: &Timeline) -> Markup {

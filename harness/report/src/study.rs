@@ -1,5 +1,5 @@
 //! Creates the tables and HTML pages of studies. A study compares the results of several experiments.
-use crate::static_page::head;
+use crate::page_head::head;
 use crate::text::{format_count, show_hidden_chars};
 use crate::verdict_text::validity_name;
 use maud::{DOCTYPE, Markup, html};
@@ -191,6 +191,7 @@ fn table(rows: &[Vec<String>], link: impl Fn(usize) -> Option<String>) -> Markup
 }
 
 fn page(title: &str, content: Markup) -> String {
-    let page = html! { (DOCTYPE) html lang="en" { (head(title, STYLE)) body { main { h1 { (title) } (content) } } } };
+    let head = head(title, STYLE, None);
+    let page = html! { (DOCTYPE) html lang="en" { (head) body { main { h1 { (title) } (content) } } } };
     page.into_string()
 }

@@ -4,7 +4,7 @@
 //! The page is one file without a script. The content security policy allows only the page's own style sheet. All
 //! text from the runs is escaped. Links can lead only to files in the folder of the matrix, see [`link`].
 use super::{Cell, CellResult, Matrix, Row, rows};
-use crate::static_page::head;
+use crate::page_head::head;
 use crate::text::{format_count, show_hidden_chars, truncate_text};
 use maud::{DOCTYPE, Markup, html};
 use splitbrain_core::Validity;
@@ -22,7 +22,7 @@ pub fn html(matrix: &Matrix) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
-            (head(&title, STYLE))
+            (head(&title, STYLE, None))
             body {
                 header.top { (summary(matrix, worst)) }
                 main {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::page_head::hash_source;
 use crate::synthetic::{self, REPLAY, Synthetic};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{Body, Nanos, Process};
@@ -72,8 +73,8 @@ fn policy_allows_only_the_pages_own_style_and_script() {
     let policy = format!(
         "content=\"default-src 'none'; style-src {}; script-src {}; img-src data:; base-uri 'none'; \
          form-action 'none'\"",
-        source(&between("<style>", "</style>")),
-        source(&between("<script>", "</script>"))
+        hash_source(&between("<style>", "</style>")),
+        hash_source(&between("<script>", "</script>"))
     );
     check(&page, &[&policy]);
     for forbidden in [

@@ -1,0 +1,32 @@
+//! Head of all HTML pages, with the content security policy.
+use crate::text::show_hidden_chars;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use maud::{Markup, PreEscaped, html};
+use sha2::{Digest, Sha256};
+
+/// Creates the head of a page. Its content security policy allows only `style` and `script`.
+pub(crate) fn head(title: &str, style: &str, script: Option<&str>) -> Markup {
+    let scripts = script.map_or(String::new(), |script| format!(" script-src {};", hash_source(script)));
+    let policy = format!(
+        "default-src 'none'; style-src {};{scripts} img-src data:; base-uri 'none'; form-action 'none'",
+        hash_source(style)
+    );
+    html! {
+        head {
+            meta charset="utf-8";
+            meta http-equiv="Content-Security-Policy" content=(policy);
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            meta name="color-scheme" content="light dark";
+            meta name="referrer" content="no-referrer";
+            title { (show_hidden_chars(title)) " – splitbrain" }
+            link rel="icon" href="data:,";
+            style { (PreEscaped(style)) }
+        }
+    }
+}
+
+/// Returns the expression that allows a script or style sheet with this text in a content security policy.
+pub(crate) fn hash_source(text: &str) -> String {
+    format!("'sha256-{}'", STANDARD.encode(Sha256::digest(text.as_bytes())))
+}
