@@ -72,7 +72,7 @@ impl Stonith {
         }
     }
 
-    /// Returns the longest time for which a leader received no writes.
+    /// Returns the longest time for which a leader waited for its release.
     fn longest_wait(&self, state: &State) -> Nanos {
         let waits = state.beliefs.reigns().iter().enumerate().map(|(index, reign)| {
             let end = self.releases.get(&index).copied();

@@ -65,7 +65,8 @@ pub fn complexity_table(all: &[MessageSeries], sizes: &[u32]) -> Vec<Vec<String>
     rows
 }
 
-/// Creates the page of the study `complexity`. `summary` states whether the counts match the closed forms.
+/// Creates the page of the study `complexity`. `sizes` must be sorted and not empty. `summary` states whether the
+/// counts match the closed forms.
 pub fn complexity_page(all: &[MessageSeries], sizes: &[u32], summary: &str) -> String {
     let most = all
         .iter()
@@ -75,8 +76,8 @@ pub fn complexity_page(all: &[MessageSeries], sizes: &[u32], summary: &str) -> S
     let content = html! {
         p.sentence { (summary) }
         p.quiet {
-            "Each plot shows messages over members, on the same logarithmic axes. The line is the closed form. "
-            "Dots are counts in the simulator, and rings are counts of real processes."
+            "Each plot shows the messages for each cluster size, on logarithmic axes. The line is the closed form. "
+            "Dots are measured in the simulator. Open circles are measured with real processes."
         }
         div.plots { @for series in all { (plot(series, sizes, most.log10().ceil() as u32)) } }
         (table(&complexity_table(all, sizes), |_| None))

@@ -69,7 +69,7 @@ pub struct Context {
 }
 
 impl Context {
-    /// Creates the context of the node `spec`. Panics if the node is not one of its own peers.
+    /// Creates the context of the node `spec`. Panics if `spec.peers` does not contain `spec.name`.
     pub fn new(spec: &NodeSpec, mut rng: Rng) -> Context {
         let mut names: Vec<Name> = spec.peers.keys().copied().collect();
         names.sort_by_key(Name::numeric_key);
@@ -99,7 +99,7 @@ impl Context {
 
     /// Returns the id of the node `name`, or `None` if it is not a peer.
     pub fn id_of(&self, name: Name) -> Option<NodeId> {
-        // This shortcut for members saves a fifth of the time of a large simulation.
+        // The number of a member is its id. A search would be slow in a large simulation.
         if self.names.get(name.number().wrapping_sub(1)) == Some(&name) {
             return Some(name.number());
         }
@@ -107,7 +107,7 @@ impl Context {
         index.ok().map(|index| index + 1)
     }
 
-    /// Returns the name of the node `id`.
+    /// Returns the name of the node `id`. Panics if the id is unknown.
     pub fn name_of(&self, id: NodeId) -> Name {
         self.names[id - 1]
     }
@@ -207,7 +207,7 @@ impl Timers {
     /// Parses the options `heartbeat` and `election-timeout`.
     ///
     /// # Errors
-    /// Returns an error if a duration is invalid, or the timeout is shorter than three heartbeats.
+    /// Returns an error if a duration is not between 10 ms and 10 s, or the timeout is shorter than three heartbeats.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Timers, String> {
         let heartbeat = options::parse_duration(options, Timers::HEARTBEAT_OPTION.0, Timers::default().heartbeat)?;
         let timeout = options::parse_duration(options, Timers::TIMEOUT_OPTION.0, Timers::default().timeout)?;

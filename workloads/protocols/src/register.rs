@@ -24,7 +24,7 @@ pub enum Command {
 /// A log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Term of the leader that created the entry.
+    /// Term of the leader that created the entry. Multi-Paxos always uses 0.
     pub term: u64,
     /// Operation of the entry.
     pub command: Command,

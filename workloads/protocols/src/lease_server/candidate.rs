@@ -1,7 +1,7 @@
 //! A candidate that acquires and renews the lease.
 //!
-//! After its time has run out, a candidate steps down but continues to send `Renew`. If the lease still exists on the
-//! server, the candidate leads again with the same token.
+//! If no renewal arrives in time, a candidate steps down but continues to send `Renew`. If the lease still exists on
+//! the server, the candidate leads again with the same token.
 use super::{Message, Mutant, Settings};
 use crate::election::{Algorithm, Context, NodeId};
 use rand::RngExt;
