@@ -89,3 +89,29 @@ fn election_without_the_own_key_is_a_hazard() {
     let delete_all = r#"curl -s $v3/kv/deleterange -d '{"key":"AA==","range_end":"AA=="}'"#;
     assert_eq!(sabotaged(delete_all, "election-key"), "valid with hazards");
 }
+
+/// After the first kill, c2 leads and c1 waits. The lease of c1 expires during the partition. After the second kill,
+/// c1 learns that no older key exists.
+#[test]
+fn only_a_detached_campaign_succeeds_after_its_session() {
+    let plan = r#"
+        system = "etcd-election"
+        environment = "local"
+        nodes = 1
+        candidates = 2
+        time-limit = "22s"
+        script = [
+            { at = "1s", lasting = "1s", fault = "kill", target = "host:c1" },
+            { at = "6s", lasting = "7s", fault = "partition", shape = "isolate-one", target = "host:c1" },
+            { at = "14s", lasting = "1s", fault = "kill", target = "host:c2" },
+        ]"#;
+    for (campaign, expected) in [("session", "valid"), ("detached", "valid with hazards")] {
+        let bench = Bench::new();
+        std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+        bench.run(&format!("run plan.toml -o campaign={campaign}")).exits(0);
+        assert_eq!(
+            verdict(&bench.verdicts("etcd-election"), "election-key")["validity"],
+            expected
+        );
+    }
+}

@@ -9,6 +9,9 @@
 //! same create revision, because each campaign creates a new key. If a resigning leader cannot delete its key, it
 //! revokes its lease, so that etcd deletes the key.
 //!
+//! **Detached campaigns.** In Go, `Campaign` continues after the end of its session, and can succeed without a key. The
+//! option `campaign=detached` has the same effect. The candidate then steps down directly after its election.
+//!
 //! **Timers.** If a timer expires during a pause of the process, it fires immediately after the pause, as in Go.
 use super::calls::{self, Held};
 use super::guarded::{Guarded, Keys};
@@ -63,6 +66,7 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
         recipe: settings.recipe,
         ttl: settings.ttl,
         lost_call: settings.lost_call,
+        is_detached: settings.is_detached,
         keys,
     };
     candidate.runtime.serve(requests, candidate.run()).await
@@ -75,6 +79,7 @@ struct Candidate {
     /// Time to live of a lease in seconds.
     ttl: u64,
     lost_call: LostCall,
+    is_detached: bool,
     keys: Keys,
     writer: ProtocolWriter,
     /// Last lease that the candidate has tried to revoke.
@@ -97,17 +102,27 @@ impl Candidate {
             self.runtime.connected();
             let reporter = LeaseReporter::new(self.writer.clone());
             reporter.report_renewal(sent, Duration::from_secs(self.ttl));
+            let has_ended = Cell::new(false);
+            let session = async {
+                let reason = keep_alive(self, lease, &reporter).await;
+                if self.is_detached && !self.runtime.is_leader() {
+                    has_ended.set(true);
+                    std::future::pending::<()>().await;
+                }
+                reason
+            };
             let reason = tokio::select! {
                 biased;
-                reason = keep_alive(self, lease, &reporter) => reason,
-                reason = self.campaign_and_lead(lease) => reason,
+                reason = session => reason,
+                reason = self.campaign_and_lead(lease, &has_ended) => reason,
             };
             self.runtime.disconnected(&reason);
         }
     }
 
     /// Campaigns and leads repeatedly until the session must end. Returns the reason for the end of the session.
-    async fn campaign_and_lead(&self, lease: u64) -> String {
+    /// `has_ended` becomes true if the session ends during a detached campaign.
+    async fn campaign_and_lead(&self, lease: u64, has_ended: &Cell<bool>) -> String {
         loop {
             self.runtime.wait_to_campaign().await;
             let held = match self.campaign(lease).await {
@@ -131,6 +146,9 @@ impl Candidate {
             let token = Token(held.revision);
             self.keys.borrow_mut().insert(token, held.key.clone());
             self.runtime.lead(Epoch(held.revision), token);
+            if has_ended.get() {
+                return "the session had ended before the election".to_string();
+            }
             let resignation = self.runtime.wait_for_resignation().await;
             let deleted = self.release(&held).await;
             resignation.complete(match &deleted {

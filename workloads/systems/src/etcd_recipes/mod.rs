@@ -57,6 +57,12 @@ const LOST_CALL_OPTION: (&str, &str) = (
      new session with a new lease (default: again)",
 );
 
+const CAMPAIGN_OPTION: (&str, &str) = (
+    "campaign",
+    "'session' cancels a campaign when its session ends; with 'detached', the campaign continues, as in etcd's Go \
+     client (default: session)",
+);
+
 /// A recipe for leader election. Each recipe is available as a separate system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -102,6 +108,9 @@ struct Settings {
     ttl: u64,
     /// Only [`Recipe::Lock`] uses this field.
     lost_call: LostCall,
+    /// Whether a campaign continues after the end of its session.
+    #[serde(default)]
+    is_detached: bool,
 }
 
 impl System for Recipe {
@@ -121,6 +130,7 @@ impl System for Recipe {
             Recipe::Election => Manifest {
                 name: "etcd-election",
                 description: "clients of an etcd cluster elect a leader with the algorithm of the official Go client",
+                options: &[TTL_OPTION, CAMPAIGN_OPTION, WORK_OPTION, server::BINARY_OPTION],
                 ..common
             },
             Recipe::Lock => Manifest {
@@ -149,6 +159,7 @@ impl System for Recipe {
         options::check_installed(plan, &self.manifest())?;
         ttl(plan)?;
         lost_call(plan)?;
+        is_detached(plan)?;
         client_system::work(plan)?;
         server::check(plan)
     }
@@ -179,6 +190,7 @@ impl System for Recipe {
                 storage: (!guarded).then(|| storage_address(site)),
                 ttl: ttl.0 / Nanos::secs(1).0,
                 lost_call,
+                is_detached: is_detached(plan).expect(CHECKED),
             }
         }));
         processes
@@ -198,6 +210,10 @@ fn ttl(plan: &Plan) -> Result<Nanos, String> {
 fn lost_call(plan: &Plan) -> Result<LostCall, String> {
     let values = [("again", LostCall::RetrySameLease), ("new-lease", LostCall::NewLease)];
     options::choice(plan, LOST_CALL_OPTION.0, &values)
+}
+
+fn is_detached(plan: &Plan) -> Result<bool, String> {
+    options::choice(plan, CAMPAIGN_OPTION.0, &[("session", false), ("detached", true)])
 }
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ fn a_candidate_gets_its_settings() {
             "storage": "10.0.0.5:7100",
             "ttl": 4,
             "lost_call": "again",
+            "is_detached": false,
         })
     );
 }
