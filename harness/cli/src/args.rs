@@ -212,6 +212,10 @@ pub struct MatrixArgs {
     /// repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
     pub options: Vec<String>,
+    /// Repeat each run with these values of one option, and with the same seed; `*` in a path selects all matching
+    /// files; example: 'etcd-bin=versions/*/etcd'
+    #[arg(long, value_name = "KEY=VALUE,...")]
+    pub vary: Option<String>,
     /// Maximum number of runs that execute at the same time [default: depends on the number of processors; always 1
     /// for ssh and vagrant]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
@@ -233,7 +237,7 @@ pub struct MatrixArgs {
     #[arg(long = "continue", id = "resume", value_name = "DIR", conflicts_with_all = [
         "fail_on",
         "systems", "faults", "workloads", "seeds", "seed", "env", "time_limit", "options", "skip_missing", "store",
-        "rest",
+        "rest", "vary",
     ])]
     pub resume: Option<PathBuf>,
     /// Print the result as one JSON object

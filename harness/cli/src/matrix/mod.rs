@@ -14,6 +14,7 @@
 //! ```
 //!
 //! - [`plan`] creates the list of runs, and checks all runs before the first run starts.
+//! - [`variants`] lists the values of an option that differs between the runs.
 //! - [`pool`] executes several runs at the same time.
 //! - [`record`] converts the output of each run to a line of `cells.jsonl`.
 //!
@@ -25,6 +26,7 @@ mod plan;
 mod pool;
 mod progress;
 mod record;
+mod variants;
 
 use crate::args::MatrixArgs;
 use crate::exit::{self, Failure};

@@ -1,6 +1,7 @@
 //! Plan of a matrix. The plan lists the runs of the matrix with their complete command lines.
 //!
 //! Before the first run starts, this module checks all command lines with the code of `splitbrain run`.
+use super::variants::{self, Variant};
 use crate::args::{Args, Command, MatrixArgs, RunArgs};
 use crate::backends::backend;
 use crate::exit::{FailOn, Failure};
@@ -51,7 +52,7 @@ pub struct MatrixPlan {
 pub struct PlannedCell {
     /// Unique name of the run and of its folder.
     pub id: String,
-    /// Name of the system.
+    /// Name of the system, followed by the label of the varied option.
     pub system: String,
     /// Kinds of faults, separated by commas.
     pub faults: String,
@@ -143,13 +144,28 @@ pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> 
         true => vec![Workload::default()],
         false => args.workloads.clone(),
     };
+    let variants = args
+        .vary
+        .as_deref()
+        .map(variants::parse)
+        .transpose()?
+        .unwrap_or_default();
     let (mut cells, mut problems) = (Vec::new(), Vec::new());
     for system in &systems {
         for faults in &faults {
             for workload in &workloads {
-                match template(args, system.as_ref(), faults, *workload, seed) {
-                    Ok(template) => cells.extend((seed..=last).map(|seed| template.with_seed(seed))),
-                    Err(failure) => problems.push(failure.message().to_string()),
+                let mut own = Vec::from_iter(
+                    variants
+                        .iter()
+                        .filter(|v| has_option(system.as_ref(), &v.option))
+                        .map(Some),
+                );
+                own.extend(own.is_empty().then_some(None));
+                for variant in own {
+                    match template(args, system.as_ref(), faults, *workload, variant, seed) {
+                        Ok(template) => cells.extend((seed..=last).map(|seed| template.with_seed(seed))),
+                        Err(failure) => problems.push(failure.message().to_string()),
+                    }
                 }
             }
         }
@@ -190,7 +206,7 @@ fn systems(args: &MatrixArgs) -> Result<Vec<Box<dyn System>>, Failure> {
 /// Returns an error if the command line contains an option that no system supports.
 fn check_options(args: &MatrixArgs, systems: &[Box<dyn System>]) -> Result<(), Failure> {
     let unknown = |option: &&String| !systems.iter().any(|system| has_option(system.as_ref(), option));
-    match args.options.iter().find(unknown) {
+    match args.options.iter().chain(&args.vary).find(unknown) {
         Some(option) => Err(Failure::usage_error(format!(
             "unknown option '-o {option}': no system of the matrix supports this option"
         ))),
@@ -212,7 +228,8 @@ struct Template {
 impl Template {
     fn with_seed(&self, seed: u64) -> PlannedCell {
         let mut cell = self.cell.clone();
-        // Each cell has its own seed, so that the cells have different fault schedules.
+        // Each cell has its own seed, so that the cells have different fault schedules. The id does not contain the
+        // varied option, so all its values get the same schedule.
         cell.seed = splitbrain_core::seed::derive_seed(seed, &cell.id);
         cell.args[self.seed_at] = cell.seed.to_string();
         cell.id = format!("{}-s{seed}", cell.id);
@@ -225,6 +242,7 @@ fn template(
     system: &dyn System,
     faults: &str,
     workload: Workload,
+    variant: Option<&Variant>,
     seed: u64,
 ) -> Result<Template, Failure> {
     let mut words: Vec<String> = ["run", "--seed", &seed.to_string(), "--system", system.manifest().name]
@@ -242,7 +260,12 @@ fn template(
     if let Some(limit) = &args.time_limit {
         add("--time-limit", limit);
     }
-    for option in args.options.iter().filter(|option| has_option(system, option)) {
+    for option in args
+        .options
+        .iter()
+        .filter(|option| has_option(system, option))
+        .chain(variant.map(|v| &v.option))
+    {
         add("-o", option);
     }
     words.extend(args.rest.iter().cloned());
@@ -258,7 +281,8 @@ fn template(
         Err(failure) => return Err(failure),
         Ok(()) => None,
     };
-    let mut id = format!("{}-{}", system.manifest().name, faults.replace(',', "."));
+    let name = system.manifest().name;
+    let mut id = format!("{name}-{}", faults.replace(',', "."));
     if workload != Workload::default() {
         id += &format!("-{}", workload.name());
     }
@@ -267,7 +291,7 @@ fn template(
         .map_or_else(|| Nanos::secs(OVERHEAD_SECS).0 + 2 * plan.time_limit.0, |limit| limit.0);
     let cell = PlannedCell {
         id,
-        system: system.manifest().name.to_string(),
+        system: variant.map_or(name.to_string(), |variant| format!("{name} {}", variant.label)),
         faults: faults.to_string(),
         workload: workload.name().to_string(),
         seed,
@@ -310,10 +334,10 @@ fn weight(plan: &Plan, system: &dyn System) -> CpuDemand {
         Platform::Machine => CpuDemand::AllProcessors,
         Platform::Sandbox | Platform::Container
             if system
-                .manifest()
-                .required_programs
+                .requirements(plan)
+                .programs
                 .iter()
-                .any(|need| need.program_or_file == "java") =>
+                .any(|(_, program)| program.name == "java") =>
         {
             CpuDemand::Java
         }
