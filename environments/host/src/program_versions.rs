@@ -1,13 +1,14 @@
-//! Finds the installed version of a program or a file on this machine.
+//! Finds the installed version of a program on this machine.
 //!
 //! Programs print their version in different formats (`etcd Version: 3.4.23`, `Redis server v=7.0.15 sha=...`,
 //! `nats-server: v2.9.10`). In the output of a program, the version is the first word that has two numbers with a dot
-//! between them. If a file is not a program, the version is read from the file name, for example `zookeeper-3.8.0.jar`.
+//! between them.
 //!
 //! Caveat: the program runs with the rights of the calling process. If the program prints nothing within
 //! [`VERSION_TIMEOUT`], the program is killed, and the version is unknown.
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use std::ffi::OsStr;
 use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -24,48 +25,28 @@ const ENOUGH: u64 = 16 << 10;
 /// An installed program or file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InstalledProgram {
-    /// Absolute path of the file, without symbolic links.
+    /// Path of the file.
     pub path: PathBuf,
-    /// Version, if it could be determined.
+    /// Version, if the program has printed one.
     pub version: Option<String>,
+    /// First line of the program's output. `None` for a file, and after a timeout.
+    pub first_line: Option<String>,
 }
 
-/// Searches for a program or file. `what` is the path of the file, or the name of a program on the PATH. The arguments
-/// `ask` make the program print its version. If `ask` is empty, the version is taken from the file name. Returns `None`
-/// if `what` does not exist.
-pub fn find_installed(what: &str, ask: &[&str]) -> Option<InstalledProgram> {
-    if ask.is_empty() {
-        let path = if what.contains('/') {
-            PathBuf::from(what)
-        } else {
-            find_program(what)?
-        };
-        let path = path.canonicalize().ok()?;
-        let version = names(&path).iter().find_map(|name| version_in(name));
-        return Some(InstalledProgram { path, version });
-    }
-    let path = find_program(what)?;
-    let version = version_in(&said(&path, ask, VERSION_TIMEOUT).unwrap_or_default());
-    Some(InstalledProgram { path, version })
-}
-
-/// Returns the name of `file` and the names of all links to `file` in the same folder, for example `zookeeper` and
-/// `zookeeper-3.8.0`.
-fn names(file: &Path) -> Vec<String> {
-    let stem = |path: &Path| path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-    let Some(own) = stem(file) else { return Vec::new() };
-    let beside = file.parent().and_then(|dir| dir.read_dir().ok());
-    let links = beside.into_iter().flatten().flatten().map(|entry| entry.path());
-    let alike = |path: &PathBuf| stem(path).is_some_and(|name| name.starts_with(&format!("{own}-")));
-    let same = |path: &PathBuf| path.canonicalize().is_ok_and(|target| target == file);
-    let mut names: Vec<String> = links
-        .filter(alike)
-        .filter(same)
-        .filter_map(|path| stem(&path))
-        .collect();
-    names.sort();
-    names.insert(0, own);
-    names
+/// Searches for a program or file. `what` is the path of the file, or the name of a program on the PATH. The
+/// `arguments` make the program print its version. Without arguments, the program is not started. Returns `None` if
+/// `what` does not exist.
+pub fn find_installed(what: &str, arguments: &[impl AsRef<OsStr>]) -> Option<InstalledProgram> {
+    let file = Some(PathBuf::from(what)).filter(|path| arguments.is_empty() && what.contains('/') && path.exists());
+    let path = file.or_else(|| find_program(what))?;
+    let output = (!arguments.is_empty())
+        .then(|| output_of(&path, arguments, VERSION_TIMEOUT))
+        .flatten();
+    Some(InstalledProgram {
+        path,
+        version: output.as_deref().and_then(version_in),
+        first_line: output.map(|text| text.lines().next().unwrap_or_default().to_string()),
+    })
 }
 
 /// Returns the path of a program. The search includes the sbin folders, which are often only on root's PATH.
@@ -86,10 +67,10 @@ fn is_executable(file: &Path) -> bool {
 
 /// Returns the first bytes that `program` prints to standard output and standard error. Returns `None` if the program
 /// prints nothing before the timeout.
-fn said(program: &Path, ask: &[&str], patience: Duration) -> Option<String> {
+fn output_of(program: &Path, arguments: &[impl AsRef<OsStr>], timeout: Duration) -> Option<String> {
     let (mut ours, theirs) = std::io::pipe().ok()?;
     let mut command = Command::new(program);
-    command.args(ask).current_dir("/").stdin(Stdio::null());
+    command.args(arguments).current_dir("/").stdin(Stdio::null());
     // The child gets its own process group, so that all processes of this group can be killed together.
     command.stdout(theirs.try_clone().ok()?).stderr(theirs).process_group(0);
     let child = command.spawn().ok()?;
@@ -102,7 +83,7 @@ fn said(program: &Path, ask: &[&str], patience: Duration) -> Option<String> {
         let _ = (&mut ours).take(ENOUGH).read_to_end(&mut bytes);
         let _ = send.send(bytes);
     });
-    let bytes = heard.recv_timeout(patience);
+    let bytes = heard.recv_timeout(timeout);
     end(child);
     Some(String::from_utf8_lossy(&bytes.ok()?).into_owned())
 }
@@ -165,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_is_asked_on_both_outputs_and_a_file_tells_by_its_name() {
+    fn the_version_is_read_from_both_outputs() {
         let dir = tempfile::tempdir().unwrap();
         let err = script(dir.path(), "tool", "echo \"tool v1.2.3 $1\" >&2; exit 1");
         assert_eq!(find_installed(&err, &["-v"]).unwrap().version.as_deref(), Some("1.2.3"));
@@ -176,23 +157,11 @@ mod tests {
             find_installed(&flood, &["-v"]).unwrap().version.as_deref(),
             Some("4.5.6")
         );
-        let (jar, link) = (dir.path().join("lib-3.8.0.jar"), dir.path().join("lib.jar"));
+        let jar = dir.path().join("lib-3.8.0.jar");
+        let find_jar = || find_installed(jar.to_str().unwrap(), &[""; 0]);
+        assert_eq!(find_jar(), None);
         std::fs::write(&jar, "").unwrap();
-        std::os::unix::fs::symlink(&jar, &link).unwrap();
-        let found = find_installed(link.to_str().unwrap(), &[]).unwrap();
-        assert_eq!(
-            (found.path, found.version.as_deref()),
-            (jar.canonicalize().unwrap(), Some("3.8.0"))
-        );
-        let (jar, link) = (dir.path().join("other.jar"), dir.path().join("other-1.7.32.jar"));
-        std::fs::write(&jar, "").unwrap();
-        std::fs::write(dir.path().join("other-recipes-9.9.9.jar"), "").unwrap();
-        std::os::unix::fs::symlink(&jar, &link).unwrap();
-        assert_eq!(
-            find_installed(jar.to_str().unwrap(), &[]).unwrap().version.as_deref(),
-            Some("1.7.32")
-        );
-        assert_eq!(find_installed("/no/such/file.jar", &[]), None);
+        assert_eq!(find_jar().unwrap().version, None);
         assert_eq!(find_installed("no-such-program-anywhere", &["-v"]), None);
         assert!(find_installed("sh", &["-c", "echo 1.2"]).unwrap().path.is_absolute());
     }
@@ -209,7 +178,7 @@ mod tests {
         });
         let text = format!("exec 3>{}; sleep 600 & echo 7.8.9; wait", fifo.display());
         let hangs = script(dir.path(), "hangs", &text);
-        assert_eq!(said(Path::new(&hangs), &["-v"], Duration::from_millis(500)), None);
+        assert_eq!(output_of(Path::new(&hangs), &["-v"], Duration::from_millis(500)), None);
         assert_eq!(all_ended.join().unwrap(), b"");
     }
 }

@@ -8,8 +8,10 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use splitbrain_core::wire::MAX_LINE;
 use splitbrain_host::threads::spawn_named;
+use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread::sleep;
@@ -136,5 +138,54 @@ impl Drop for Candidate {
             let _ = self.child.wait();
             let _ = self.stderr_copied.recv_timeout(Duration::from_secs(1));
         }
+    }
+}
+
+/// A server for a conformance test. The server is killed when this value is dropped, or when the thread that started
+/// the server ends.
+#[derive(Debug)]
+pub struct Server {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Server {
+    /// Creates the folder `dir`, and starts `command` in it. The output of the server goes to a file in this folder.
+    ///
+    /// # Errors
+    /// Fails if the folder cannot be created, or if the program cannot be started.
+    pub fn start(command: &[String], dir: &Path) -> io::Result<Server> {
+        std::fs::create_dir(dir)?;
+        let log = dir.join("output.log");
+        let output = File::create(&log)?;
+        let mut process = Command::new(&command[0]);
+        process.args(&command[1..]).current_dir(dir);
+        process.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+        // SAFETY: the closure makes only one system call, which is safe after a fork.
+        unsafe { process.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };
+        Ok(Server {
+            child: process.spawn()?,
+            log,
+        })
+    }
+
+    /// Returns the last line of the server's output, or `None` while the server runs.
+    pub fn last_line_after_exit(&mut self) -> Option<String> {
+        self.child.try_wait().ok().flatten()?;
+        let output = std::fs::read(&self.log).unwrap_or_default();
+        Some(
+            String::from_utf8_lossy(&output)
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .to_string(),
+        )
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }

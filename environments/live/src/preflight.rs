@@ -6,7 +6,7 @@
 //! In the first step, this process finds the programs and listens on the ports of the system. In the second step, it
 //! connects to the other hosts. Requests and replies are JSON lines.
 //!
-//! Caveat: a program that does not print its version is accepted.
+//! Caveat: if a program prints nothing before the timeout, it is accepted without a version.
 use crate::Lines;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;
@@ -125,12 +125,17 @@ fn check_program(program: &ProgramRequirement, findings: &mut Findings) {
         min_version: (major, minor),
         ..
     } = program;
-    let args: Vec<&str> = program.version_args.iter().map(String::as_str).collect();
-    let Some(installed) = find_installed(path, &args) else {
+    let Some(installed) = find_installed(path, &program.version_args) else {
         return findings.problems.push(format!("has no {path}: {remedy}"));
     };
-    let Some(version) = installed.version.filter(|_| !name.is_empty()) else {
-        return;
+    let version = match (installed.version, installed.first_line) {
+        (Some(version), _) => version,
+        (None, Some(line)) => {
+            return findings.problems.push(format!(
+                "has no working {name}: {path} prints '{line:.200}' instead of a version: {remedy}"
+            ));
+        }
+        (None, None) => return,
     };
     let mut numbers = version.split('.').map_while(|number| number.parse().ok());
     if numbers

@@ -98,8 +98,9 @@ pub struct RunArgs {
     /// File to upload into the working directory of your program; the flag may be repeated
     #[arg(long = "file", value_name = "FILE", help_heading = "Your own program")]
     pub files: Vec<String>,
-    /// Servers that your program needs: etcd or zookeeper [default: none]
-    #[arg(long, value_name = "NAME", help_heading = "Your own program")]
+    /// Servers for your program or for a client library: etcd, zookeeper, redis, nats, consul, kubernetes or hazelcast;
+    /// `environments/versions/fetch` installs a version; example: etcd@3.6.16:5
+    #[arg(long, value_name = "NAME[@VERSION][:COUNT]", help_heading = "Your own program")]
     pub servers: Option<String>,
     /// Number of candidates, for systems whose candidates run on separate hosts [default: depends on the system]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
@@ -271,6 +272,9 @@ pub struct HealArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct ConformArgs {
+    /// Servers to start for the program, as in `run` [default: none]
+    #[arg(long, value_name = "NAME[@VERSION][:COUNT]")]
+    pub servers: Option<String>,
     /// Maximum time until the program must answer a request
     #[arg(long, value_name = "TIME", default_value = "2s")]
     pub patience: Nanos,

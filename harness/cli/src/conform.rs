@@ -1,9 +1,10 @@
 //! Implements `splitbrain conform`, which tests whether a program implements the candidate protocol.
 //!
-//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. If the
-//! program needs servers, the user starts these servers and sets their addresses in environment variables. The result
-//! is a table with one row per rule of the protocol.
+//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. With
+//! `--servers`, it also starts a built-in service. For other servers, the user sets `SPLITBRAIN_SERVERS`. The result is
+//! a table with one row per rule of the protocol.
 mod checks;
+mod servers;
 mod session;
 mod storage;
 
@@ -11,11 +12,14 @@ use crate::args::ConformArgs;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, table};
 use serde_json::json;
+use servers::Servers;
 use session::Session;
 use splitbrain_live::conformance::Candidate;
 use splitbrain_report::text::show_hidden_chars;
 use std::process::ExitCode;
 use storage::LoopbackStorage;
+
+const NO_SERVERS: &str = "the test has no servers: if the program needs servers, add --servers NAME";
 
 /// Result of one check, with a description of the observed behaviour.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +53,12 @@ impl Outcome {
 pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     let storage =
         LoopbackStorage::start().map_err(|e| Failure::harness_error(format!("failed to start the storage: {e}")))?;
-    let candidate = Candidate::start(&args.command, &environment(&storage))
+    let servers = args.servers.as_deref().map(Servers::start).transpose()?;
+    let lacks_servers = servers.is_none() && std::env::var_os("SPLITBRAIN_SERVERS").is_none_or(|list| list.is_empty());
+    if lacks_servers {
+        splitbrain_host::stderr_note!("{NO_SERVERS}");
+    }
+    let candidate = Candidate::start(&args.command, &environment(&storage, servers.as_ref()))
         .map_err(|e| Failure::usage_error(format!("failed to start {program}: {e}", program = args.command[0])))?;
     let session = Session::new(candidate, args.patience.into(), args.election.into());
     let rows = checks::run_all(session, storage);
@@ -71,13 +80,16 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
             false => "the program does not conform to the candidate protocol, see workloads/examples/PROTOCOL.md",
         };
         print(&format!("{table}{sentence}\n"))?;
+        if lacks_servers && !conforms {
+            print(&format!("{NO_SERVERS}\n"))?;
+        }
     }
     Ok(ExitCode::from(if conforms { 0 } else { exit::PROMISE_VIOLATED }))
 }
 
-/// Returns the environment variables of a candidate. The user can override all variables except the address of the
-/// storage.
-fn environment(storage: &LoopbackStorage) -> Vec<(String, String)> {
+/// Returns the environment variables of a candidate. The user can override all variables except the addresses of the
+/// storage and of `servers`.
+fn environment(storage: &LoopbackStorage, servers: Option<&Servers>) -> Vec<(String, String)> {
     let here = std::env::current_dir().map_or_else(|_| ".".to_string(), |dir| dir.display().to_string());
     let defaults = [
         ("SPLITBRAIN_HOST", checks::HOST.to_string()),
@@ -91,6 +103,7 @@ fn environment(storage: &LoopbackStorage) -> Vec<(String, String)> {
     let fixed = [("SPLITBRAIN_STORAGE", storage.addr.to_string())];
     unset
         .chain(fixed)
+        .chain(servers.map(|servers| ("SPLITBRAIN_SERVERS", servers.list.clone())))
         .map(|(key, value)| (key.to_string(), value))
         .collect()
 }

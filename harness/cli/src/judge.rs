@@ -8,6 +8,7 @@ use serde::Serialize;
 use splitbrain_core::history::History;
 use splitbrain_core::{Validity, Verdict, verdict};
 use splitbrain_runner::run_store;
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -25,6 +26,9 @@ pub struct Outcome<'a> {
     /// Command that repeats the run.
     #[serde(rename = "replay")]
     pub replay_command: String,
+    /// Versions that the programs on the hosts have reported, by program name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub versions: BTreeMap<String, String>,
     /// Number of events in the history.
     pub events: usize,
     /// Number of bytes in an incomplete last line of the history.
@@ -53,6 +57,7 @@ impl<'a> Outcome<'a> {
             summary: splitbrain_report::run_summary(&history.header, verdicts),
             seed: history.header.seed,
             replay_command: replay(history, run),
+            versions: history.header.versions.clone(),
             events: history.events.len(),
             partial_line_bytes: history.partial_line_bytes,
             complete: history.is_complete(),

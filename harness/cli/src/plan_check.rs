@@ -59,6 +59,11 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
             "{name} has no separate candidates: remove --candidates and use --nodes"
         ));
     }
+    if plan.deploy.server_system.is_some() && !system.manifest().has_selectable_servers {
+        return Err(format!(
+            "{name} does not support --servers: use --nodes, and the options in `splitbrain list system {name}`"
+        ));
+    }
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)

@@ -53,6 +53,7 @@ pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
     };
     apply(&mut plan, args)?;
     args.hosts.apply_to_plan(&mut plan).map_err(Failure::usage_error)?;
+    resolve_program_paths(&mut plan, Path::new("."));
     if plan.name.is_empty() {
         plan.name.clone_from(&plan.system);
     }
@@ -151,8 +152,27 @@ fn read(path: &Path) -> Result<Plan, Failure> {
         parse(&text).map_err(|e| Failure::usage_error(format!("invalid plan {file}:\n{e}", file = path.display())))?;
     if let Some(folder) = path.parent() {
         uploads::resolve_paths(&mut plan.deploy, folder);
+        resolve_program_paths(&mut plan, folder);
     }
     Ok(plan)
+}
+
+/// Makes the paths in the options `*-bin` and `*-classpath` absolute, because each process starts in its own folder.
+/// Relative paths start in `folder`. If a name without a slash is not in `folder`, the hosts search their PATH.
+fn resolve_program_paths(plan: &mut Plan, folder: &Path) {
+    // Older plans use this name.
+    if let Some(path) = plan.options.remove("nats-server-bin") {
+        plan.options.insert("nats-bin".to_string(), path);
+    }
+    let resolve = |path: &str| match std::path::absolute(folder.join(path)) {
+        Ok(absolute) if path.contains('/') || absolute.is_file() => absolute.display().to_string(),
+        _ => path.to_string(),
+    };
+    for (key, value) in &mut plan.options {
+        if key.ends_with("-bin") || key.ends_with("-classpath") {
+            *value = value.split(':').map(resolve).collect::<Vec<_>>().join(":");
+        }
+    }
 }
 
 fn apply(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
@@ -225,9 +245,13 @@ fn apply_options(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
 
 /// Checks the parts of the plan that do not depend on the system.
 fn check(plan: &Plan) -> Result<(), String> {
-    if plan.system != CUSTOM && plan.deploy != Deploy::default() {
+    let only_servers = Deploy {
+        server_system: plan.deploy.server_system.clone(),
+        ..Deploy::default()
+    };
+    if plan.system != CUSTOM && plan.deploy != only_servers {
         return Err(format!(
-            "--candidate, --file, --servers and [deploy] need the system {CUSTOM}, but the system is {system}: remove \
+            "--candidate, --file and [deploy] need the system {CUSTOM}, but the system is {system}: remove \
              --system",
             system = plan.system
         ));

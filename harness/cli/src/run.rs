@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Errors of a tested program that the isolation can cause.
-const ACCESS_ERRORS: [&str; 7] = [
+const ACCESS_ERRORS: [&str; 8] = [
+    "ClassNotFound",
     "No such file",
     "not found",
     "No module",
@@ -82,21 +83,30 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
 /// Stores the plan, starts the hosts and creates the history. After an error, no event was recorded.
 fn start(launch: &RunStartInput) -> Result<(Box<dyn World>, Recorder), String> {
     let RunStartInput { header, dir, .. } = *launch;
-    let replay = plan_file::replay_command(&header.plan, header.seed, Some(&dir.path));
-    let comment: String = escape_lines(&replay)
-        .lines()
-        .map(|line| format!("# {line}\n"))
-        .collect();
-    dir.write("plan.toml", &(comment + &plan_file::to_toml(&header.plan)))?;
+    write_plan(dir, header)?;
     launch.uploads.save(dir)?;
     let started = (backend(header.plan.environment).start)(launch).map_err(|failure| failure.message().to_string())?;
     let header = Header {
         versions: started.versions,
         ..header.clone()
     };
+    write_plan(dir, &header)?;
     let recorder = Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header)?;
     dir.update_latest_link()?;
     Ok((started.world, recorder))
+}
+
+/// Writes `plan.toml`. Comments contain the command that repeats the run, and the versions of the programs.
+fn write_plan(dir: &RunDir, header: &Header) -> Result<(), String> {
+    let mut text = plan_file::replay_command(&header.plan, header.seed, Some(&dir.path));
+    text.extend(
+        header
+            .versions
+            .iter()
+            .map(|(name, version)| format!("\nversion of {name}: {version}")),
+    );
+    let comment: String = escape_lines(&text).lines().map(|line| format!("# {line}\n")).collect();
+    dir.write("plan.toml", &(comment + &plan_file::to_toml(&header.plan)))
 }
 
 /// Returns a random seed with at most 10 digits.
@@ -155,13 +165,7 @@ fn record(
         hosts: &header.hosts,
         nemesis: &mut nemesis,
         workload: &mut workload,
-        limits: Limits {
-            dead_man: plan.hosts.dead_man,
-            ..Limits::new(
-                plan.time_limit,
-                header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY),
-            )
-        },
+        limits: limits(header),
         fencing_device: plan.stonith,
         record_event: &mut sink,
         stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
@@ -174,6 +178,17 @@ fn record(
     match (ended, recorder.close()) {
         (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
         (ended, Ok(())) => ended,
+    }
+}
+
+fn limits(header: &Header) -> Limits {
+    let recovery = header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY);
+    let default = Limits::new(header.plan.time_limit, recovery);
+    Limits {
+        dead_man: header.plan.hosts.dead_man,
+        // A system that restarts slowly also needs more time for its first start.
+        setup_timeout: default.setup_timeout.max(recovery),
+        ..default
     }
 }
 
@@ -221,7 +236,7 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             );
         if is_isolated && ACCESS_ERRORS.iter().any(|error| why.contains(error)) {
             failures
-                .push("the processes are isolated: --mount PATH adds a folder (see `splitbrain run --help`)".into());
+                .push("the processes are isolated: --file PATH uploads a file, and --mount PATH adds a folder".into());
             if plan.environment == Environment::Local && is_machine_root() && why.contains("Permission denied") {
                 failures.push("the processes run as the user `nobody`: check the permissions of their files".into());
             }

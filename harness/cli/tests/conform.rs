@@ -3,10 +3,8 @@ mod common;
 use common::{Bench, PROGRAM, Ran};
 use splitbrain_core::wire::{CandidateLine, Request};
 use splitbrain_protocols::storage::{StoreReply, StoreRequest};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 /// Python script of a candidate that elects itself. The environment variable `BUG` selects how the script violates
 /// the protocol.
@@ -191,69 +189,6 @@ fn text_output_names_the_protocol_document() {
     );
 }
 
-/// Server process that is killed when this value is dropped.
-struct Server {
-    child: Child,
-    at: SocketAddr,
-    _dir: tempfile::TempDir,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Returns two loopback addresses with unused ports.
-fn free() -> [SocketAddr; 2] {
-    // The listeners are open at the same time, so their ports are different.
-    let held = [0, 0].map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    held.map(|port| port.local_addr().unwrap())
-}
-
-/// Starts a server in a temporary folder, and waits until it accepts connections on the address `at`.
-fn start(mut command: Command, at: SocketAddr, packages: &str) -> Server {
-    let dir = tempfile::tempdir().unwrap();
-    let quiet = command
-        .current_dir(dir.path())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    let child = quiet
-        .spawn()
-        .unwrap_or_else(|e| panic!("{e}: apt-get install {packages}"));
-    let mut server = Server { child, at, _dir: dir };
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while TcpStream::connect(at).is_err() {
-        let ended = server.child.try_wait().unwrap();
-        assert!(ended.is_none(), "{ended:?}: apt-get install {packages}");
-        assert!(Instant::now() < deadline, "no server at {at}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    server
-}
-
-fn start_etcd() -> Server {
-    let [client, peer] = free();
-    let mut etcd = Command::new("etcd");
-    let [url, peer] = [client, peer].map(|addr| format!("http://{addr}"));
-    etcd.args(["--listen-client-urls", &url, "--advertise-client-urls", &url])
-        .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-        .args(["--initial-cluster", &format!("default={peer}")]);
-    start(etcd, client, "etcd-server")
-}
-
-fn start_zookeeper() -> Server {
-    let [client, _] = free();
-    let mut server = Command::new("sh");
-    server
-        .arg(examples().join("zk_server.sh"))
-        .env("SPLITBRAIN_HOST", "s1")
-        .env("SPLITBRAIN_SERVERS", "s1=127.0.0.1")
-        .env("CLIENT_PORT", client.port().to_string());
-    start(server, client, "zookeeper default-jre-headless")
-}
-
 fn examples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../workloads/examples")
@@ -261,27 +196,30 @@ fn examples() -> PathBuf {
         .unwrap()
 }
 
-#[track_caller]
-fn conforms(command: [&str; 2], endpoints: String) {
-    let output = Command::new(PROGRAM)
-        .args(["conform", "--"])
-        .args(command)
-        .env("ENDPOINTS", endpoints)
-        .current_dir(examples())
-        .output()
-        .unwrap();
-    let ran = Ran::of(output).exits(0);
-    assert!(!ran.out.contains("not tried"), "{}", ran.out);
-}
-
 #[test]
 fn examples_conform() {
-    for command in [[python(), "etcd_lease.py"], ["bash", "etcd_lease.sh"]] {
-        let etcd = start_etcd();
-        conforms(command, format!("http://{}", etcd.at));
+    let fetched = |name: &str, version| {
+        let program = splitbrain_systems::cache_folder().join(format!("{name}/{version}/bin/{name}"));
+        program.display().to_string()
+    };
+    for (servers, command) in [
+        ("etcd", format!("{} etcd_lease.py", python())),
+        ("etcd:1", "bash etcd_lease.sh".to_string()),
+        ("zookeeper:1", fetched("kazoo-election", "2.11.0")),
+        ("consul:1", fetched("consul-lock-go", "1.34.5")),
+    ] {
+        let mut conform = Command::new(PROGRAM);
+        conform
+            .args(["conform", "--servers", servers, "--"])
+            .args(command.split(' '))
+            .current_dir(examples());
+        conform
+            .env("PYTHONPATH", "../clients/protocol/python")
+            .env("PYTHONDONTWRITEBYTECODE", "1");
+        conform.env("SESSION_TIMEOUT_MS", "4000").env("TTL_MS", "10000");
+        let ran = Ran::of(conform.output().unwrap()).exits(0);
+        assert!(!ran.out.contains("not tried"), "{}", ran.out);
     }
-    let zookeeper = start_zookeeper();
-    conforms([python(), "zk_election.py"], zookeeper.at.to_string());
 }
 
 #[test]

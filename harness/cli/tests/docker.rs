@@ -202,3 +202,14 @@ fn a_protocol_with_a_server_runs_with_stonith() {
     assert!(elections(&bench.history("lease-server")) >= 2);
     assert_eq!(left(), Vec::<String>::new());
 }
+
+#[test]
+fn fetched_programs_are_mounted() {
+    let _alone = alone();
+    let bench = Bench::new();
+    let flags = "--system etcd-election-go --servers etcd@3.6.16:1 --candidates 1 --faults none --time-limit 1s";
+    bench
+        .run(&format!("run --env docker --image {} {flags}", base_image()))
+        .exits(0);
+    assert_eq!(bench.history("etcd-election-go").header.versions["etcd"], "3.6.16");
+}

@@ -154,7 +154,8 @@ fn violation_determines_the_exit_code() {
 fn failed_cells_do_not_stop_the_others() {
     let bench = Bench::new();
     let fake = bench.dir.path().join("etcd");
-    fs::write(&fake, "#!/bin/sh\necho '<b>garbage</b>'; exit 3\n").unwrap();
+    let script = "#!/bin/sh\n[ $1 = --version ] && exec echo 3.5.0\necho '<b>garbage</b>'; exit 3\n";
+    fs::write(&fake, script).unwrap();
     fs::set_permissions(&fake, fs::Permissions::from_mode(0o755)).unwrap();
     let line = "matrix --systems etcd,raft --faults kill --time-limit 5s --seed 7 --jobs 1";
     let ran = bench.run(&format!("{line} -o etcd-bin={}", fake.display())).exits(4);

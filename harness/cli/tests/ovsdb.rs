@@ -21,7 +21,8 @@ fn failed_database_creation_fails_the_run() {
     use std::os::unix::fs::PermissionsExt;
     let bench = Bench::new();
     let fake = bench.dir.path().join("ovsdb-tool");
-    std::fs::write(&fake, "#!/bin/sh\necho no disk for you >&2; exit 3\n").unwrap();
+    let script = "#!/bin/sh\n[ $1 = --version ] && exec echo 3.1.0\necho no disk for you >&2; exit 3\n";
+    std::fs::write(&fake, script).unwrap();
     std::fs::set_permissions(&fake, std::fs::Permissions::from_mode(0o755)).unwrap();
     let line = format!(
         "run --system ovsdb --time-limit 10s --seed 7 -o ovsdb-tool-bin={}",

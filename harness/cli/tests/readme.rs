@@ -82,6 +82,9 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
                 .replace("workloads/examples/", examples);
             bench.run(&rest).exits(code);
             ran += 1;
+        } else if let Some(arguments) = command.strip_prefix("environments/versions/fetch ") {
+            let fetch = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/versions/fetch");
+            machines::sh(fetch, &arguments.split(' ').collect::<Vec<_>>());
         } else {
             assert_eq!(command, TEST_COMMAND, "a command that this test does not know");
         }

@@ -33,7 +33,7 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Deploy {
-    /// Name of the built-in system whose servers the run starts, for example `etcd`.
+    /// Built-in servers that the run starts, as `NAME[@VERSION][:COUNT]`, for example `etcd@3.6.16:5`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "servers")]
     pub server_system: Option<String>,

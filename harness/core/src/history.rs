@@ -41,7 +41,7 @@ pub struct Header {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[serde(rename = "beliefs")]
     pub belief_source: String,
-    /// Version of each installed program. The versions are recorded only if the hosts are on the local machine.
+    /// Versions that the programs on the hosts have reported, by program name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub versions: BTreeMap<String, String>,
 }

@@ -1,28 +1,35 @@
 //! Systems that Splitbrain can deploy and check.
 //!
 //! - [`member`]: systems that run a protocol of this project;
-//! - [`etcd`], [`ovsdb`], [`nats`], [`zookeeper`] and [`redis::sentinel`]: installed systems whose servers elect a
-//!   leader. An observer reports the state of each server;
+//! - [`etcd`], [`ovsdb`], [`nats`], [`consul`], [`zookeeper`] and [`redis::sentinel`]: installed systems whose servers
+//!   elect a leader. An observer reports the state of each server;
 //! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: clients of installed servers that elect a leader
 //!   among themselves;
+//! - `clients`: candidates around unmodified client libraries;
 //! - [`custom`]: a program of the user, in any programming language;
+//! - `services`: the servers that `clients` and [`custom`] can use;
 //! - `frame`: common code of all systems, and the trait [`System`];
 //! - [`etcd_json`]: a client for the JSON gateway of etcd.
 //!
 //! Helper processes never run in the simulation, so this crate may use clocks, files and sockets directly.
 
+mod clients;
+pub mod consul;
 pub mod custom;
 pub mod etcd;
 pub mod etcd_json;
 pub mod etcd_recipes;
 mod frame;
+mod hazelcast;
+mod kubernetes;
 pub mod member;
 pub mod nats;
 pub mod ovsdb;
 pub mod redis;
+mod services;
 pub mod zookeeper;
 
-pub use frame::{Helper, Manifest, ParticipantKind, RequiredProgram, System};
+pub use frame::{Helper, Manifest, Package, ParticipantKind, RequiredProgram, System, VersionQuery, cache_folder};
 
 use anyhow::{Context, Result};
 use member::MemberSystem;
@@ -47,9 +54,11 @@ pub fn all_systems() -> Vec<Box<dyn System>> {
         Box::new(redis::lock::RedisLock::Single),
         Box::new(redis::lock::RedisLock::Redlock),
         Box::new(redis::sentinel::RedisSentinelSystem),
-        Box::new(custom::CustomSystem),
+        Box::new(consul::ConsulSystem),
     ];
-    members.chain(others).collect()
+    let clients = clients::ALL.iter().map(|client| Box::new(*client) as Box<dyn System>);
+    let custom: Box<dyn System> = Box::new(custom::CustomSystem);
+    members.chain(others).chain(clients).chain([custom]).collect()
 }
 
 /// Returns the system with this name, or `None` if the name is unknown.

@@ -14,9 +14,9 @@ fn each_host_runs_a_server_and_an_observer() {
     );
     assert_eq!(
         processes[0].argv[3..].join(" "),
-        "/data/n1/server-log /opt/nats --server_name n1 --addr 10.0.0.1 --port 4222 --http_port 8222 \
+        "/data/n1/server-log /opt/nats --jetstream --server_name n1 --addr 10.0.0.1 --port 4222 --http_port 8222 \
          --store_dir /data/n1/nats --cluster_name splitbrain --cluster nats://10.0.0.1:6222 \
-         --routes nats://10.0.0.1:6222,nats://10.0.0.2:6222 --log /data/n1/server-log --jetstream --debug"
+         --routes nats://10.0.0.1:6222,nats://10.0.0.2:6222 --log /data/n1/server-log --debug"
     );
     assert_eq!(processes[1].argv[..3], ["/opt/splitbrain", "helper", "nats-observer"]);
     assert_eq!(
@@ -99,11 +99,12 @@ async fn reported(reply: Option<&'static str>) -> Result<Option<Name>, Outcome> 
     let mut group = LogReader::<MetaGroup>::new().source;
     // Each test process uses a different loopback address, because the monitoring port is fixed.
     let [high, low] = (std::process::id() as u16).to_be_bytes();
-    group.ip = [127, 200, high, low].into();
+    let address = SocketAddr::from(([127, 200, high, low], MONITOR_PORT));
+    group.status = StatusPage::new(address, "/jsz").unwrap();
     let Some(reply) = reply else {
         return group.reported_leader().await;
     };
-    let listener = tokio::net::TcpListener::bind((group.ip, MONITOR_PORT)).await.unwrap();
+    let listener = tokio::net::TcpListener::bind(address).await.unwrap();
     let serve = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         assert_ne!(stream.read(&mut [0; 1000]).await.unwrap(), 0);

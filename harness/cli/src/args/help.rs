@@ -34,10 +34,10 @@ Examples:
 pub(super) const CONFORM_HELP: &str = "Exit codes:
   0    the program conforms to the protocol
   1    the program does not conform
-  2    usage error, or the program cannot be started
+  2    usage error, or the program or its servers cannot be started
 
 Example:
-  SPLITBRAIN_SERVERS=s1=127.0.0.1 splitbrain conform -- python3 workloads/examples/etcd_lease.py";
+  splitbrain conform --servers etcd -- bash workloads/examples/etcd_lease.sh";
 
 pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (details: SECURITY.md):
   local         The processes have no capabilities and cannot use the network of this machine.

@@ -8,7 +8,7 @@ use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{FaultBypass, Plan, World};
+use splitbrain_core::{Environment, FaultBypass, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::{Mount, command_mounts, program_mounts};
@@ -22,9 +22,9 @@ use splitbrain_runner::run_store::RunDir;
 use splitbrain_sim::{SimConfig, SimWorld};
 use splitbrain_systems::System;
 use splitbrain_systems::member::MemberSystem;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Internal command that starts the sandbox of a local run.
@@ -204,6 +204,11 @@ pub fn start_remote(
     connect: impl Fn(&HostBackendConfig) -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Failure> {
     let random = std::collections::hash_map::RandomState::new().build_hasher().finish();
+    let requirements = launch.system.requirements(launch.plan);
+    let mut settings = launch.plan.hosts.clone();
+    if launch.plan.environment == Environment::Docker {
+        settings.mounts.extend(fetched_folders(&requirements));
+    }
     let config = HostBackendConfig {
         run_id: format!("{:08x}", random & 0xffff_ffff),
         program: this_program()?,
@@ -211,14 +216,28 @@ pub fn start_remote(
         logs: launch.log_config(),
         hosts: launch.header.hosts.clone(),
         seed: launch.header.seed,
-        settings: launch.plan.hosts.clone(),
+        settings,
         use_fault_disks: launch.needs_fuse_disks(),
         fault_bypass: launch.bypass,
     };
     let machines = connect(&config)?;
     let mut fleet = Fleet::start(config, machines, launch.plan.ssh.network.clone())?;
     fleet.reset_command.clone_from(&launch.plan.ssh.reset_command);
-    launch.deploy(Arc::new(fleet), &launch.system.requirements(launch.plan))
+    launch.deploy(Arc::new(fleet), &requirements)
+}
+
+/// Returns the folders of all required programs that `environments/versions/fetch` has installed.
+fn fetched_folders(requirements: &Requirements) -> BTreeSet<String> {
+    let cache = splitbrain_systems::cache_folder();
+    let folder = |path: &str| {
+        let name_and_version: PathBuf = Path::new(path).strip_prefix(&cache).ok()?.iter().take(2).collect();
+        Some(cache.join(name_and_version).display().to_string())
+    };
+    requirements
+        .programs
+        .iter()
+        .filter_map(|(_, program)| folder(&program.path))
+        .collect()
 }
 
 /// Stops the remaining processes of killed local runs.

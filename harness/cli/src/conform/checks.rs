@@ -123,7 +123,9 @@ fn garbage_input(session: &mut Session, _: &LoopbackStorage) -> Outcome {
         session.send(garbage);
     }
     match session.execute_op(Op::Observe) {
-        Some(Answered::Ok(_)) => Passed("invalid lines are ignored".to_string()),
+        Some(Answered::Ok(_)) => {
+            Passed("the test has sent invalid lines on purpose, and the program continued".to_string())
+        }
         other => wrong_answer("observe after invalid lines", &other, session, "ok"),
     }
 }
@@ -137,7 +139,7 @@ fn election(session: &mut Session, _: &LoopbackStorage) -> Outcome {
         return Failed(match session.closed {
             true => "the program ended before it was elected".to_string(),
             false => format!(
-                "not elected within {timeout:?}: check that the servers of the program are running",
+                "not elected within {timeout:?}: check the log of the program, and its servers",
                 timeout = session.election_timeout
             ),
         });

@@ -8,22 +8,27 @@ use crate::plan_check::find_system;
 use serde_json::{Value, json};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::promise::Holds;
+use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan, Promise};
 use splitbrain_host::program_versions::{self, InstalledProgram};
-use splitbrain_systems::{Manifest, RequiredProgram, System};
+use splitbrain_host::threads::map_concurrently;
+use splitbrain_systems::{Manifest, System};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 /// Formats the systems as text.
 pub fn systems_as_text(args: &ListArgs) -> Result<String, Failure> {
     let systems = selected(args)?;
+    let requirements = Requirements::find(&systems);
     if args.verbose || !args.names.is_empty() {
-        return Ok(systems.iter().map(|s| details(s.as_ref()) + "\n").collect());
+        return Ok(systems
+            .iter()
+            .map(|s| details(s.as_ref(), &requirements) + "\n")
+            .collect());
     }
     let row = |s: &dyn System| {
-        let lines: Vec<_> = Requirement::all(s).iter().map(Requirement::line).collect();
-        let needs = or_nothing(lines.join("\n"));
+        let needs = requirements.lines(s, "\n");
         let Manifest {
             name,
             participant_kind: layer,
@@ -39,6 +44,8 @@ pub fn systems_as_text(args: &ListArgs) -> Result<String, Failure> {
 
 /// Formats the systems as JSON, with all details.
 pub fn systems_as_json(args: &ListArgs) -> Result<Value, Failure> {
+    let systems = selected(args)?;
+    let requirements = Requirements::find(&systems);
     let one = |s: &dyn System| {
         let promises: Vec<_> = promises(s)
             .iter()
@@ -50,52 +57,86 @@ pub fn systems_as_json(args: &ListArgs) -> Result<Value, Failure> {
             .iter()
             .map(|(name, what)| json!({"name": name, "what": what}))
             .collect();
-        let needs: Vec<_> = Requirement::all(s).iter().map(Requirement::json).collect();
+        let needs: Vec<_> = requirements.for_system(s).into_iter().map(Requirement::json).collect();
         json!({"name": manifest.name, "what": manifest.description, "layer": manifest.participant_kind.name(),
                "token": manifest.token_source, "beliefs": manifest.belief_source, "needs": needs,
                "storages": manifest.storages, "operations": manifest.operations,
                "workloads": workloads(s), "options": options, "promises": promises, "missing": problem(s)})
     };
-    Ok(selected(args)?.iter().map(|s| one(s.as_ref())).collect())
+    Ok(systems.iter().map(|s| one(s.as_ref())).collect())
 }
 
 /// Program or file that a system requires, with the installed version.
 struct Requirement {
-    need: RequiredProgram,
+    need: ProgramRequirement,
     found: Option<InstalledProgram>,
 }
 
-impl Requirement {
-    fn all(system: &dyn System) -> Vec<Requirement> {
-        let needs = system.manifest().required_programs.iter();
-        needs
-            .map(|need| Requirement {
-                need: *need,
-                found: program_versions::find_installed(need.program_or_file, need.version_args),
-            })
+/// Requirements of several systems. Each program is started only once.
+struct Requirements(Vec<Requirement>);
+
+impl Requirements {
+    fn find(systems: &[Box<dyn System>]) -> Requirements {
+        let mut needs: Vec<ProgramRequirement> = Vec::new();
+        for need in systems.iter().flat_map(|system| programs(system.as_ref())) {
+            needs.extend(Some(need).filter(|need| !needs.contains(need)));
+        }
+        Requirements(map_concurrently(&needs, |need| Requirement {
+            need: need.clone(),
+            found: program_versions::find_installed(&need.path, &need.version_args),
+        }))
+    }
+
+    /// Returns the programs of `system`, and its missing files.
+    fn for_system(&self, system: &dyn System) -> Vec<&Requirement> {
+        let needs = programs(system);
+        let own = self.0.iter().filter(|known| needs.contains(&known.need));
+        own.filter(|known| known.found.is_none() || !known.need.name.is_empty())
             .collect()
+    }
+
+    fn lines(&self, system: &dyn System, separator: &str) -> String {
+        let lines: Vec<String> = self.for_system(system).into_iter().map(Requirement::line).collect();
+        if lines.is_empty() {
+            "nothing".to_string()
+        } else {
+            lines.join(separator)
+        }
+    }
+}
+
+fn programs(system: &dyn System) -> Vec<ProgramRequirement> {
+    let programs = system
+        .requirements(&Plan::new(system.manifest().name, Environment::Local))
+        .programs;
+    programs.into_iter().map(|(_, program)| program).collect()
+}
+
+impl Requirement {
+    fn name(&self) -> &str {
+        let ProgramRequirement { name, path, .. } = &self.need;
+        if name.is_empty() {
+            path.trim_end_matches('/').rsplit('/').next().unwrap_or(path)
+        } else {
+            name
+        }
     }
 
     fn version(&self) -> Option<&str> {
         self.found.as_ref()?.version.as_deref()
     }
 
-    /// Formats the installed version, for example `etcd 3.4.23`. If the program is not installed, the line describes
-    /// how to install it.
+    /// Formats the installed version, for example `etcd 3.4.23`.
     fn line(&self) -> String {
         match (&self.found, self.version()) {
-            (None, _) => format!(
-                "no {program}: apt-get install {package}",
-                program = self.need.name(),
-                package = self.need.package
-            ),
-            (Some(_), Some(version)) => format!("{} {version}", self.need.name()),
-            (Some(_), None) => format!("{program} (unknown version)", program = self.need.name()),
+            (None, _) => format!("no {}", self.name()),
+            (Some(_), Some(version)) => format!("{} {version}", self.name()),
+            (Some(_), None) => format!("{} (unknown version)", self.name()),
         }
     }
 
     fn json(&self) -> Value {
-        json!({"what": self.need.program_or_file, "package": self.need.package, "installed": self.found.is_some(),
+        json!({"what": self.name(), "remedy": self.need.remedy, "installed": self.found.is_some(),
                "path": self.found.as_ref().map(|f| &f.path), "version": self.version()})
     }
 }
@@ -187,14 +228,9 @@ fn promise_summary(promises: &[Promise]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-fn details(system: &dyn System) -> String {
+fn details(system: &dyn System, requirements: &Requirements) -> String {
     let problem = problem(system).map_or(String::new(), |why| format!("\n  not available here: {why}"));
     let manifest = system.manifest();
-    let requirements = Requirement::all(system);
-    let needs: Vec<_> = requirements
-        .iter()
-        .map(|r| format!("{} ({})", r.line(), r.need.package))
-        .collect();
     let storages: Vec<_> = manifest
         .storages
         .iter()
@@ -208,7 +244,7 @@ fn details(system: &dyn System) -> String {
         layer = manifest.participant_kind.name(),
         token = manifest.token_source,
         beliefs = manifest.belief_source,
-        needs = or_nothing(needs.join("; ")),
+        needs = requirements.lines(system, "; "),
         operations = manifest.operations.join(", "),
         workloads = workloads(system).join(", "),
         storages = storages.join(", "),
@@ -235,10 +271,6 @@ fn details(system: &dyn System) -> String {
         text += &table(&["mutant", "bug", "found by", "with arguments"], rows);
     }
     text
-}
-
-fn or_nothing(needs: String) -> String {
-    if needs.is_empty() { "nothing".to_string() } else { needs }
 }
 
 fn workloads(system: &dyn System) -> Vec<&'static str> {

@@ -2,7 +2,7 @@
 //!
 //! The program communicates with the runner over its standard input and output, as described in
 //! `workloads/examples/PROTOCOL.md`. The section `[deploy]` of the plan defines the program, its files and its servers.
-//! The servers are built-in servers ([`servers`]), or the user provides a server program.
+//! The servers are a built-in service (module `services`), or the user provides a server program.
 //!
 //! **Promises** are the guarantees that the checkers verify. The plan can change the promises. By default, the checkers
 //! verify that each epoch has at most one leader, and that each reign has its own fencing token. After the last fault,
@@ -14,20 +14,20 @@
 //! **Start.** Before the first start of a candidate, the host waits until all servers accept connections
 //! ([`wait_for_servers`]). If a candidate exits during the setup phase, the run ends with an error. A
 //! restarted candidate does not wait for the servers, because it must tolerate unavailable servers.
-mod servers;
+mod deployment;
 mod wait_for_servers;
 
-use crate::etcd::server as etcd;
-use crate::frame::client_system::{self, candidate_hosts};
+pub use deployment::Deployment;
+
+use crate::frame::client_system::{self, WORK_OPTION};
 use crate::frame::manifest::cluster_requirements;
 use crate::frame::options;
-use crate::frame::processes::{
-    count, installed_process, numbered_hosts, path_text, storage_address, storage_host, storage_process,
-};
 use crate::frame::promises::{promise, recovery, set_promise, storage_promises};
+use crate::frame::service::Service;
 use crate::frame::{Manifest, System};
+use crate::services::{self, Selection};
 use crate::zookeeper::server as zookeeper;
-use servers::BuiltIn;
+use deployment::{assignment, built_in_servers, is_variable_name, log_name, split_assignments};
 use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::secrets::is_secret_name;
 use splitbrain_core::system::{ProgramRequirement, Requirements, Stdio};
@@ -35,12 +35,10 @@ use splitbrain_core::{
     ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
 };
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::sync::LazyLock;
 
 /// Name of the system in plans.
 pub const SYSTEM_NAME: &str = "candidate";
-/// Default number of servers.
-const SERVERS: usize = 3;
 const RECOVERY_OPTION: (&str, Nanos) = ("recovery", Nanos::secs(15));
 const STEP_DOWN_OPTION: (&str, &str) = (
     "step-down",
@@ -51,6 +49,23 @@ const FAILOVER_OPTION: (&str, &str) = (
     "failover",
     "maximum time in which a connected majority elects a leader during a fault (default: no bound)",
 );
+
+static OPTIONS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+    let recovery = "maximum time from the end of the last fault to the election of a leader (default: 15s, or more for \
+                    servers that recover slowly)";
+    let own = [
+        (RECOVERY_OPTION.0, recovery),
+        STEP_DOWN_OPTION,
+        FAILOVER_OPTION,
+        WORK_OPTION,
+    ];
+    let of_services: BTreeSet<_> = services::ALL
+        .iter()
+        .flat_map(|service| service.options)
+        .copied()
+        .collect();
+    own.into_iter().chain(of_services).collect()
+});
 
 /// The system `candidate`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,30 +79,15 @@ impl System for CustomSystem {
                           a plan",
             token_source: "reported by the program",
             belief_source: "each candidate's own events and answers in the candidate protocol",
-            options: &[
-                (
-                    RECOVERY_OPTION.0,
-                    "maximum time from the end of the last fault to the election of a leader (default: 15s)",
-                ),
-                STEP_DOWN_OPTION,
-                FAILOVER_OPTION,
-                etcd::BINARY_OPTION,
-                zookeeper::TICK_OPTION,
-                zookeeper::JAVA_OPTION,
-                zookeeper::CLASSPATH_OPTION,
-            ],
+            options: &OPTIONS,
+            has_selectable_servers: true,
             helpers: &[wait_for_servers::HELPER],
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         }
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        let has_servers = plan.deploy.server_system.is_some() || plan.deploy.server.is_some();
-        let servers = if has_servers { count(plan.nodes, SERVERS) } else { 0 };
-        let mut hosts = numbered_hosts("s", servers, HostRole::Server, false);
-        hosts.extend(candidate_hosts(plan));
-        hosts.push(storage_host());
-        hosts
+        deployment::hosts(plan)
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
@@ -97,6 +97,7 @@ impl System for CustomSystem {
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &self.manifest())?;
         recovery_bound(plan)?;
+        client_system::work(plan)?;
         timing_promises(plan)?;
         let deploy = &plan.deploy;
         check_part("candidate", &deploy.candidate)?;
@@ -105,7 +106,7 @@ impl System for CustomSystem {
         }
         match (&deploy.server_system, &deploy.server) {
             (Some(_), Some(_)) => Err("[deploy] has both servers and [deploy.server]: remove one of them".into()),
-            (Some(name), None) => (servers::find(name)?.check_plan)(plan),
+            (Some(text), None) => Selection::parse(text)?.check(plan),
             (None, Some(part)) => check_part("server", part),
             (None, None) if plan.nodes > 0 => {
                 Err("--nodes needs servers: set --servers, or [deploy.server] in the plan".into())
@@ -117,8 +118,15 @@ impl System for CustomSystem {
     fn requirements(&self, plan: &Plan) -> Requirements {
         let (hosts, server) = (self.hosts(plan), plan.deploy.server.as_ref());
         let mut all = match built_in_servers(plan) {
-            Some(BuiltIn { programs, ports, .. }) => {
-                cluster_requirements(plan, &hosts, programs, ports.peer, ports.client)
+            Some(selection) => {
+                let Service { programs, ports, .. } = selection.service;
+                cluster_requirements(
+                    &selection.with_program_path(plan),
+                    &hosts,
+                    programs,
+                    ports.peer,
+                    ports.client,
+                )
             }
             None => cluster_requirements(plan, &hosts, &[], &[], server.map_or(&[], |server| &server.ports)),
         };
@@ -136,26 +144,7 @@ impl System for CustomSystem {
 
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let deployment = Deployment::new(plan, site);
-        let servers = &deployment.servers;
-        let mut processes = vec![storage_process(plan, site)];
-        let mut ports = Vec::new();
-        if let Some(built_in) = built_in_servers(plan) {
-            processes.extend(
-                servers
-                    .iter()
-                    .map(|&server| (built_in.create_process)(plan, site, servers, server)),
-            );
-            ports.extend(built_in.ports.client);
-        } else if let Some(part) = &plan.deploy.server {
-            let start = |&server: &Name| deployment.processes(part, server, "server", Stdio::Log, &[]);
-            processes.extend(servers.iter().flat_map(start));
-            ports.clone_from(&part.ports);
-        }
-        let ip = |server: &Name| site.host_locations[server].ip;
-        let addresses = servers
-            .iter()
-            .flat_map(|s| ports.iter().map(move |&port| SocketAddr::new(ip(s), port)));
-        let addresses: Vec<SocketAddr> = addresses.collect();
+        let (mut processes, addresses) = (deployment.server_processes(), deployment.server_addresses());
         let candidate = &plan.deploy.candidate;
         let start = |&host: &Name| deployment.processes(candidate, host, "candidate", Stdio::Protocol, &addresses);
         processes.extend(deployment.candidates.iter().flat_map(start));
@@ -177,12 +166,6 @@ fn program_of(part: &DeployedProgram) -> Option<ProgramRequirement> {
             .to_string(),
         ..ProgramRequirement::default()
     })
-}
-
-/// Returns the built-in servers that the plan selects, or `None`. Panics if the plan is invalid.
-fn built_in_servers(plan: &Plan) -> Option<&'static BuiltIn> {
-    let name = plan.deploy.server_system.as_ref()?;
-    Some(servers::find(name).expect("the plan was checked before the deployment"))
 }
 
 fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
@@ -227,130 +210,15 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
     Ok(())
 }
 
-fn is_variable_name(name: &str) -> bool {
-    name.starts_with(|c: char| !c.is_ascii_digit()) && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-}
-
-/// Splits a shell word of the form `NAME=VALUE`.
-fn assignment(word: &str) -> Option<(&str, &str)> {
-    word.split_once('=').filter(|(name, _)| is_variable_name(name))
-}
-
-/// Splits a shell command into its leading variable assignments and the rest.
-fn split_assignments(command: &str) -> (&str, &str) {
-    let mut rest = command.trim_start();
-    while assignment(rest).is_some() {
-        // The word ends at the first space that is not inside quotes or parentheses.
-        let is_complete =
-            |word: &str| shlex::split(word).is_some() && word.matches("$(").count() <= word.matches(')').count();
-        let mut spaces = rest.match_indices(char::is_whitespace).map(|(at, _)| at);
-        rest = rest[spaces.find(|at| is_complete(&rest[..*at])).unwrap_or(rest.len())..].trim_start();
-    }
-    command.split_at(command.len() - rest.len())
-}
-
-struct Deployment<'a> {
-    plan: &'a Plan,
-    site: &'a ClusterLayout,
-    servers: Vec<Name>,
-    candidates: Vec<Name>,
-}
-
-impl<'a> Deployment<'a> {
-    fn new(plan: &'a Plan, site: &'a ClusterLayout) -> Deployment<'a> {
-        let hosts = CustomSystem.hosts(plan);
-        Deployment {
-            plan,
-            site,
-            servers: client_system::names(&hosts, HostRole::Server),
-            candidates: client_system::names(&hosts, HostRole::Candidate),
-        }
-    }
-
-    /// For each host, replaces `{name}` and `{ip}` in `pattern`. Returns the results, separated by commas.
-    fn list(&self, hosts: &[Name], pattern: &str) -> String {
-        let replace = |host: &Name| {
-            let ip = self.site.host_locations[host].ip.to_string();
-            pattern.replace("{name}", host.as_str()).replace("{ip}", &ip)
-        };
-        hosts.iter().map(replace).collect::<Vec<_>>().join(",")
-    }
-
-    fn env(&self, part: &DeployedProgram, host: Name) -> Vec<(String, String)> {
-        let place = &self.site.host_locations[&host];
-        let common = [
-            ("SPLITBRAIN_HOST", host.to_string()),
-            ("SPLITBRAIN_IP", place.ip.to_string()),
-            ("SPLITBRAIN_DIR", path_text(&place.dir)),
-            ("SPLITBRAIN_STORAGE", storage_address(self.site).to_string()),
-            ("SPLITBRAIN_SERVERS", self.list(&self.servers, "{name}={ip}")),
-            ("SPLITBRAIN_CANDIDATES", self.list(&self.candidates, "{name}={ip}")),
-            ("SPLITBRAIN_WORKLOAD", self.plan.workload.name().to_string()),
-        ];
-        let common = common.map(|(key, value)| (key.to_string(), value));
-        let env = part.env.iter().map(|(key, value)| (key.clone(), value.clone()));
-        let lists = part.server_list_variables.iter();
-        let lists = lists.map(|(key, pattern)| (key.clone(), self.list(&self.servers, pattern)));
-        common.into_iter().chain(env).chain(lists).collect()
-    }
-
-    /// Returns the specifications of the processes on `host`: one process for the program `part`, and one `tail`
-    /// process for each log file of the program. The first start of the program is delayed until all `servers` accept
-    /// connections.
-    fn processes(
-        &self,
-        part: &DeployedProgram,
-        host: Name,
-        name: &str,
-        stdio: Stdio,
-        servers: &[SocketAddr],
-    ) -> Vec<ProcessSpec> {
-        // With `exec`, the command replaces the shell, so that kills and pauses affect the command.
-        let (assignments, command) = split_assignments(&part.command);
-        let mut script = format!("{assignments}exec {command}");
-        let mut arguments = Vec::new();
-        if !servers.is_empty() {
-            let wait = wait_for_servers::HELPER.process(self.site, host, name, &servers);
-            script = format!("\"$0\" \"$1\" \"$2\" \"$3\" </dev/null || exit; {script}");
-            arguments = wait.argv;
-        }
-        let shell = ["/bin/sh".to_string(), "-c".to_string(), script];
-        let mut processes = vec![ProcessSpec {
-            host,
-            name: name.to_string(),
-            argv: shell.into_iter().chain(arguments).collect(),
-            env: self.env(part, host),
-            stdio,
-            is_under_test: true,
-        }];
-        let follow = |log: &String| {
-            // After a kill, `tail` copies the whole log file again, because some lines may not have been copied before.
-            let argv = ["tail", "-n", "+1", "-F", "--", log].map(str::to_string);
-            ProcessSpec {
-                is_under_test: false,
-                ..installed_process(host, &log_name(log), argv.to_vec())
-            }
-        };
-        processes.extend(part.logs.iter().map(follow));
-        processes
-    }
-}
-
-/// Returns the name of the process that copies the log file `log`.
-fn log_name(log: &str) -> String {
-    let base = log.rsplit('/').next().unwrap_or_default();
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
-    format!("log-{}", base.chars().map(plain).collect::<String>())
-}
-
 fn recovery_bound(plan: &Plan) -> Result<Nanos, String> {
-    options::time(plan, RECOVERY_OPTION.0, RECOVERY_OPTION.1)
+    let servers = built_in_servers(plan).map_or(Nanos::ZERO, |selection| (selection.service.recovery_time)(plan));
+    options::time(plan, RECOVERY_OPTION.0, RECOVERY_OPTION.1.max(servers))
 }
 
 /// Returns the promises that need a time bound from the options of the plan.
 fn timing_promises(plan: &Plan) -> Result<Vec<Promise>, String> {
     let mut promises = Vec::new();
-    if plan.deploy.server_system.as_deref() == Some("zookeeper") {
+    if built_in_servers(plan).is_some_and(|selection| selection.service.name == zookeeper::SERVICE.name) {
         let bound = zookeeper::client_step_down_bound(plan, zookeeper::tick(plan)? * 20);
         let source = "a session lasts at most 20 ticks (maxSessionTimeout); the option step-down changes the bound";
         promises.push(Promise {

@@ -35,6 +35,7 @@ fn without_servers_the_command_starts_at_once() {
             "SPLITBRAIN_SERVERS=",
             "SPLITBRAIN_CANDIDATES=c1=10.0.0.1,c2=10.0.0.2,c3=10.0.0.3",
             "SPLITBRAIN_WORKLOAD=leadership",
+            "SPLITBRAIN_WORK_MS=20",
             "COLOUR=red"
         ]
     );
@@ -105,7 +106,7 @@ fn a_bad_plan_is_refused_with_a_remedy() {
     check(r#"{"candidate":{"command":"x"},"server":{}}"#, "[deploy.server]");
     check(
         r#"{"candidate":{"command":"x"},"servers":"zab"}"#,
-        "expected etcd or zookeeper",
+        "expected one of etcd, zookeeper, redis",
     );
     check(
         r#"{"candidate":{"command":"x"},"servers":"etcd","server":{"command":"y"}}"#,

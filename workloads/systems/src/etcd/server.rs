@@ -7,9 +7,10 @@ use crate::frame::log_pipe;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::replicas::ServerStates;
-use crate::frame::{Ports, RequiredProgram};
+use crate::frame::service::Service;
+use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use anyhow::{Context, Result};
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Plan, ProcessSpec, Promise};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -25,11 +26,24 @@ pub(crate) const PORTS: Ports = Ports {
 };
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "etcd",
-    package: "etcd-server",
-    version_args: &["--version"],
+    package: Package::Debian("etcd-server"),
+    version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (3, 4),
     path_option: BINARY_OPTION.0,
 }];
+
+pub(crate) const SERVICE: Service = Service {
+    name: "etcd",
+    default_count: 3,
+    backend_host: None,
+    ports: PORTS,
+    programs: NEEDS,
+    options: &[BINARY_OPTION],
+    check_plan: check,
+    recovery_time: |_| Nanos::secs(10),
+    timer: |_, _| None,
+    create_process: process,
+};
 
 /// Returns an error if the etcd binary does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {

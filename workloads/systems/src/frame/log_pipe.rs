@@ -36,9 +36,18 @@ pub(crate) fn path(dir: &Path) -> PathBuf {
 /// Returns a command that creates the log pipe in `dir` and then executes `argv`. The program in `argv` must write its
 /// log to the pipe.
 pub(crate) fn create_and_exec(dir: &Path, argv: Vec<String>) -> Vec<String> {
+    shell_command(dir, argv, "")
+}
+
+/// Like [`create_and_exec`], but for a program that writes its log to standard output.
+pub(crate) fn redirect_output(dir: &Path, argv: Vec<String>) -> Vec<String> {
+    shell_command(dir, argv, r#" >"$0""#)
+}
+
+fn shell_command(dir: &Path, argv: Vec<String>, redirection: &str) -> Vec<String> {
     // After a restart, the pipe already exists.
-    let script = r#"[ -p "$0" ] || mkfifo "$0"; exec "$@""#;
-    let shell = ["/bin/sh", "-c", script, &path_text(&path(dir))].map(str::to_string);
+    let script = format!(r#"[ -p "$0" ] || mkfifo "$0"; exec "$@"{redirection}"#);
+    let shell = ["/bin/sh", "-c", &script, &path_text(&path(dir))].map(str::to_string);
     shell.into_iter().chain(argv).collect()
 }
 

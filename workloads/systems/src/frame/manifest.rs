@@ -2,13 +2,12 @@
 //!
 //! The [`Manifest`] contains all properties that do not depend on the plan. The trait [`System`] has methods for the
 //! properties that are computed from the plan.
-use super::Helper;
 use super::processes::STORAGE_PORT;
+use super::{Helper, RequiredProgram};
 use splitbrain_core::plan::Storage;
-use splitbrain_core::system::{ProgramRequirement, Requirements};
+use splitbrain_core::system::Requirements;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
 use splitbrain_node::protocols::MutantInfo;
-use std::path::Path;
 
 /// Properties of a system that do not depend on the plan.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +36,8 @@ pub struct Manifest {
     pub options: &'static [(&'static str, &'static str)],
     /// Whether the system can simulate disk faults ([`splitbrain_core::action::Disk`]) when it writes to disk.
     pub supports_disk_faults: bool,
+    /// Whether the flag `--servers` selects the servers of the system.
+    pub has_selectable_servers: bool,
     /// Mutants of the system. A mutant is a variant of the system with one planted bug.
     pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
@@ -57,6 +58,7 @@ impl Manifest {
         operations: &["observe"],
         options: &[],
         supports_disk_faults: false,
+        has_selectable_servers: false,
         mutants: &[],
         helpers: &[],
     };
@@ -81,54 +83,6 @@ impl ParticipantKind {
             ParticipantKind::Server => "server",
             ParticipantKind::Client => "client",
         }
-    }
-}
-
-/// A program or file that must be installed on a system's hosts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RequiredProgram {
-    /// Name of a program on the PATH, or absolute path of a file.
-    pub program_or_file: &'static str,
-    /// Debian package that contains the program or file.
-    pub package: &'static str,
-    /// Arguments that make the program print its version. The list is empty for a file. The version of a file is read
-    /// from its name, for example from `zookeeper-3.8.0.jar`.
-    pub version_args: &'static [&'static str],
-    /// Oldest supported version, as major and minor number.
-    pub min_version: (u32, u32),
-    /// Option of the plan that replaces the path, for example `etcd-bin`. The value can list several paths, separated
-    /// by `:`.
-    pub path_option: &'static str,
-}
-
-impl RequiredProgram {
-    /// Returns the file name without its extension, for example `zookeeper`.
-    pub fn name(&self) -> &'static str {
-        let stem = Path::new(self.program_or_file).file_stem();
-        stem.and_then(|name| name.to_str()).unwrap_or(self.program_or_file)
-    }
-
-    /// Returns the programs or files that `plan` selects for this requirement.
-    fn for_plan(&self, plan: &Plan) -> Vec<ProgramRequirement> {
-        let paths = plan
-            .options
-            .get(self.path_option)
-            .map_or(self.program_or_file, String::as_str);
-        let requirement = |path: &str| {
-            // The other files of a class path have their own versions.
-            let is_same = !self.version_args.is_empty() || path == self.program_or_file;
-            ProgramRequirement {
-                name: if is_same { self.name() } else { "" }.to_string(),
-                path: path.trim_end_matches('*').to_string(),
-                version_args: self.version_args.iter().map(|arg| arg.to_string()).collect(),
-                min_version: self.min_version,
-                remedy: format!(
-                    "apt-get install {}, or set the option {}",
-                    self.package, self.path_option
-                ),
-            }
-        };
-        paths.split(':').map(requirement).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Common code of all systems.
 //!
 //! - [`manifest`]: the description of a system, and the trait [`System`];
-//! - [`options`], [`processes`] and [`promises`]: functions that many systems use;
+//! - [`options`], [`processes`], [`programs`] and [`promises`]: functions that many systems use;
 //! - [`helper`] and [`protocol_writer`]: processes that run a part of `splitbrain` on the hosts, together with the
 //!   processes of a system;
 //! - [`observed`], [`log_observer`] and [`status_observer`]: systems whose servers elect a leader among themselves;
@@ -20,11 +20,14 @@ pub(crate) mod manifest;
 pub(crate) mod observed;
 pub(crate) mod options;
 pub(crate) mod processes;
+pub(crate) mod programs;
 pub(crate) mod promises;
 pub(crate) mod protocol_writer;
 pub(crate) mod reign_tracker;
 pub(crate) mod replicas;
+pub(crate) mod service;
 pub(crate) mod status_observer;
+pub(crate) mod status_page;
 pub(crate) mod storage_client;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -32,4 +35,5 @@ pub(crate) mod testing;
 mod toy;
 
 pub use helper::{Helper, HelperFuture};
-pub use manifest::{Manifest, ParticipantKind, Ports, RequiredProgram, System};
+pub use manifest::{Manifest, ParticipantKind, Ports, System};
+pub use programs::{Package, RequiredProgram, VersionQuery, cache_folder};

@@ -2,7 +2,7 @@
 //!
 //! An unknown option is an error, because it may be misspelled.
 use super::processes::path_text;
-use super::{Manifest, RequiredProgram};
+use super::{Manifest, RequiredProgram, cache_folder};
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;
@@ -82,51 +82,39 @@ pub(crate) fn switch(plan: &Plan, name: &str, default: bool) -> Result<bool, Str
     }
 }
 
-/// Returns the path of an installed program. The plan can set this path with an option. Without this option,
-/// the function searches the PATH. In environments other than `local`, each host searches its own PATH when the program
-/// starts.
+/// Returns the path of an installed program. The plan can set this path with an option. In environments other than
+/// `local`, each host searches its own PATH when the program starts.
 ///
 /// # Errors
-/// Returns an error if the program does not exist. The error text names the Debian package that contains the program.
+/// Returns an error if the program does not exist. The error text explains how to install the program.
 pub(crate) fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
-    let option = need.path_option;
-    let path = plan.options.get(option).map(PathBuf::from);
-    if plan.environment != Environment::Local {
-        return Ok(path.unwrap_or_else(|| need.program_or_file.into()));
+    let (path, option, remedy) = (PathBuf::from(need.path(plan)), need.path_option, need.remedy());
+    let is_on_this_machine = match plan.environment {
+        Environment::Docker => path.starts_with(cache_folder()),
+        environment => environment == Environment::Local,
+    };
+    if !is_on_this_machine || path.is_absolute() && is_executable(&path) {
+        return Ok(path);
     }
-    let remedy = format!(
-        "apt-get install {package}, or set the option {option} to the path of a binary",
-        package = need.package
-    );
-    match path {
-        Some(path) if path.is_relative() => Err(format!("option {option} must be an absolute path")),
-        Some(path) if is_executable(&path) => Ok(path),
-        Some(path) => Err(format!(
-            "option {option} = '{path}' is not an executable file: {remedy}",
-            path = path.display()
-        )),
-        None => {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            // Some packages install servers in `sbin` directories, which the PATH of a normal user may not contain.
-            in_path(need.program_or_file, &path)
-                .or_else(|| in_path(need.program_or_file, "/usr/local/sbin:/usr/sbin:/sbin".as_ref()))
-                .ok_or_else(|| {
-                    format!(
-                        "program {program} not found on the PATH: {remedy}",
-                        program = need.program_or_file
-                    )
-                })
-        }
+    let name = &path_text(&path);
+    if plan.options.contains_key(option) && path.components().count() > 1 {
+        return Err(format!(
+            "option {option} = '{}' is not an executable file: {remedy}",
+            path.display()
+        ));
+    } else if path.is_absolute() {
+        return Err(format!("{} is not installed: {remedy}", need.program_or_file));
     }
+    // Some packages install servers in `sbin` directories, which the PATH of a normal user may not contain.
+    in_path(name, &std::env::var_os("PATH").unwrap_or_default())
+        .or_else(|| in_path(name, "/usr/local/sbin:/usr/sbin:/sbin".as_ref()))
+        .ok_or_else(|| format!("program {name} not found on the PATH: {remedy}"))
 }
 
 /// Returns the path of an installed program as a command-line argument. This function returns no errors, so the caller
 /// must check the plan first.
 pub(crate) fn command(plan: &Plan, need: &RequiredProgram) -> String {
-    match plan.options.get(need.path_option) {
-        Some(path) => path.clone(),
-        None => program(plan, need).map_or_else(|_| need.program_or_file.to_string(), |path| path_text(&path)),
-    }
+    program(plan, need).map_or_else(|_| need.path(plan), |path| path_text(&path))
 }
 
 /// Returns the first executable file `name` in the directories of `path`. `path` has the format of `$PATH`.

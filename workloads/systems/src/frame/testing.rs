@@ -1,9 +1,9 @@
 //! Functions that the tests of several systems use.
+use super::System;
 use super::log_observer::LogSource;
 use super::observed::ObserverSettings;
 use super::protocol_writer::ProtocolWriter;
 use super::reign_tracker::ReignTracker;
-use super::{RequiredProgram, System};
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{ClusterLayout, Environment, HostSpec, Name, Plan, ProcessSpec, UnsolicitedEvent};
@@ -95,8 +95,7 @@ pub(crate) fn refuses(system: &dyn System, plan: &Plan, expect: &str) {
 /// machine.
 #[track_caller]
 pub(crate) fn refuses_bad_plans(system: &dyn System, plan: &Plan) {
-    let RequiredProgram { package, .. } = system.manifest().required_programs[0];
-    refuses(system, plan, &format!("apt-get install {package}"));
+    refuses(system, plan, "apt-get install ");
     let changed = |change: fn(&mut Plan)| {
         let mut plan = plan.clone();
         change(&mut plan);

@@ -8,15 +8,15 @@ use super::options;
 use super::processes::{installed_process, path_text};
 use super::promises::{promise, recovery};
 use super::status_observer::{self, Observation, PollError, StatusSource};
-use super::{Helper, Manifest, RequiredProgram};
+use super::{Helper, Manifest, Package, RequiredProgram, VersionQuery};
 use splitbrain_core::{
     ClusterLayout, Environment, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role,
 };
 
 const SHELL: RequiredProgram = RequiredProgram {
     program_or_file: "sh",
-    package: "dash",
-    version_args: &[],
+    package: Package::Debian("dash"),
+    version_query: VersionQuery::None,
     min_version: (0, 0),
     path_option: "sh-bin",
 };

@@ -23,7 +23,7 @@ use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
 use crate::frame::promises::{Timing, promise, raft_promises, recovery};
 use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
-use crate::frame::{Helper, Manifest, Ports, RequiredProgram};
+use crate::frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery};
 use control::{Control, ControlError};
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use std::net::{IpAddr, SocketAddr};
@@ -58,8 +58,8 @@ shift 5
 exec "$@" db"#;
 const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "ovsdb-server",
-    package: "openvswitch-common",
-    version_args: &["--version"],
+    package: Package::Debian("openvswitch-common"),
+    version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (2, 9),
     path_option: SERVER_OPTION,
 };

@@ -6,4 +6,4 @@
 mod connection;
 pub mod lock;
 pub mod sentinel;
-mod server;
+pub(crate) mod server;

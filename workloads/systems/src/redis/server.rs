@@ -5,7 +5,8 @@
 //! clients acquired in the last minute.
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use crate::frame::{Ports, RequiredProgram};
+use crate::frame::service::Service;
+use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use std::net::{IpAddr, SocketAddr};
@@ -21,11 +22,25 @@ pub(crate) const PORTS: Ports = Ports {
 };
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "redis-server",
-    package: "redis-server",
-    version_args: &["--version"],
+    package: Package::Debian("redis-server"),
+    version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (6, 2),
     path_option: BINARY_OPTION.0,
 }];
+
+/// The servers are independent. They do not replicate their data.
+pub(crate) const SERVICE: Service = Service {
+    name: "redis",
+    default_count: 1,
+    backend_host: None,
+    ports: PORTS,
+    programs: NEEDS,
+    options: &[BINARY_OPTION],
+    check_plan: check,
+    recovery_time: |_| Nanos::secs(5),
+    timer: |_, _| None,
+    create_process: |plan, site, _, host| instance(plan, site, host, None),
+};
 
 /// Returns an error if the redis binary does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {

@@ -128,7 +128,7 @@ impl ObservedSystem for ZookeeperSystem {
                  register workload, including get, ends with a transaction",
             ),
             recovery(
-                recovery_bound(plan),
+                server::recovery_bound(plan),
                 "80 ticks and 10 s: servers exchange votes at most 30 ticks apart \
                  (fastleader.maxNotificationInterval), and a leader has initLimit, 10 ticks, to gather its quorum",
             ),
@@ -137,7 +137,7 @@ impl ObservedSystem for ZookeeperSystem {
         let timing = Timing {
             failure_timeout: tick * server::SYNC_LIMIT,
             failover: (
-                recovery_bound(plan),
+                server::recovery_bound(plan),
                 "the service is available while a majority is up (Administrator's Guide); same bound as for recovery",
             ),
             step_down: (
@@ -162,16 +162,6 @@ fn durability_promises() -> [Promise; 3] {
         promise(Guarantee::DurableEpochs, Holds::Always, durable),
         promise(Guarantee::ReplicaAgreement, Holds::Always, equal),
     ]
-}
-
-/// Returns the maximum time that the servers need to elect a leader after all faults have ended.
-///
-/// A disconnected server repeats its vote at increasing intervals of up to 30 ticks. If the winner of the vote does not
-/// connect to a quorum within 10 ticks (`initLimit`), the election starts again. The result includes the time for two
-/// elections and for the start of a JVM.
-fn recovery_bound(plan: &Plan) -> Nanos {
-    let tick = server::tick(plan).unwrap_or(Nanos::ZERO);
-    Nanos(tick.0 * 80) + Nanos::secs(10)
 }
 
 /// Zab state of one server, read from its log.

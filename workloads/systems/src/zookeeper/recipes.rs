@@ -30,7 +30,7 @@ use crate::frame::promises::{Timing, promise, recovery, storage_promises};
 use crate::frame::{Manifest, System};
 pub use crate::zookeeper::candidate::ZookeeperRecipe;
 use crate::zookeeper::candidate::{self, OnDisconnect, Settings};
-use crate::zookeeper::{ZookeeperSystem, durability_promises, recovery_bound, server};
+use crate::zookeeper::{ZookeeperSystem, durability_promises, server};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 
@@ -210,7 +210,7 @@ fn promises(recipe: ZookeeperRecipe, plan: &Plan) -> Vec<Promise> {
             "the owner of the first node of the election leads",
         ),
         recovery(
-            recovery_bound(plan) + session_timeout(plan).unwrap_or(SESSION_TIMEOUT),
+            server::recovery_bound(plan) + session_timeout(plan).unwrap_or(SESSION_TIMEOUT),
             "after the servers have elected their leader, the session of a dead candidate ends after one more timeout; \
              then another candidate is elected",
         ),
@@ -225,7 +225,7 @@ fn session_promises(plan: &Plan) -> Vec<Promise> {
     let timing = Timing {
         failure_timeout: timeout,
         failover: (
-            recovery_bound(plan) + timeout,
+            server::recovery_bound(plan) + timeout,
             "the servers elect a leader, and then end the session of a dead candidate (Programmer's Guide, Sessions)",
         ),
         step_down: (

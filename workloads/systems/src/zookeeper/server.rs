@@ -14,13 +14,15 @@
 use crate::frame::log_pipe;
 use crate::frame::options;
 use crate::frame::processes::{installed_process, path_text};
-use crate::frame::{Ports, RequiredProgram};
+use crate::frame::programs::JAVA;
+use crate::frame::service::Service;
+use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use splitbrain_core::{ClusterLayout, Environment, Name, Nanos, Plan, ProcessSpec};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 pub(crate) const JAVA_OPTION: (&str, &str) = (
-    "java-bin",
+    JAVA.path_option,
     "path of the java binary on every host (default: the first 'java' on the PATH)",
 );
 pub(crate) const CLASSPATH_OPTION: (&str, &str) = (
@@ -39,34 +41,31 @@ const TICK: Nanos = Nanos::millis(200);
 /// Number of ticks after which a leader disconnects a follower that is not synchronized.
 pub(crate) const SYNC_LIMIT: u64 = 5;
 
-const JAVA: RequiredProgram = RequiredProgram {
-    program_or_file: "java",
-    package: "default-jre-headless",
-    version_args: &["-version"],
-    min_version: (1, 8),
-    path_option: JAVA_OPTION.0,
+const JARS: RequiredProgram = RequiredProgram {
+    program_or_file: "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar",
+    package: Package::Debian("zookeeper libslf4j-java"),
+    version_query: VersionQuery::JavaClass("org.apache.zookeeper.version.VersionInfoMain"),
+    min_version: (3, 6),
+    path_option: CLASSPATH_OPTION.0,
 };
-const JARS: [RequiredProgram; 2] = [
-    RequiredProgram {
-        program_or_file: "/usr/share/java/zookeeper.jar",
-        package: "zookeeper",
-        version_args: &[],
-        min_version: (3, 6),
-        path_option: CLASSPATH_OPTION.0,
-    },
-    RequiredProgram {
-        program_or_file: "/usr/share/java/slf4j-simple.jar",
-        package: "libslf4j-java",
-        version_args: &[],
-        min_version: (0, 0),
-        path_option: CLASSPATH_OPTION.0,
-    },
-];
 pub(crate) const PORTS: Ports = Ports {
     peer: &[QUORUM_PORT, ELECTION_PORT],
     client: &[CLIENT_PORT],
 };
-pub(crate) const NEEDS: &[RequiredProgram] = &[JAVA, JARS[0], JARS[1]];
+pub(crate) const NEEDS: &[RequiredProgram] = &[JARS, JAVA];
+
+pub(crate) const SERVICE: Service = Service {
+    name: "zookeeper",
+    default_count: 3,
+    backend_host: None,
+    ports: PORTS,
+    programs: NEEDS,
+    options: &[TICK_OPTION, JAVA_OPTION, CLASSPATH_OPTION],
+    check_plan: check,
+    recovery_time: recovery_bound,
+    timer: |plan, name| tick(plan).ok().filter(|_| name == TICK_OPTION.0),
+    create_process: process,
+};
 
 /// Returns an error if the tick is invalid, or if the java binary or a jar does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
@@ -75,13 +74,9 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     if plan.environment != Environment::Local {
         return Ok(());
     }
-    for jar in classpath(plan).split(':').filter(|jar| !jar.ends_with('*')) {
-        if !Path::new(jar).exists() {
-            return Err(format!(
-                "{jar} is missing: apt-get install zookeeper default-jre-headless, or set the option {option} to the \
-                 class path",
-                option = CLASSPATH_OPTION.0
-            ));
+    for jar in JARS.path(plan).split(':') {
+        if !Path::new(jar.trim_end_matches('*')).exists() {
+            return Err(format!("{jar} is missing: {}", JARS.remedy()));
         }
     }
     Ok(())
@@ -101,9 +96,14 @@ pub(crate) fn client_step_down_bound(plan: &Plan, session_timeout: Nanos) -> Nan
     Nanos(session_timeout.0 / 10 * 14) + tick(plan).unwrap_or(TICK) * (2 * SYNC_LIMIT)
 }
 
-fn classpath(plan: &Plan) -> String {
-    let debian = || JARS.map(|jar| jar.program_or_file).join(":");
-    plan.options.get(CLASSPATH_OPTION.0).cloned().unwrap_or_else(debian)
+/// Returns the maximum time that the servers need to elect a leader after all faults have ended.
+///
+/// A disconnected server repeats its vote at increasing intervals of up to 30 ticks. If the winner of the vote does not
+/// connect to a quorum within 10 ticks (`initLimit`), the election starts again. The result includes the time for two
+/// elections and for the start of a JVM.
+pub(crate) fn recovery_bound(plan: &Plan) -> Nanos {
+    let tick = tick(plan).unwrap_or(Nanos::ZERO);
+    Nanos(tick.0 * 80) + Nanos::secs(10)
 }
 
 pub(crate) fn client_address(ip: IpAddr) -> SocketAddr {
@@ -161,7 +161,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         &log,
         "-Dorg.slf4j.simpleLogger.showThreadName=false",
         "-cp",
-        &classpath(plan),
+        &JARS.path(plan),
         "org.apache.zookeeper.server.quorum.QuorumPeerMain",
         &zoo_cfg,
     ];

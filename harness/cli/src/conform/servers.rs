@@ -1,0 +1,82 @@
+//! Starts the servers of a built-in service for `conform --servers`.
+//!
+//! The servers have fixed ports. Each server therefore gets its own loopback address, which contains the process id.
+use super::checks::HOST;
+use crate::exit::{self, Failure};
+use crate::{interrupts, plan_check};
+use splitbrain_core::system::HostLocation;
+use splitbrain_core::{ClusterLayout, Environment, Plan};
+use splitbrain_live::conformance::Server;
+use splitbrain_systems::custom::{Deployment, SYSTEM_NAME};
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Delay between two connection attempts.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// Running servers. Dropping the value kills the servers, and then removes their files.
+pub(super) struct Servers {
+    processes: Vec<(String, Server)>,
+    /// Value of the variable `SPLITBRAIN_SERVERS`.
+    pub list: String,
+    _folder: TempDir,
+}
+
+impl Servers {
+    /// Starts the servers, and waits until they accept connections. `selection` is the value of `--servers`.
+    pub(super) fn start(selection: &str) -> Result<Servers, Failure> {
+        let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
+        plan.deploy.server_system = Some(selection.to_string());
+        plan.deploy.candidate.command = HOST.to_string();
+        let hosts = plan_check::system_for_plan(&plan)?.hosts(&plan);
+        let failed = |error: std::io::Error| Failure::harness_error(format!("failed to start the servers: {error}"));
+        let folder = TempDir::with_prefix("splitbrain-conform-").map_err(failed)?;
+        let path = folder.path().to_path_buf();
+        // The servers end with this process. Until then, they can create new files.
+        interrupts::watch_interrupts(move |_| {
+            let _ = (0..10).find(|_| std::fs::remove_dir_all(&path).is_ok());
+            std::process::exit(i32::from(exit::INTERRUPTED));
+        })?;
+        let [_, _, high, low] = std::process::id().to_be_bytes();
+        let locations = hosts.iter().zip(1..).map(|(host, number)| {
+            let (ip, dir) = (
+                Ipv4Addr::new(127, high | 0x80, low, number),
+                folder.path().join(host.name.as_str()),
+            );
+            (host.name, HostLocation { ip: ip.into(), dir })
+        });
+        let site = ClusterLayout {
+            host_locations: locations.collect(),
+            program: Default::default(),
+        };
+        let deployment = Deployment::new(&plan, &site);
+        let mut servers = Servers {
+            processes: Vec::new(),
+            list: deployment.server_list(),
+            _folder: folder,
+        };
+        for spec in deployment.server_processes().iter().filter(|spec| spec.is_under_test) {
+            let server = Server::start(&spec.argv, &site.host_locations[&spec.host].dir).map_err(failed)?;
+            servers
+                .processes
+                .push((format!("{} on {}", spec.name, spec.host), server));
+        }
+        let deadline = Instant::now() + START_TIMEOUT;
+        for address in deployment.server_addresses() {
+            while let Err(error) = TcpStream::connect(address) {
+                for (name, server) in &mut servers.processes {
+                    if let Some(line) = server.last_line_after_exit() {
+                        return Err(Failure::usage_error(format!("{name} has exited: {line}")));
+                    }
+                }
+                if Instant::now() > deadline {
+                    return Err(Failure::usage_error(format!("failed to connect to {address}: {error}")));
+                }
+                std::thread::sleep(RETRY);
+            }
+        }
+        Ok(servers)
+    }
+}

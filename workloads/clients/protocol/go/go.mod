@@ -1,0 +1,3 @@
+module splitbrain/candidate
+
+go 1.21

@@ -1,0 +1,135 @@
+//! The file `client.toml` of a client candidate. `workloads/clients/README.md` describes its keys.
+//!
+//! Time bounds depend on options, so the file contains *time expressions* such as `2 * ttl + 5s`. An expression is a
+//! sum. Each term is a duration or a name with an optional factor. A name is an option of the candidate, a timer of the
+//! service, or `server-recovery`.
+use crate::frame::options;
+use crate::frame::service::Service;
+use serde::Deserialize;
+use splitbrain_core::deploy::HoldsText;
+use splitbrain_core::{Guarantee, Nanos, Plan};
+use std::collections::BTreeMap;
+
+/// Content of `client.toml`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Definition {
+    pub description: String,
+    /// Name of the library for the package client.
+    pub library: String,
+    /// Version of the library.
+    pub version: String,
+    /// Default value of `--servers`.
+    pub servers: String,
+    /// Source of the epoch and the fencing token. `None` if the election has no such number.
+    pub token: Option<String>,
+    /// Period in which a candidate believes that it leads.
+    pub belief: String,
+    /// Time expression for the time to live of the lease or session.
+    pub failure_timeout: String,
+    pub build: Build,
+    #[serde(default)]
+    pub options: BTreeMap<String, ClientOption>,
+    pub promises: BTreeMap<Guarantee, ClientPromise>,
+}
+
+/// Section `[build]`. Only the script `fetch` reads its other keys.
+#[derive(Debug, Deserialize)]
+pub(super) struct Build {
+    pub builder: Builder,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Builder {
+    Go,
+    Maven,
+    Pypi,
+}
+
+/// An option of the candidate. An option without `values` is a duration.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClientOption {
+    pub description: String,
+    pub default: String,
+    /// All valid values.
+    #[serde(default)]
+    values: Vec<String>,
+    /// Time expression for the lowest valid duration.
+    min: Option<String>,
+    /// Time expression for the highest valid duration.
+    max: Option<String>,
+    /// The duration must be a multiple of this duration. The default is 1 ms.
+    step: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClientPromise {
+    pub holds: HoldsText,
+    /// Time expression for the time bound.
+    pub within: Option<String>,
+    pub source: String,
+}
+
+/// Longest valid duration. The limit prevents overflows in time expressions and in the candidates.
+const MAX_DURATION: Nanos = Nanos::secs(86_400);
+
+impl Definition {
+    /// Evaluates a time expression. Fails if the expression or one of its options is invalid.
+    pub(super) fn evaluate(&self, expression: &str, plan: &Plan, service: &Service) -> Result<Nanos, String> {
+        let invalid = || format!("invalid time expression '{expression}'");
+        expression.split('+').try_fold(Nanos::ZERO, |sum, term| {
+            let (factor, name) = term.split_once('*').unwrap_or(("1", term));
+            let (factor, name) = (factor.trim().parse::<u8>().map_err(|_| invalid())?, name.trim());
+            let time = match self.options.get(name) {
+                Some(option) => options::time(plan, name, option.default.parse().map_err(|_| invalid())?)?,
+                None if name == "server-recovery" => (service.recovery_time)(plan),
+                None => (service.timer)(plan, name).or(name.parse().ok()).ok_or_else(invalid)?,
+            };
+            if time > MAX_DURATION {
+                return Err(format!("option {name} must be at most one day"));
+            }
+            Ok(sum + time * u64::from(factor))
+        })
+    }
+
+    /// Returns the options as environment variables. The duration `retry-period` becomes `RETRY_PERIOD_MS`.
+    ///
+    /// # Errors
+    /// Returns an error if the plan contains an invalid value.
+    pub(super) fn variables(&self, plan: &Plan, service: &Service) -> Result<BTreeMap<String, String>, String> {
+        let mut variables = BTreeMap::new();
+        for (name, option) in &self.options {
+            let variable = name.to_uppercase().replace('-', "_");
+            let text = plan.options.get(name).unwrap_or(&option.default);
+            let refuse = |expected: String| Err(format!("invalid option {name} = '{text}': expected {expected}"));
+            if !option.values.is_empty() {
+                if !option.values.contains(text) {
+                    return refuse(option.values.join(" or "));
+                }
+                variables.insert(variable, text.clone());
+                continue;
+            }
+            let limit = |expression: &Option<String>, default| match expression {
+                Some(expression) => self.evaluate(expression, plan, service),
+                None => Ok(default),
+            };
+            let (time, step) = (
+                self.evaluate(name, plan, service)?,
+                limit(&option.step, Nanos::millis(1))?,
+            );
+            let (min, max) = (limit(&option.min, step)?, limit(&option.max, MAX_DURATION)?);
+            if time < min {
+                return refuse(format!("at least {min}"));
+            } else if time > max {
+                return refuse(format!("at most {max}"));
+            } else if !time.0.is_multiple_of(step.0) {
+                return refuse(format!("a multiple of {step}"));
+            }
+            variables.insert(variable + "_MS", (time.0 / Nanos::millis(1).0).to_string());
+        }
+        Ok(variables)
+    }
+}

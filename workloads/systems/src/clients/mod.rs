@@ -1,0 +1,234 @@
+//! Systems whose candidates use an unmodified client library, for example `curator-latch`.
+//!
+//! **Problem.** A recipe of this project follows the documentation of a service. The library that users run can differ
+//! from it, for example in its timers. Only a test of the library finds these differences.
+//!
+//! **Mechanism.** Each folder in `workloads/clients` contains a small program around one library, and a manifest
+//! ([`definition`]). The script `environments/versions/fetch` builds the program. A run deploys it like a program of
+//! the user ([`crate::custom`]), but with the options and promises of the manifest.
+//!
+//! Caveat: the binary contains the manifests, but not the programs. After a change of a folder, run `fetch` again.
+mod definition;
+
+use crate::custom::{CustomSystem, Deployment};
+use crate::frame::client_system::{self, WORK_OPTION};
+use crate::frame::programs::JAVA;
+use crate::frame::promises::{promise, restart, storage_promises};
+use crate::frame::service::Service;
+use crate::frame::{Manifest, Package, RequiredProgram, System, VersionQuery, options};
+use crate::services::Selection;
+use definition::{Builder, Definition};
+use splitbrain_core::system::{Requirements, Stdio};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use std::sync::LazyLock;
+
+/// Name and manifest of each folder, from `build.rs`.
+const FOLDERS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/clients.rs"));
+const PYTHON: RequiredProgram = RequiredProgram {
+    program_or_file: "/usr/bin/python3",
+    package: Package::Debian("python3"),
+    version_query: VersionQuery::Arguments(&["--version"]),
+    min_version: (3, 11),
+    path_option: "",
+};
+const PROGRAM_OPTION: (&str, &str) = (
+    "candidate-bin",
+    "path of the candidate program on every host (default: the fetched program)",
+);
+
+/// A system whose candidates use a client library.
+#[derive(Clone, Copy)]
+pub(crate) struct ClientSystem {
+    definition: &'static Definition,
+    service: &'static Service,
+    /// The required programs are those of a candidate host. The first one is the candidate.
+    manifest: Manifest,
+}
+
+/// All client systems. The manifests contain static references, so their data is never freed.
+pub(crate) static ALL: LazyLock<Vec<ClientSystem>> = LazyLock::new(|| {
+    let load = |(name, text): &(&'static str, &str)| {
+        let system = toml::from_str(text)
+            .map_err(|error| error.to_string())
+            .and_then(|definition| ClientSystem::new(name, Box::leak(Box::new(definition))));
+        system.unwrap_or_else(|error| panic!("invalid file workloads/clients/{name}/client.toml: {error}"))
+    };
+    FOLDERS.iter().map(load).collect()
+});
+
+impl ClientSystem {
+    fn new(name: &'static str, definition: &'static Definition) -> Result<ClientSystem, String> {
+        let service = Selection::parse(&definition.servers)?.service;
+        let version = definition.version.as_str();
+        let mut programs = vec![RequiredProgram {
+            program_or_file: name,
+            package: Package::Fetched { name, version },
+            version_query: VersionQuery::Arguments(vec!["--version", &definition.library].leak()),
+            min_version: (0, 0),
+            path_option: PROGRAM_OPTION.0,
+        }];
+        programs.extend(match definition.build.builder {
+            Builder::Go => None,
+            Builder::Maven => Some(RequiredProgram {
+                min_version: (17, 0),
+                path_option: "",
+                ..JAVA
+            }),
+            Builder::Pypi => Some(PYTHON),
+        });
+        let own_options = definition.options.iter().map(|(name, option)| {
+            let description = format!("{} (default: {})", option.description, option.default);
+            (name.as_str(), &*description.leak())
+        });
+        let options = own_options
+            .chain([WORK_OPTION, PROGRAM_OPTION])
+            .chain(service.options.iter().copied());
+        let manifest = Manifest {
+            name,
+            description: &definition.description,
+            token_source: definition
+                .token
+                .as_deref()
+                .unwrap_or("none: the library provides no increasing number"),
+            belief_source: &definition.belief,
+            required_programs: programs.leak(),
+            operations: &["observe", "write", "read", "next", "run", "campaign", "resign"],
+            options: options.collect::<Vec<_>>().leak(),
+            has_selectable_servers: true,
+            ..Manifest::CLIENT_SYSTEM_DEFAULTS
+        };
+        Ok(ClientSystem {
+            definition,
+            service,
+            manifest,
+        })
+    }
+
+    /// Returns the plan with which the system `candidate` starts the same servers. The settings of the user replace the
+    /// default version and the default number of servers.
+    fn with_servers(&self, plan: &Plan) -> Plan {
+        let default = Selection::parse(&self.definition.servers).expect("the manifest was checked");
+        let mut selection = match &plan.deploy.server_system {
+            Some(text) => match Selection::parse(text) {
+                Ok(selection) => selection,
+                Err(_) => return plan.clone(),
+            },
+            None => Selection {
+                version: None,
+                count: None,
+                ..default
+            },
+        };
+        if !plan.options.contains_key(self.service.programs[0].path_option) {
+            selection.version = selection.version.or(default.version);
+        }
+        if plan.nodes == 0 {
+            selection.count = selection.count.or(default.count);
+        }
+        let mut complete = plan.clone();
+        complete.deploy.server_system = Some(selection.to_string());
+        complete
+    }
+
+    fn time(&self, expression: &str, plan: &Plan) -> Result<Nanos, String> {
+        self.definition.evaluate(expression, plan, self.service)
+    }
+
+    fn declared_promises(&self, plan: &Plan) -> Result<Vec<Promise>, String> {
+        let failure_timeout = self.time(&self.definition.failure_timeout, plan)?;
+        let promises = self.definition.promises.iter().map(|(&guarantee, declared)| {
+            Ok(Promise {
+                time_bound: declared
+                    .within
+                    .as_ref()
+                    .map(|within| self.time(within, plan))
+                    .transpose()?,
+                failure_timeout: (guarantee == Guarantee::Progress).then_some(failure_timeout),
+                ..promise(guarantee, declared.holds.0.clone(), &declared.source)
+            })
+        });
+        promises.collect()
+    }
+}
+
+impl System for ClientSystem {
+    fn manifest(&self) -> Manifest {
+        self.manifest
+    }
+
+    fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
+        CustomSystem.hosts(&self.with_servers(plan))
+    }
+
+    fn promises(&self, plan: &Plan) -> Vec<Promise> {
+        let mut promises = self.declared_promises(plan).unwrap_or_default();
+        let mut storage = storage_promises(plan, self.definition.token.is_some());
+        if let Some(unique) = self.definition.promises.get(&Guarantee::TokenPerReign) {
+            // A fenced storage prevents damage only while the tokens are unique.
+            let needs_tokens =
+                |promise: &&mut Promise| promise.holds == Holds::Always && promise.guarantee != Guarantee::StorageOrder;
+            for promise in storage.iter_mut().filter(needs_tokens) {
+                promise.holds = unique.holds.0.clone();
+            }
+            let late = "a candidate may receive the result of its election late, when another candidate already leads";
+            let unordered = [Guarantee::EpochsInRealTime, Guarantee::TokensInRealTime];
+            promises.extend(unordered.map(|guarantee| promise(guarantee, Holds::Never, late)));
+        }
+        promises.extend([Promise::for_stability(), restart()]);
+        promises.extend(storage);
+        promises
+    }
+
+    fn check_plan(&self, plan: &Plan) -> Result<(), String> {
+        options::check_installed(plan, &self.manifest)?;
+        let complete = self.with_servers(plan);
+        let selection = Selection::parse(complete.deploy.server_system.as_deref().unwrap_or_default())?;
+        let (name, service) = (self.manifest.name, self.service.name);
+        if selection.service.name != service {
+            return Err(format!(
+                "{name} needs {service} servers: use --servers {service}[@VERSION][:COUNT]"
+            ));
+        }
+        client_system::work(plan)?;
+        self.definition.variables(plan, self.service)?;
+        for program in self.manifest.required_programs {
+            options::program(plan, program)?;
+        }
+        selection.check(plan)?;
+        self.declared_promises(plan).map(drop)
+    }
+
+    fn requirements(&self, plan: &Plan) -> Requirements {
+        let mut all = CustomSystem.requirements(&self.with_servers(plan));
+        for host in client_system::names(&self.hosts(plan), HostRole::Candidate) {
+            let programs = self
+                .manifest
+                .required_programs
+                .iter()
+                .flat_map(|program| program.for_plan(plan));
+            all.programs.extend(programs.map(|program| (host, program)));
+        }
+        all
+    }
+
+    fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
+        let mut plan = self.with_servers(plan);
+        let variables = self.definition.variables(&plan, self.service);
+        plan.deploy.candidate.env = variables.expect("the plan was checked before the deployment");
+        let deployment = Deployment::new(&plan, site);
+        let mut processes = deployment.server_processes();
+        // The candidates do not wait for the servers, because the libraries repeat their requests.
+        processes.extend(deployment.candidates.iter().map(|&host| ProcessSpec {
+            host,
+            name: "candidate".to_string(),
+            argv: vec![options::command(&plan, &self.manifest.required_programs[0])],
+            env: deployment.env(&plan.deploy.candidate, host),
+            stdio: Stdio::Protocol,
+            is_under_test: true,
+        }));
+        processes
+    }
+}
+
+#[cfg(test)]
+mod tests;

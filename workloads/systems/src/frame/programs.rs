@@ -1,0 +1,141 @@
+//! Programs that a system needs, and the places where they are installed.
+//!
+//! A program comes from a Debian package, or from the script `environments/versions/fetch`. The script installs each
+//! version into its own folder below [`cache_folder`]. An option of the plan can replace the path of a program.
+use super::processes::path_text;
+use splitbrain_core::Plan;
+use splitbrain_core::system::ProgramRequirement;
+use std::path::{Path, PathBuf};
+
+/// The Java runtime on the PATH.
+pub(crate) const JAVA: RequiredProgram = RequiredProgram {
+    program_or_file: "java",
+    package: Package::Debian("default-jre-headless"),
+    version_query: VersionQuery::Arguments(&["-version"]),
+    min_version: (1, 8),
+    path_option: "java-bin",
+};
+
+/// A program or file that must be installed on a system's hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RequiredProgram {
+    /// Name of a program, absolute path of a file, or class path.
+    pub program_or_file: &'static str,
+    /// Package that contains the program or file.
+    pub package: Package,
+    /// Method that determines the installed version.
+    pub version_query: VersionQuery,
+    /// Oldest supported version, as major and minor number.
+    pub min_version: (u32, u32),
+    /// Option of the plan that replaces the path, for example `etcd-bin`. The value can list several paths, separated
+    /// by `:`. The name is empty if the path is fixed.
+    pub path_option: &'static str,
+}
+
+/// Source of a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Package {
+    /// Name of a Debian package. The program is on the PATH.
+    Debian(&'static str),
+    /// Program that `environments/versions/fetch NAME VERSION` installs.
+    Fetched {
+        /// Name in the output of `fetch --list`.
+        name: &'static str,
+        /// Default version.
+        version: &'static str,
+    },
+}
+
+/// Method that determines the version of a program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionQuery {
+    /// The version is not recorded.
+    None,
+    /// These arguments make the program print its version.
+    Arguments(&'static [&'static str]),
+    /// The path is a class path, and this Java class prints the version.
+    JavaClass(&'static str),
+}
+
+/// Returns the folder of all fetched programs: `$SPLITBRAIN_CACHE`, or `splitbrain` in the user's cache folder.
+pub fn cache_folder() -> PathBuf {
+    let variable = |name| {
+        std::env::var_os(name)
+            .filter(|value| !value.is_empty())
+            .map(PathBuf::from)
+    };
+    let user_cache = variable("XDG_CACHE_HOME").or_else(|| Some(std::env::home_dir()?.join(".cache")));
+    let folder = variable("SPLITBRAIN_CACHE").unwrap_or_else(|| user_cache.unwrap_or_default().join("splitbrain"));
+    std::path::absolute(&folder).unwrap_or(folder)
+}
+
+/// Returns the command that installs a program.
+pub(crate) fn fetch_command(name: &str, version: &str) -> String {
+    format!("environments/versions/fetch {name} {version}")
+}
+
+impl RequiredProgram {
+    /// Returns the file name without its extension, for example `zookeeper`.
+    fn name(&self) -> &'static str {
+        let stem = self
+            .program_or_file
+            .split(':')
+            .next()
+            .and_then(|first| Path::new(first).file_stem());
+        stem.and_then(|name| name.to_str()).unwrap_or(self.program_or_file)
+    }
+
+    /// Returns the path or class path of this program in the fetched package `name`.
+    pub(crate) fn fetched_path(&self, name: &str, version: &str) -> String {
+        let folder = cache_folder().join(name).join(version);
+        path_text(&match self.version_query {
+            VersionQuery::JavaClass(_) => folder.join("lib/*"),
+            _ => folder.join("bin").join(self.program_or_file),
+        })
+    }
+
+    /// Returns the path that `plan` selects. A name without a folder means a program on the PATH.
+    pub(crate) fn path(&self, plan: &Plan) -> String {
+        match (plan.options.get(self.path_option), self.package) {
+            (Some(path), _) => path.clone(),
+            (None, Package::Debian(_)) => self.program_or_file.to_string(),
+            (None, Package::Fetched { name, version }) => self.fetched_path(name, version),
+        }
+    }
+
+    /// Returns advice for the user if the program is missing.
+    pub(crate) fn remedy(&self) -> String {
+        let install = match self.package {
+            Package::Debian(package) => format!("apt-get install {package}"),
+            Package::Fetched { name, version } => format!("run {}", fetch_command(name, version)),
+        };
+        match self.path_option {
+            "" => install,
+            option => format!("{install}, or set the option {option}"),
+        }
+    }
+
+    /// Returns the programs and files that `plan` selects for this requirement.
+    pub(crate) fn for_plan(&self, plan: &Plan) -> Vec<ProgramRequirement> {
+        let paths = self.path(plan);
+        let file = |path: &str| ProgramRequirement {
+            path: path.trim_end_matches('*').to_string(),
+            remedy: self.remedy(),
+            ..ProgramRequirement::default()
+        };
+        let command = |path: &str, arguments: &[&str]| ProgramRequirement {
+            name: self.name().to_string(),
+            version_args: arguments.iter().map(|argument| argument.to_string()).collect(),
+            min_version: self.min_version,
+            ..file(path)
+        };
+        let files = paths.split(':').map(file);
+        match self.version_query {
+            VersionQuery::None => files.collect(),
+            VersionQuery::Arguments(arguments) => vec![command(&paths, arguments)],
+            VersionQuery::JavaClass(class) => files
+                .chain([command(&JAVA.path(plan), &["-cp", &paths, class])])
+                .collect(),
+        }
+    }
+}

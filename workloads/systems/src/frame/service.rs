@@ -1,0 +1,25 @@
+//! Description of a cluster of servers that candidates use for their election.
+use super::{Ports, RequiredProgram};
+use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
+
+/// Description of a service.
+pub(crate) struct Service {
+    /// Name for `--servers` and for the script `fetch`.
+    pub name: &'static str,
+    /// Default number of servers.
+    pub default_count: usize,
+    /// Name of an additional host that only the servers use.
+    pub backend_host: Option<&'static str>,
+    pub ports: Ports,
+    /// Required programs. The version in `--servers` applies to the first program.
+    pub programs: &'static [RequiredProgram],
+    pub options: &'static [(&'static str, &'static str)],
+    /// Returns an error if the servers cannot be started with this plan.
+    pub check_plan: fn(&Plan) -> Result<(), String>,
+    /// Returns the maximum time after the last fault until the servers answer requests.
+    pub recovery_time: fn(&Plan) -> Nanos,
+    /// Returns the value of the option with this name if it is a timer of the servers.
+    pub timer: fn(&Plan, &str) -> Option<Nanos>,
+    /// Returns the specification of the process on one host. The list contains all servers, but not the backend host.
+    pub create_process: fn(&Plan, &ClusterLayout, &[Name], Name) -> ProcessSpec,
+}

@@ -1,0 +1,42 @@
+//! Reads the status of a server as JSON over HTTP.
+//!
+//! | error | outcome | reason |
+//! |---|---|---|
+//! | no connection | `fail` | the request was not sent |
+//! | timeout, closed connection, error status, unexpected content | `info` | the server may have read the request |
+//!
+//! `nats_tests.rs` tests this table.
+use anyhow::{Context, Result};
+use serde::de::DeserializeOwned;
+use splitbrain_core::Outcome;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Client for one URL.
+pub(crate) struct StatusPage {
+    http: reqwest::Client,
+    url: String,
+}
+
+impl StatusPage {
+    /// Creates a client. `path` starts with a slash.
+    pub(crate) fn new(server: SocketAddr, path: &str) -> Result<StatusPage> {
+        let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build();
+        Ok(StatusPage {
+            http: http.context("failed to create an HTTP client")?,
+            url: format!("http://{server}{path}"),
+        })
+    }
+
+    /// Requests and parses the page.
+    pub(crate) async fn read<T: DeserializeOwned>(&self) -> Result<T, Outcome> {
+        let reply = async { self.http.get(&self.url).send().await?.error_for_status()?.bytes().await };
+        let reply = reply.await.map_err(|error| match error.is_connect() {
+            true => Outcome::Fail(format!("failed to connect to the status page: {error}")),
+            false => Outcome::Info(format!("no reply from the status page: {error}")),
+        })?;
+        serde_json::from_slice(&reply).map_err(|error| Outcome::Info(format!("invalid status page: {error}")))
+    }
+}

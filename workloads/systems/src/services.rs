@@ -1,0 +1,113 @@
+//! Built-in services. A service is a cluster of servers that candidates use for their election.
+//!
+//! The flag `--servers NAME[@VERSION][:COUNT]` selects a service. Without a version, the run uses the default program
+//! of the service. With a version, it uses the program that `environments/versions/fetch NAME VERSION` has installed.
+use crate::frame::processes::{count, numbered_hosts};
+use crate::frame::programs::fetch_command;
+use crate::frame::service::Service;
+use crate::{consul, etcd, hazelcast, kubernetes, nats, redis, zookeeper};
+use splitbrain_core::{Environment, HostRole, HostSpec, Plan};
+use std::fmt;
+use std::path::Path;
+
+/// All built-in services.
+pub(crate) const ALL: &[Service] = &[
+    etcd::server::SERVICE,
+    zookeeper::server::SERVICE,
+    redis::server::SERVICE,
+    nats::SERVICE,
+    consul::SERVICE,
+    kubernetes::SERVICE,
+    hazelcast::SERVICE,
+];
+
+/// A parsed value of `--servers`.
+pub(crate) struct Selection<'a> {
+    pub service: &'static Service,
+    pub version: Option<&'a str>,
+    pub count: Option<u32>,
+}
+
+impl<'a> Selection<'a> {
+    /// Parses `NAME[@VERSION][:COUNT]`. The error for an unknown name lists the valid names.
+    pub(crate) fn parse(text: &'a str) -> Result<Selection<'a>, String> {
+        let invalid = || format!("invalid servers '{text}': expected NAME[@VERSION][:COUNT] with 1 to 50 servers");
+        let split = |text: &'a str, at| text.split_once(at).map_or((text, None), |(a, b)| (a, Some(b)));
+        let (rest, count) = split(text, ':');
+        let (name, version) = split(rest, '@');
+        let count = count.map(|count| count.parse().ok().filter(|count| (1..=50).contains(count)));
+        // The version is part of a path.
+        let is_version = |version: &str| {
+            version.starts_with(|c: char| c.is_ascii_digit())
+                && version.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c))
+        };
+        if count == Some(None) || !version.is_none_or(is_version) {
+            return Err(invalid());
+        }
+        let service = ALL.iter().find(|service| service.name == name).ok_or_else(|| {
+            let names = ALL.iter().map(|service| service.name).collect::<Vec<_>>().join(", ");
+            format!("unknown built-in servers '{name}': expected one of {names}, or other servers in [deploy.server]")
+        })?;
+        let count = count.flatten();
+        Ok(Selection {
+            service,
+            version,
+            count,
+        })
+    }
+
+    /// Returns the hosts of the servers, followed by the backend host.
+    pub(crate) fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
+        let servers = count(self.count.unwrap_or(plan.nodes), self.service.default_count);
+        let mut hosts = numbered_hosts("s", servers, HostRole::Server, false);
+        hosts.extend(self.service.backend_host.map(|name| HostSpec {
+            name: name.parse().expect("the name is valid"),
+            role: HostRole::Server,
+            accepts_operations: false,
+        }));
+        hosts
+    }
+
+    /// Returns `plan` with the path of the selected version as an option.
+    pub(crate) fn with_program_path(&self, plan: &Plan) -> Plan {
+        let (mut plan, program) = (plan.clone(), self.service.programs[0]);
+        let path = self
+            .version
+            .map(|version| program.fetched_path(self.service.name, version));
+        plan.options
+            .extend(path.map(|path| (program.path_option.to_string(), path)));
+        plan
+    }
+
+    /// Returns an error if the selection contradicts the plan, or if the servers cannot be started.
+    pub(crate) fn check(&self, plan: &Plan) -> Result<(), String> {
+        let Service { name, programs, .. } = self.service;
+        if plan.nodes > 0 && self.count.is_some_and(|count| count != plan.nodes) {
+            return Err("--servers and --nodes select different numbers of servers: remove one of them".into());
+        }
+        if let Some(version) = self.version {
+            let (option, path) = (programs[0].path_option, programs[0].fetched_path(name, version));
+            if plan.options.contains_key(option) {
+                return Err(format!(
+                    "--servers and the option {option} both select a program: remove one of them"
+                ));
+            }
+            let is_on_this_machine = matches!(plan.environment, Environment::Local | Environment::Docker);
+            if is_on_this_machine && !Path::new(path.trim_end_matches('*')).exists() {
+                return Err(format!(
+                    "{name} {version} is not installed: run {}",
+                    fetch_command(name, version)
+                ));
+            }
+        }
+        (self.service.check_plan)(&self.with_program_path(plan))
+    }
+}
+
+impl fmt::Display for Selection<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.service.name)?;
+        self.version.map_or(Ok(()), |version| write!(f, "@{version}"))?;
+        self.count.map_or(Ok(()), |count| write!(f, ":{count}"))
+    }
+}
