@@ -28,7 +28,7 @@ struct Watched {
     claim: Option<Claim>,
     /// Answers of all candidates before the fault, as text.
     answers: String,
-    /// Reason why the host has lost the intended role.
+    /// Reason why the selected host no longer has the role that the fault targets.
     moved: Option<String>,
     /// Whether the fault is a power cut. A power cut ends a server before its observer, which can then report the end
     /// of the reign before the fault is confirmed.

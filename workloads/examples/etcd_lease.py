@@ -37,7 +37,7 @@ def campaign():
             raise TimeoutError("the lease has expired")
 
     lease, key = etcd("lease/grant", {"TTL": TTL})["ID"], {}
-    # The comparison uses the lease, because the reply to the request that has created the key can be lost.
+    # The reply to a successful transaction can be lost. The loop therefore checks whether the key has this lease.
     while key.get("lease") != lease:
         time.sleep(RETRY)
         keep_alive()

@@ -6,7 +6,7 @@
 //! In the first step, this process finds the programs and listens on the ports of the system. In the second step, it
 //! connects to the other hosts. Requests and replies are JSON lines.
 //!
-//! Caveat: if a program prints nothing before the timeout, it is accepted without a version.
+//! Caveat: a program that does not exit before the timeout is accepted without a version.
 use crate::Lines;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;

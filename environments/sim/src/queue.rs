@@ -13,7 +13,7 @@ const BUCKET_LENGTH: u64 = 8192;
 pub(crate) struct Queue<T> {
     /// Contains the earliest item.
     heap: BinaryHeap<Reverse<Entry<T>>>,
-    /// Unsorted items, by the start time of their bucket.
+    /// Buckets by their start time. The items in a bucket are not sorted.
     buckets: BTreeMap<Nanos, Vec<Entry<T>>>,
     inserted: u64,
 }

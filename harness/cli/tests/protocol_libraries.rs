@@ -39,7 +39,7 @@ fn check(language: &str, file: &str, number: u8) {
     assert!(ran.out.contains("the program conforms"), "{}", ran.out);
 
     let program = commands.last().unwrap().split_once(" -- ").unwrap().1;
-    // The long timeout would end the test if the program kept running.
+    // Without servers, the program must exit. Otherwise `conform` waits for one hour.
     let line = format!("splitbrain conform --election 1h -- {program}");
     let ran = Ran::of(shell(&line).output().unwrap()).exits(1);
     assert!(ran.err.contains("no servers: add --servers"), "{}", ran.err);

@@ -55,7 +55,7 @@ pub struct ProcessSpec {
 /// Programs and connections that a system needs. They are checked before the run starts.
 #[derive(Clone, Debug, Default)]
 pub struct Requirements {
-    /// Programs and files, each with a host that needs it.
+    /// Pairs of a host and a program or file that this host needs.
     pub programs: Vec<(Name, ProgramRequirement)>,
     /// TCP connections, each with the port on the receiving host.
     pub connections: Vec<(Link, u16)>,
@@ -68,7 +68,7 @@ pub struct ProgramRequirement {
     pub name: String,
     /// Name of a program on the PATH, or path of a file.
     pub path: String,
-    /// Arguments that make the program print its version. If the list is empty, the program is not started.
+    /// Arguments that make the program print its version. If the list is empty, the version is not checked.
     pub version_args: Vec<String>,
     /// Oldest supported version, as major and minor number.
     pub min_version: (u32, u32),

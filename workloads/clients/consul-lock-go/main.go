@@ -1,4 +1,4 @@
-// A candidate around the type Lock of Consul's Go client. Each candidate uses one server as its agent.
+// A candidate that uses the type Lock of Consul's Go client. Each candidate uses one server as its agent.
 package main
 
 import (

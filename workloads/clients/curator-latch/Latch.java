@@ -5,7 +5,7 @@ import org.apache.curator.framework.recipes.leader.LeaderLatch;
 import org.apache.curator.framework.recipes.leader.LeaderLatchListener;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
-/** A candidate around the class LeaderLatch of Apache Curator. */
+/** A candidate that uses the class LeaderLatch of Apache Curator. */
 public final class Latch {
     public static void main(String[] arguments) throws Exception {
         Candidate.run(arguments, Latch::campaign);

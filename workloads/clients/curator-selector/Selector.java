@@ -6,7 +6,7 @@ import org.apache.curator.framework.recipes.leader.LeaderSelector;
 import org.apache.curator.framework.recipes.leader.LeaderSelectorListenerAdapter;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
-/** A candidate around the class LeaderSelector of Apache Curator. */
+/** A candidate that uses the class LeaderSelector of Apache Curator. */
 public final class Selector extends LeaderSelectorListenerAdapter {
     private static final String PATH = "/election";
 

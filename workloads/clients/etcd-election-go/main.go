@@ -1,4 +1,4 @@
-// A candidate around the type Election of etcd's Go client.
+// A candidate that uses the type Election of etcd's Go client.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// A candidate around the type Mutex of etcd's Go client.
+// A candidate that uses the type Mutex of etcd's Go client.
 package main
 
 import (

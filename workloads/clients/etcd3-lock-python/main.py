@@ -1,4 +1,4 @@
-"""A candidate around the class Lock of python-etcd3. The library connects to only one server."""
+"""A candidate that uses the class Lock of python-etcd3. The library connects to only one server."""
 import etcd3
 
 import candidate

@@ -6,7 +6,7 @@ import com.hazelcast.core.HazelcastInstance;
 import com.hazelcast.cp.lock.FencedLock;
 import java.util.concurrent.CompletableFuture;
 
-/** A candidate around the class FencedLock of Hazelcast's CP subsystem. */
+/** A candidate that uses the class FencedLock of Hazelcast's CP subsystem. */
 public final class Lock {
     public static void main(String[] arguments) throws Exception {
         Candidate.run(arguments, Lock::campaign);

@@ -1,5 +1,5 @@
-// A candidate around the package leaderelection of client-go. Like a controller on a control plane node, each candidate
-// uses only one API server.
+// A candidate that uses the package leaderelection of client-go. Like a controller on a control plane node, each
+// candidate uses only one API server.
 package main
 
 import (

@@ -1,4 +1,4 @@
-"""A candidate around the package leaderelection of the Python client of Kubernetes.
+"""A candidate that uses the package leaderelection of the Python client of Kubernetes.
 
 Like a controller on a control plane node, each candidate uses only one API server. The library cannot end an election
 on request. The callback therefore raises an exception after a resign request, and the library then stops its renewals.

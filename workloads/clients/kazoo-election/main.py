@@ -1,4 +1,4 @@
-"""A candidate around the class Election of kazoo. The leader steps down when the connection is SUSPENDED or LOST."""
+"""A candidate that uses the class Election of kazoo. The leader steps down when the connection is SUSPENDED or LOST."""
 import threading
 
 from kazoo.client import KazooClient, KazooState

@@ -1,4 +1,4 @@
-"""A candidate around the class Lock of redis-py, with the default timeouts and retries of the library."""
+"""A candidate that uses the class Lock of redis-py, with the default timeouts and retries of the library."""
 import redis
 
 import candidate

@@ -1,4 +1,4 @@
-"""A candidate around the class Redlock of redlock-py. The library cannot extend a lock, so each reign is short."""
+"""A candidate that uses the class Redlock of redlock-py. The library cannot extend a lock, so each reign is short."""
 from redlock import Redlock
 
 import candidate

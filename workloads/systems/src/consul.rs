@@ -34,7 +34,7 @@ const SERVER: RequiredProgram = RequiredProgram {
     min_version: (1, 14),
     path_option: "consul-bin",
 };
-/// Time for the start of a server, and for five elections of at most 2 s after requests with a timeout of 10 s.
+/// Sum of the start of a server (5 s), one request timeout (10 s), and five elections (2 s each).
 const RECOVERY: Nanos = Nanos::secs(25);
 
 pub(crate) const SERVICE: Service = Service {

@@ -5,7 +5,7 @@
 //!   elect a leader. An observer reports the state of each server;
 //! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: clients of installed servers that elect a leader
 //!   among themselves;
-//! - `clients`: candidates around unmodified client libraries;
+//! - `clients`: candidates that use unmodified client libraries;
 //! - [`custom`]: a program of the user, in any programming language;
 //! - `services`: the servers that `clients` and [`custom`] can use;
 //! - `frame`: common code of all systems, and the trait [`System`];

@@ -17,7 +17,8 @@ pub struct History {
 /// Describes where a call was recorded: its process and its lines in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallSource {
-    /// Number of the process that invoked the operation. [`History::process`] returns the name of a named process.
+    /// Number of the process that invoked the operation. If the file has names instead of numbers, [`History::process`]
+    /// returns the name.
     pub process: i64,
     /// Line number of the invocation. If the events have no line numbers, the field contains the number of the event,
     /// counted from 1.

@@ -58,7 +58,7 @@ enum Progress {
     /// The thread has started a new phase, for example "copying the splitbrain binary". This message is repeated for
     /// each copied part of the binary.
     Phase(&'static str),
-    /// The agent runs, or its start has failed.
+    /// The attempt to start the agent has ended, with success or with an error.
     Finished(Result<(UnixStream, Option<IpAddr>)>),
 }
 

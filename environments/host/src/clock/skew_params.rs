@@ -182,8 +182,8 @@ impl SkewParams {
     }
 }
 
-/// Formats a difference in nanoseconds, for example `+1h`, `-200ms` or `+35us`. The result has no digits below the
-/// maximum error `unsure`, in nanoseconds.
+/// Formats a time difference, for example as `+1h`, `-200ms` or `+35us`. `unsure` is the error of the measurement, and
+/// the result has no smaller digits. Both arguments are nanoseconds.
 pub(super) fn format_difference(difference: i64, unsure: i64) -> String {
     let unit = match difference.unsigned_abs() {
         1_000_000_000.. => 1_000_000,

@@ -298,7 +298,7 @@ impl StoppedProcess {
 }
 
 thread_local! {
-    /// Traced threads that the current thread could not release yet.
+    /// Threads from which this tracer could not detach yet.
     static LATE: RefCell<Vec<(i32, i32)>> = const { RefCell::new(Vec::new()) };
 }
 

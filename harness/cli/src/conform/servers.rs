@@ -34,7 +34,7 @@ impl Servers {
         let failed = |error: std::io::Error| Failure::harness_error(format!("failed to start the servers: {error}"));
         let folder = TempDir::with_prefix("splitbrain-conform-").map_err(failed)?;
         let path = folder.path().to_path_buf();
-        // The servers end with this process. Until then, they can create new files.
+        // The servers still run and can create files, so the removal is tried up to 10 times.
         interrupts::watch_interrupts(move |_| {
             let _ = (0..10).find(|_| std::fs::remove_dir_all(&path).is_ok());
             std::process::exit(i32::from(exit::INTERRUPTED));

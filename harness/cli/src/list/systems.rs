@@ -87,7 +87,7 @@ impl Requirements {
         }))
     }
 
-    /// Returns the programs of `system`, and its missing files.
+    /// Returns the required programs of `system`. A required file, such as a jar, is included only if it is missing.
     fn for_system(&self, system: &dyn System) -> Vec<&Requirement> {
         let needs = programs(system);
         let own = self.0.iter().filter(|known| needs.contains(&known.need));

@@ -193,7 +193,7 @@ pub enum Body {
         token: Token,
         /// Value that was written.
         value: u64,
-        /// Highest sequence number that the writer had received before it sent the write.
+        /// Sequence number of the newest write that the writer knew when it sent this write.
         base: u64,
         /// Host that sent the write.
         by: Name,

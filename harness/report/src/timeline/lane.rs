@@ -10,7 +10,7 @@ pub struct ReignSpan {
     pub from: Nanos,
     /// Until this time, the host certainly believed that it was the leader.
     pub definite_end: Nanos,
-    /// Between `definite_end` and this time, the host may have believed that it was the leader.
+    /// Latest possible end of the reign. The history proves the reign only until `definite_end`.
     pub to: Nanos,
     /// Epoch of the reign. The value is [`Epoch::NONE`] for systems without epochs.
     pub epoch: Epoch,

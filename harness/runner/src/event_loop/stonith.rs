@@ -10,7 +10,8 @@
 //! 5. The new leader is *released*: it may write. The stopped host is restarted like a crashed host.
 //!
 //! Caveats: a write that the network delays for longer than [`DRAIN_TIME`] still reaches the storage. A leader with a
-//! lower epoch than a released leader is never released. Two sides of a partition may stop each other repeatedly.
+//! lower epoch than a released leader is never released. The leaders on two sides of a partition may fence each other
+//! repeatedly.
 use super::Loop;
 use crate::run_state::ActionPurpose;
 use splitbrain_core::event::{RunPhase, StonithStep};

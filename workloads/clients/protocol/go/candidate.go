@@ -5,8 +5,8 @@
 // elected, and StepDown when it loses the leadership. This package answers all requests and writes to the storage. It
 // supports the workloads leadership, sequence and jobs.
 //
-// One lock protects the state and standard output, so the output lines have the same order as the state changes. The
-// package does not verify the leadership again before a write, because such a check would hide errors of the election.
+// One lock protects the state and standard output, so the output lines have the same order as the state changes. A
+// write checks only this local state, because a check at the servers would hide errors of the election.
 package candidate
 
 import (

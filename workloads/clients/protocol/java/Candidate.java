@@ -29,8 +29,8 @@ import java.util.regex.Pattern;
  * {@link #lead} when it is elected, and {@link #stepDown} when it loses the leadership. This class answers all requests
  * and writes to the storage. It supports the workloads leadership, sequence and jobs.
  *
- * <p>One lock protects the state and standard output, so the output lines have the same order as the state changes. The
- * class does not verify the leadership again before a write, because such a check would hide errors of the election.
+ * <p>One lock protects the state and standard output, so the output lines have the same order as the state changes. A
+ * write checks only this local state, because a check at the servers would hide errors of the election.
  */
 public final class Candidate {
     /** Host name of this candidate. */

@@ -4,8 +4,8 @@ Write a function campaign() that takes part in the election once, and pass it to
 it is elected, and step_down() when it loses the leadership. This module answers all requests and writes to the storage.
 It supports the workloads leadership, sequence and jobs.
 
-One lock protects the state and standard output, so the output lines have the same order as the state changes. The
-module does not verify the leadership again before a write, because such a check would hide errors of the election.
+One lock protects the state and standard output, so the output lines have the same order as the state changes. A write
+checks only this local state, because a check at the servers would hide errors of the election.
 """
 import importlib.metadata
 import json
@@ -218,7 +218,7 @@ def _request(request):
                 return reply
         raise ConnectionError("the connection was closed")
     except OSError as error:
-        # Only the timeout of this module has no error number.
+        # A timeout of TCP has an error number, and ends the connection. _STORAGE_TIMEOUT does not.
         if not isinstance(error, socket.timeout) or error.errno:
             _connection.close()
             _connection = None

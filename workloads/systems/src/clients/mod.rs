@@ -3,7 +3,7 @@
 //! **Problem.** A recipe of this project follows the documentation of a service. The library that users run can differ
 //! from it, for example in its timers. Only a test of the library finds these differences.
 //!
-//! **Mechanism.** Each folder in `workloads/clients` contains a small program around one library, and a manifest
+//! **Mechanism.** Each folder in `workloads/clients` contains a program that uses one library, and a manifest
 //! ([`definition`]). The script `environments/versions/fetch` builds the program. A run deploys it like a program of
 //! the user ([`crate::custom`]), but with the options and promises of the manifest.
 //!

@@ -100,7 +100,7 @@ struct Leadership {
     /// Newest write that this leader has read or written. `None` until the leader has read the storage for the first
     /// time.
     newest: watch::Sender<Option<Write>>,
-    /// Highest id or job number that this leader has tried to write.
+    /// Highest value that this leader has tried to write in the workload `sequence` or `jobs`.
     attempted: Rc<Cell<u64>>,
     /// Time at which the leadership ends. `None` if the recipe does not limit the duration of a leadership.
     deadline: Rc<Cell<Option<Instant>>>,

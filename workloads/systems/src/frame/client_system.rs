@@ -14,7 +14,7 @@ use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, Proc
 /// Default number of candidates.
 const CANDIDATES: usize = 3;
 
-/// Plan option for the duration of the leader's work before a write.
+/// Option that sets how long the leader works before each write.
 pub(crate) const WORK_OPTION: (&str, &str) = (
     "work",
     "duration of the leader's work before each write (default: 20ms)",

@@ -28,7 +28,7 @@ impl LeaseReporter {
         });
     }
 
-    /// Reports that the lease no longer exists. The caller must not report a lease that it has revoked.
+    /// Reports that the lease no longer exists. The caller must not call this after it has revoked the lease.
     pub(crate) fn report_expiry(&self) {
         if let Some(sent) = self.last_renewal.take() {
             self.writer.event(UnsolicitedEvent::Expired {
