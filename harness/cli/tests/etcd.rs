@@ -44,7 +44,8 @@ fn exit_of_a_server_fails_the_run() {
     use std::os::unix::fs::PermissionsExt;
     let bench = Bench::new();
     let fake = bench.dir.path().join("etcd");
-    std::fs::write(&fake, "#!/bin/sh\necho garbage; echo no disk for you >&2; exit 3\n").unwrap();
+    let script = "#!/bin/sh\n[ $1 = --version ] && exec echo 3.5.0\necho garbage; echo no disk for you >&2; exit 3\n";
+    std::fs::write(&fake, script).unwrap();
     std::fs::set_permissions(&fake, std::fs::Permissions::from_mode(0o755)).unwrap();
     let ran = bench
         .run(&format!(
