@@ -52,6 +52,17 @@ impl Regs {
         self.0.rax
     }
 
+    /// Returns the number of the system call that the next instruction makes, or `None` for other instructions.
+    pub fn next_system_call(&self, instruction: [u8; 4]) -> Option<libc::c_long> {
+        // The kernel restarts an interrupted system call if rax contains one of its private error codes.
+        if self.0.orig_rax != u64::MAX && (-516..=-512).contains(&self.0.rax.cast_signed()) {
+            return Some(self.0.orig_rax.cast_signed());
+        }
+        instruction
+            .starts_with(&[0x0f, 0x05])
+            .then_some(self.0.rax.cast_signed())
+    }
+
     /// Returns a copy of the registers, changed so that the thread calls `function`.
     pub fn with_call(&self, trampoline: u64, function: u64, arguments: [u64; 2], stack: u64) -> Regs {
         let mut regs = self.0;
@@ -83,6 +94,11 @@ impl Regs {
         self.0.regs[0]
     }
 
+    /// Returns the number of the system call that the next instruction makes, or `None` for other instructions.
+    pub fn next_system_call(&self, instruction: [u8; 4]) -> Option<libc::c_long> {
+        (u32::from_le_bytes(instruction) == 0xd400_0001).then_some(self.0.regs[8].cast_signed())
+    }
+
     /// Returns a copy of the registers, changed so that the thread calls `function`.
     pub fn with_call(&self, trampoline: u64, function: u64, arguments: [u64; 2], stack: u64) -> Regs {
         let mut regs = self.0;
@@ -107,6 +123,10 @@ impl Regs {
     }
 
     pub fn return_value(&self) -> u64 {
+        unreachable!("no stub for this architecture")
+    }
+
+    pub fn next_system_call(&self, _: [u8; 4]) -> Option<libc::c_long> {
         unreachable!("no stub for this architecture")
     }
 

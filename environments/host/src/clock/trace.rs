@@ -12,6 +12,8 @@
 //!
 //! Caveats: while a process is seized, no other thread may reap children (`waitpid(-1)`). If a program ignores or
 //! blocks SIGTRAP, this module resets the program's SIGTRAP action to the default.
+mod signal_frames;
+
 use super::regs::Regs;
 use crate::processes::tree::Stat;
 use crate::processes::tree::read_proc;
@@ -34,8 +36,6 @@ const SOON: Duration = Duration::from_millis(1);
 const DISK: Duration = Duration::from_secs(1);
 /// Maximum number of single steps to move a thread out of the code that will be replaced.
 const STEPS: usize = 2_000;
-/// Number of stack bytes that are searched for a signal frame.
-const FRAME: usize = 32 * 1024;
 
 /// Reason why a process could not be stopped.
 #[derive(Debug)]
@@ -81,6 +81,7 @@ enum Event {
 impl StoppedProcess {
     /// Stops all threads of a process, so that the caller can replace the code in the address ranges `bytes`.
     pub fn stop_process(pid: i32, memory: File, bytes: &[Range<u64>]) -> Result<StoppedProcess, TraceError> {
+        let is_paused = Stat::from_pid(pid).is_ok_and(|stat| stat.state == 'T');
         let mut still = StoppedProcess {
             pid,
             threads: Vec::new(),
@@ -95,7 +96,7 @@ impl StoppedProcess {
             return Err(TraceError::Gone);
         }
         if !bytes.is_empty() {
-            still.leave(bytes)?;
+            still.leave(bytes, is_paused)?;
         }
         Ok(still)
     }
@@ -179,7 +180,7 @@ impl StoppedProcess {
     }
 
     /// Moves each thread out of the address ranges `bytes`. Fails if a thread will return into these ranges.
-    fn leave(&mut self, bytes: &[Range<u64>]) -> Result<(), TraceError> {
+    fn leave(&mut self, bytes: &[Range<u64>], is_paused: bool) -> Result<(), TraceError> {
         let stands = |at: u64| bytes.iter().any(|range| range.contains(&at));
         for thread in &self.threads {
             if thread.state == State::InSystemCall {
@@ -197,6 +198,9 @@ impl StoppedProcess {
                 regs = self.step_out(thread.tid, stands)?;
             }
             if self.returns_there(regs.stack_pointer(), stands) {
+                if is_paused {
+                    self.finish_handler(thread.tid)?;
+                }
                 return Err(TraceError::Busy);
             }
         }
@@ -217,15 +221,6 @@ impl StoppedProcess {
             }
         }
         Err(TraceError::Busy)
-    }
-
-    /// Whether the stack contains an address in the code that will be replaced. When a signal handler interrupts a
-    /// thread, the kernel stores the return address on the stack.
-    fn returns_there(&self, stack: u64, stands: impl Fn(u64) -> bool) -> bool {
-        let mut bytes = vec![0; FRAME];
-        let got = self.memory.read_at(&mut bytes, stack).unwrap_or(0);
-        let mut words = bytes[..got].as_chunks::<8>().0.iter();
-        words.any(|word| stands(u64::from_ne_bytes(*word)))
     }
 
     /// Makes one thread call `function(first, second)`, where `second` is the address of 16 bytes on a temporary stack.
@@ -345,6 +340,11 @@ impl BlockedSignals {
         mask_request(libc::PTRACE_SETSIGMASK, tid, (&raw const all).cast_mut())?;
         let stop = Cell::new(false);
         Ok(BlockedSignals { pid, tid, mask, stop })
+    }
+
+    /// Ends the blocking after `sigreturn`, which has already restored the mask of the interrupted code.
+    fn keep_current_mask(mut self) -> Result<(), Errno> {
+        mask_request(libc::PTRACE_GETSIGMASK, self.tid, &raw mut self.mask)
     }
 
     /// Continues or single-steps the thread until SIGTRAP stops the thread.

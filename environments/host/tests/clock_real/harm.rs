@@ -17,6 +17,10 @@ pub const ALL: &[Case] = &[
     ),
     ("stops_are_short", stops_are_short),
     ("a_stopped_process_stays_stopped", a_stopped_process_stays_stopped),
+    (
+        "a_stopped_signal_handler_does_not_prevent_a_skew",
+        a_stopped_signal_handler,
+    ),
     ("a_sleeper_sleeps_on", a_sleeper_sleeps_on),
     (
         "children_and_new_programs_read_the_same_clock",
@@ -146,6 +150,20 @@ fn a_stopped_process_stays_stopped() {
     set(&mut clocks, Skew::default(), &processes);
     subject.sample().off_by(0, 0);
     busy.line("");
+}
+
+fn a_stopped_signal_handler() {
+    let mut subject = Subject::own(&["interrupted"]);
+    until("it stops", || state(subject.pid()) == 'T');
+    let mut clocks = ClockFaults::new(None);
+    set(
+        &mut clocks,
+        skew(Which::Realtime, HOUR, 1_000_000),
+        &subject.processes(),
+    );
+    until("it is stopped again", || all_stopped(subject.pid()));
+    kill(subject.pid(), Signal::SIGCONT).expect("continue it");
+    subject.sample().off_by(0, HOUR);
 }
 
 fn all_stopped(pid: Pid) -> bool {

@@ -21,6 +21,7 @@ fn main() -> ExitCode {
     match args.first().map(String::as_str) {
         Some("clocks") => programs::clocks(),
         Some("busy") => programs::busy(args[1].parse().expect("a number of threads")),
+        Some("interrupted") => programs::interrupted(),
         Some("again") => programs::again(),
         Some("inside") => runner::run(moved::ALL.iter().chain(harm::ALL), "", |case| case()),
         _ => {

@@ -110,3 +110,50 @@ pub fn busy(threads: usize) -> ExitCode {
     }
     ExitCode::SUCCESS
 }
+
+/// Stops itself in a signal handler that has interrupted the first eight bytes of a clock function. After SIGCONT, the
+/// program behaves like [`clocks`]. The program aborts if its signal mask has changed.
+pub fn interrupted() -> ExitCode {
+    static ENTRY: AtomicU64 = AtomicU64::new(0);
+    extern "C" fn on_alarm(_: libc::c_int, _: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
+        // SAFETY: the kernel passes a valid context.
+        let registers = unsafe { &(*context).uc_mcontext };
+        #[cfg(target_arch = "x86_64")]
+        let at = registers.gregs[libc::REG_RIP as usize].cast_unsigned();
+        #[cfg(target_arch = "aarch64")]
+        let at = registers.pc;
+        if (1..8).contains(&at.wrapping_sub(ENTRY.load(Ordering::Relaxed))) {
+            ENTRY.store(0, Ordering::Relaxed);
+            // SAFETY: both functions are allowed in a signal handler.
+            unsafe { libc::kill(libc::getpid(), libc::SIGSTOP) };
+        }
+    }
+    // SAFETY: all pointers are null or refer to valid values. Zeroed values of these C types are valid.
+    unsafe {
+        let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD);
+        let names = [c"__vdso_gettimeofday", c"__vdso_time", c"__kernel_gettimeofday"];
+        // A function that consists of one jump cannot be interrupted in its first bytes.
+        let mut entries = names
+            .into_iter()
+            .map(|name| libc::dlsym(vdso, name.as_ptr()).cast::<u8>());
+        let entry = entries
+            .find(|entry| !entry.is_null() && **entry != 0xe9)
+            .expect("a clock function");
+        let function: extern "C" fn(usize, usize) = std::mem::transmute(entry);
+        ENTRY.store(entry as u64, Ordering::Relaxed);
+        let mut action: libc::sigaction = std::mem::zeroed();
+        (action.sa_sigaction, action.sa_flags) = (on_alarm as *const () as usize, libc::SA_SIGINFO);
+        libc::sigaction(libc::SIGALRM, &raw const action, std::ptr::null_mut());
+        let mut timer: libc::itimerval = std::mem::zeroed();
+        (timer.it_value.tv_usec, timer.it_interval.tv_usec) = (200, 200);
+        libc::setitimer(libc::ITIMER_REAL, &raw const timer, std::ptr::null_mut());
+        while ENTRY.load(Ordering::Relaxed) != 0 {
+            function(0, 0);
+        }
+        libc::alarm(0);
+        let mut mask = std::mem::zeroed();
+        libc::sigprocmask(libc::SIG_BLOCK, std::ptr::null(), &raw mut mask);
+        assert_eq!(libc::sigismember(&raw const mask, libc::SIGALRM), 0);
+    }
+    clocks()
+}
