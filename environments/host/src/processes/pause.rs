@@ -121,6 +121,10 @@ fn change(
         });
         wrong.extend(strays.map(|(host, pid)| format!("pid {pid} on {host}")));
         if wrong.is_empty() {
+            // The kernel also reports the changes of adopted orphans. `verify_paused` must not find these reports.
+            for (_, pid) in &everything {
+                reported(*pid, change.report);
+            }
             let proof = |host: &Name| proof(*host, members, &everything, &before, change);
             return Ok(hosts.iter().map(proof).collect());
         }
@@ -171,7 +175,7 @@ fn proof(host: Name, members: &ProcessTable, everything: &[(Name, Pid)], before:
 }
 
 /// Whether the kernel reports this state change of the child process. The kernel reports each change only once.
-fn reported(pid: Pid, report: WaitPidFlag) -> bool {
+pub(super) fn reported(pid: Pid, report: WaitPidFlag) -> bool {
     match waitid(Id::Pid(pid), report | WaitPidFlag::WNOHANG) {
         Ok(WaitStatus::StillAlive) | Err(_) => false,
         Ok(_) => true,

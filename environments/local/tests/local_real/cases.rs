@@ -264,6 +264,8 @@ fn kill_finds_what_hides() {
         paused[0].observed.contains("2 child processes stopped too"),
         "{paused:?}"
     );
+    let injection = Box::new(Action::Pause { hosts: vec![host(1)] });
+    rig.done(Action::Verify { injection });
     let proofs = rig.done(Action::Kill {
         hosts: vec![host(1)],
         unsynced: Default::default(),
