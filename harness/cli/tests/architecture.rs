@@ -9,21 +9,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const CORE: &str = "splitbrain-core";
+const FRAME: &str = "splitbrain-frame";
+const NODE: &str = "splitbrain-node";
 const HOST: &str = "splitbrain-host";
 /// Name of the crate that is published separately. `splitbrain-linear` uses no other crate of the workspace.
 const LINEAR: &str = "splitbrain-linear";
 
 /// Name, folder and allowed dependencies of each crate, and whether the crate must be pure. All crates may use
 /// `splitbrain-core`. The crate `splitbrain` is not in this list, because it may use all crates.
-const CRATES: [(&str, &str, bool, &[&str]); 16] = [
+const CRATES: [(&str, &str, bool, &[&str]); 17] = [
     (CORE, "harness/core", true, &[]),
     ("splitbrain-runner", "harness/runner", false, &[]),
     ("splitbrain-report", "harness/report", true, &[]),
     ("splitbrain-nemesis", "nemesis", true, &[]),
     ("splitbrain-workloads", "workloads/ops", true, &[]),
     ("splitbrain-protocols", "workloads/protocols", true, &[]),
-    ("splitbrain-node", "workloads/node", false, &["splitbrain-protocols"]),
-    ("splitbrain-systems", "workloads/systems", false, &["splitbrain-node"]),
+    (NODE, "workloads/node", false, &["splitbrain-protocols"]),
+    (FRAME, "workloads/frame", false, &[NODE]),
+    ("splitbrain-systems", "workloads/systems", false, &[FRAME, NODE]),
     ("splitbrain-elections", "checkers/elections", true, &[LINEAR]),
     (LINEAR, "checkers/linear", true, &[]),
     (HOST, "environments/host", false, &[]),

@@ -9,17 +9,17 @@
 //! after 1 to 2 s without a heartbeat. A leader steps down after 500 ms without contact to a majority.
 //!
 //! Caveat: autopilot does not remove failed servers, so that all servers remain voters.
-use crate::frame::log_observer::{self, LogSource};
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{Timing, raft_promises, recovery};
-use crate::frame::reign_tracker::ReignTracker;
-use crate::frame::service::Service;
-use crate::frame::status_page::StatusPage;
-use crate::frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe, options};
 use anyhow::Result;
 use serde_json::json;
 use splitbrain_core::{ClusterLayout, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::log_observer::{self, LogSource};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::promises::{Timing, raft_promises, recovery};
+use splitbrain_frame::reign_tracker::ReignTracker;
+use splitbrain_frame::service::Service;
+use splitbrain_frame::status_page::StatusPage;
+use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe, options};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
@@ -177,8 +177,8 @@ impl LogSource for RaftLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::protocol_writer::ProtocolWriter;
-    use crate::frame::testing::written;
+    use splitbrain_frame::protocol_writer::ProtocolWriter;
+    use splitbrain_frame::testing::written;
 
     #[test]
     fn a_leader_has_only_the_term_of_its_own_election() {

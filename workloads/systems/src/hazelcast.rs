@@ -2,11 +2,11 @@
 //!
 //! The class `environments/versions/hazelcast/Member.java` configures and starts a member. The open-source edition
 //! keeps the CP state only in memory. If a majority of the members restarts, the CP subsystem is lost.
-use crate::frame::processes::installed_process;
-use crate::frame::programs::JAVA;
-use crate::frame::service::Service;
-use crate::frame::{Package, Ports, RequiredProgram, VersionQuery, options};
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_frame::processes::installed_process;
+use splitbrain_frame::programs::JAVA;
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, options};
 
 const PORT: u16 = 5701;
 const MEMBER: RequiredProgram = RequiredProgram {

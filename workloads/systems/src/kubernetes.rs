@@ -6,10 +6,10 @@
 //! Clients use HTTPS without verification of the certificate, and the bearer token `splitbrain`. The token is not a
 //! secret, because only the hosts of the run can reach the servers.
 use crate::etcd::server as etcd;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::service::Service;
-use crate::frame::{Package, Ports, RequiredProgram, VersionQuery, options};
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, options};
 
 const PORT: u16 = 6443;
 const ETCD_HOST: &str = "etcd";

@@ -8,7 +8,6 @@
 //! - `clients`: candidates that use unmodified client libraries;
 //! - [`custom`]: a program of the user, in any programming language;
 //! - `services`: the servers that `clients` and [`custom`] can use;
-//! - `frame`: common code of all systems, and the trait [`System`];
 //! - [`etcd_json`]: a client for the JSON gateway of etcd.
 //!
 //! Helper processes never run in the simulation, so this crate may use clocks, files and sockets directly.
@@ -19,7 +18,6 @@ pub mod custom;
 pub mod etcd;
 pub mod etcd_json;
 pub mod etcd_recipes;
-mod frame;
 mod hazelcast;
 mod kubernetes;
 pub mod member;
@@ -29,7 +27,9 @@ pub mod redis;
 mod services;
 pub mod zookeeper;
 
-pub use frame::{Helper, Manifest, Package, ParticipantKind, RequiredProgram, System, VersionQuery, cache_folder};
+pub use splitbrain_frame::{
+    Helper, Manifest, Package, ParticipantKind, RequiredProgram, System, VersionQuery, cache_folder,
+};
 
 use anyhow::{Context, Result};
 use member::MemberSystem;

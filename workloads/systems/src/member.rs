@@ -1,11 +1,11 @@
 //! Systems whose members run a protocol of this project. Each run also has a storage server.
 //!
 //! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
-use crate::frame::Ports;
-use crate::frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
-use crate::frame::promises::storage_promises;
 use crate::{Manifest, ParticipantKind, System};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
+use splitbrain_frame::Ports;
+use splitbrain_frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
+use splitbrain_frame::promises::storage_promises;
 use splitbrain_node::driver::NodeConfig;
 use splitbrain_node::protocols::NodeSpec;
 use splitbrain_node::protocols::registry::{self, ProtocolKind};
@@ -119,9 +119,9 @@ impl System for MemberSystem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::testing::test_site;
     use splitbrain_core::Environment;
     use splitbrain_core::plan::Storage;
+    use splitbrain_frame::testing::test_site;
 
     const RAFT: MemberSystem = MemberSystem(ProtocolKind::Raft);
 

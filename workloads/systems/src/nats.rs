@@ -25,18 +25,18 @@
 //! Caveats. If a server is paused after it logs "Switching to leader", the observer reports the new leader too early.
 //! The timers of `nats-server` cannot be configured. A follower campaigns 4 to 9 s after the last heartbeat. A leader
 //! without a majority steps down after 10 to 20 s. The cluster contains no streams.
-use crate::frame::log_observer::{self, LogSource};
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{Timing, promise, raft_promises, recovery};
-use crate::frame::reign_tracker::ReignTracker;
-use crate::frame::service::Service;
-use crate::frame::status_page::StatusPage;
-use crate::frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe};
 use anyhow::Result;
 use serde::Deserialize;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::log_observer::{self, LogSource};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
+use splitbrain_frame::reign_tracker::ReignTracker;
+use splitbrain_frame::service::Service;
+use splitbrain_frame::status_page::StatusPage;
+use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe};
 use std::cell::Cell;
 use std::net::SocketAddr;
 

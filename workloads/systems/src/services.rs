@@ -2,11 +2,11 @@
 //!
 //! The flag `--servers NAME[@VERSION][:COUNT]` selects a service. Without a version, the run uses the default program
 //! of the service. With a version, it uses the program that `environments/versions/fetch NAME VERSION` has installed.
-use crate::frame::processes::{count, numbered_hosts};
-use crate::frame::programs::fetch_command;
-use crate::frame::service::Service;
 use crate::{consul, etcd, hazelcast, kubernetes, nats, redis, zookeeper};
 use splitbrain_core::{Environment, HostRole, HostSpec, Plan};
+use splitbrain_frame::processes::{count, numbered_hosts};
+use splitbrain_frame::programs::fetch_command;
+use splitbrain_frame::service::Service;
 use std::fmt;
 use std::path::Path;
 

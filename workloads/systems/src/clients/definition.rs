@@ -3,11 +3,11 @@
 //! Time bounds depend on options, so the file contains *time expressions* such as `2 * ttl + 5s`. An expression is a
 //! sum. Each term is a duration or a name with an optional factor. A name is an option of the candidate, a timer of the
 //! service, or `server-recovery`.
-use crate::frame::options;
-use crate::frame::service::Service;
 use serde::Deserialize;
 use splitbrain_core::deploy::HoldsText;
 use splitbrain_core::{Guarantee, Nanos, Plan};
+use splitbrain_frame::options;
+use splitbrain_frame::service::Service;
 use std::collections::BTreeMap;
 
 /// Content of `client.toml`.

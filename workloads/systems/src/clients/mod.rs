@@ -11,15 +11,15 @@
 mod definition;
 
 use crate::custom::{CustomSystem, Deployment};
-use crate::frame::client_system::{self, WORK_OPTION};
-use crate::frame::programs::JAVA;
-use crate::frame::promises::{promise, restart, storage_promises};
-use crate::frame::service::Service;
-use crate::frame::{Manifest, Package, RequiredProgram, System, VersionQuery, options};
 use crate::services::Selection;
 use definition::{Builder, Definition};
 use splitbrain_core::system::{Requirements, Stdio};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_frame::client_system::{self, WORK_OPTION};
+use splitbrain_frame::programs::JAVA;
+use splitbrain_frame::promises::{promise, restart, storage_promises};
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Manifest, Package, RequiredProgram, System, VersionQuery, options};
 use std::sync::LazyLock;
 
 /// Name and manifest of each folder, from `build.rs`.

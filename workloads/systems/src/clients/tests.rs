@@ -1,7 +1,7 @@
 use super::*;
-use crate::frame::programs::cache_folder;
-use crate::frame::testing::{deployed, refuses};
 use splitbrain_core::{Environment, FaultKind};
+use splitbrain_frame::programs::cache_folder;
+use splitbrain_frame::testing::{deployed, refuses};
 use std::path::Path;
 
 fn system(name: &str) -> ClientSystem {

@@ -1,13 +1,13 @@
 //! Hosts, processes and environment variables of a run with the section `[deploy]`.
 use super::wait_for_servers;
-use crate::frame::client_system::{self, candidate_hosts};
-use crate::frame::processes::{
-    count, installed_process, numbered_hosts, path_text, storage_address, storage_host, storage_process,
-};
 use crate::services::Selection;
 use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_frame::client_system::{self, candidate_hosts};
+use splitbrain_frame::processes::{
+    count, installed_process, numbered_hosts, path_text, storage_address, storage_host, storage_process,
+};
 use std::net::SocketAddr;
 
 /// Default number of servers in `[deploy.server]`.

@@ -19,12 +19,6 @@ mod wait_for_servers;
 
 pub use deployment::Deployment;
 
-use crate::frame::client_system::{self, WORK_OPTION};
-use crate::frame::manifest::cluster_requirements;
-use crate::frame::options;
-use crate::frame::promises::{promise, recovery, set_promise, storage_promises};
-use crate::frame::service::Service;
-use crate::frame::{Manifest, System};
 use crate::services::{self, Selection};
 use crate::zookeeper::server as zookeeper;
 use deployment::{assignment, built_in_servers, is_variable_name, log_name, split_assignments};
@@ -34,6 +28,12 @@ use splitbrain_core::system::{ProgramRequirement, Requirements, Stdio};
 use splitbrain_core::{
     ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
 };
+use splitbrain_frame::client_system::{self, WORK_OPTION};
+use splitbrain_frame::manifest::cluster_requirements;
+use splitbrain_frame::options;
+use splitbrain_frame::promises::{promise, recovery, set_promise, storage_promises};
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Manifest, System};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 

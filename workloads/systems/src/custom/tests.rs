@@ -1,7 +1,7 @@
 use super::*;
-use crate::frame::testing::deployed;
 use splitbrain_core::Environment;
 use splitbrain_core::plan::Workload;
+use splitbrain_frame::testing::deployed;
 
 fn plan(deploy: &str) -> Plan {
     let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);

@@ -16,20 +16,20 @@ mod register;
 pub(crate) mod server;
 
 use crate::etcd_json::{EtcdClient, RequestEffect, outcome_from_error, parse_u64};
-use crate::frame::helper::unsupported;
-use crate::frame::log_observer::{self, LogSource};
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::options;
-use crate::frame::promises::{Timing, promise, raft_promises, recovery};
-use crate::frame::reign_tracker::ReignTracker;
-use crate::frame::replicas::ServerStates;
-use crate::frame::{Helper, Manifest};
 use anyhow::Result;
 use serde::Deserialize;
 use serde_json::json;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
+use splitbrain_frame::helper::unsupported;
+use splitbrain_frame::log_observer::{self, LogSource};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::options;
+use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
+use splitbrain_frame::reign_tracker::ReignTracker;
+use splitbrain_frame::replicas::ServerStates;
+use splitbrain_frame::{Helper, Manifest};
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

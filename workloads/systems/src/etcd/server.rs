@@ -3,14 +3,14 @@
 //! The heartbeat interval and the election timeout have the default values of etcd. The flag `--logger` selects the
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
 use crate::etcd_json::parse_u64;
-use crate::frame::log_pipe;
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::replicas::ServerStates;
-use crate::frame::service::Service;
-use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use anyhow::{Context, Result};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_frame::log_pipe;
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::replicas::ServerStates;
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 

@@ -19,10 +19,10 @@
 //! key and write the data in one transaction.
 use super::calls::{TIMEOUT, missing};
 use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
-use crate::frame::candidate_runtime::StorageClient;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use splitbrain_core::{Name, Token};
+use splitbrain_frame::candidate_runtime::StorageClient;
 use splitbrain_node::protocols::storage::{StoreOp, StoreResult};
 use std::cell::RefCell;
 use std::collections::BTreeMap;

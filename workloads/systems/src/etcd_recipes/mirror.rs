@@ -13,14 +13,14 @@
 use super::calls::{RETRY, TIMEOUT, missing};
 use super::guarded::{DATA, parse_write};
 use crate::etcd_json::{CallError, EtcdClient, ReplyStream, encode_base64, parse_u64};
-use crate::frame::Helper;
-use crate::frame::helper::{self, answer_requests, unsupported};
-use crate::frame::protocol_writer::ProtocolWriter;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::wire::Request;
+use splitbrain_frame::Helper;
+use splitbrain_frame::helper::{self, answer_requests, unsupported};
+use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};

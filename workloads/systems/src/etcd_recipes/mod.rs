@@ -33,14 +33,14 @@ mod promises;
 
 use crate::etcd::server;
 use crate::etcd_json::CallError;
-use crate::frame::candidate_runtime::CommonSettings;
-use crate::frame::client_system::{self, WORK_OPTION};
-use crate::frame::options;
-use crate::frame::processes::{storage_address, storage_host, storage_process};
-use crate::frame::{Manifest, System};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_frame::candidate_runtime::CommonSettings;
+use splitbrain_frame::client_system::{self, WORK_OPTION};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{storage_address, storage_host, storage_process};
+use splitbrain_frame::{Manifest, System};
 use std::net::SocketAddr;
 
 /// Default number of etcd servers.

@@ -1,7 +1,7 @@
 //! Promises of the etcd recipes.
 use super::Recipe;
-use crate::frame::promises::{Timing, promise, recovery, storage_promises};
 use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
+use splitbrain_frame::promises::{Timing, promise, recovery, storage_promises};
 
 /// `ttl` is the time to live of the leases.
 pub(super) fn promises(recipe: Recipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> {

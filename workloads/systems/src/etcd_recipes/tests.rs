@@ -1,7 +1,7 @@
 use super::*;
-use crate::frame::testing::{deployed, refuses, settings};
 use serde_json::json;
 use splitbrain_core::{Environment, Guarantee, Holds};
+use splitbrain_frame::testing::{deployed, refuses, settings};
 
 const ALL: [Recipe; 3] = [Recipe::Election, Recipe::Lock, Recipe::Lease];
 

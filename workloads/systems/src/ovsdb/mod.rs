@@ -18,14 +18,14 @@
 //! Caveat: the servers have no clients, so their Raft logs are almost empty.
 mod control;
 
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{Timing, promise, raft_promises, recovery};
-use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
-use crate::frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery};
 use control::{Control, ControlError};
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
+use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
+use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 

@@ -28,15 +28,15 @@
 //! TILT mode, no failover starts. The time limit for the recovery includes the duration of the TILT mode.
 use super::connection::{CallError, Connection};
 use super::server;
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::promises::{promise, recovery, restart};
-use crate::frame::status_observer::{self, Observation, PollError, StatusSource};
-use crate::frame::{Helper, Manifest, Ports};
 use redis::Value;
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::promises::{promise, recovery, restart};
+use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
+use splitbrain_frame::{Helper, Manifest, Ports};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

@@ -3,12 +3,12 @@
 //! Redis runs with its default settings for persistence: it writes snapshots, but no append-only file. Redis writes
 //! the first snapshot at least one minute after the first change. A killed server therefore loses all locks that
 //! clients acquired in the last minute.
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::service::Service;
-use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 
 pub(crate) const BINARY_OPTION: (&str, &str) = (

@@ -30,13 +30,6 @@
 //!
 //! Before a write, the candidate checks neither its node nor a clock. If a timer expires during a pause of the process,
 //! it fires immediately after the pause.
-use crate::frame::candidate_runtime::{CandidateRuntime, CommonSettings};
-use crate::frame::client_system::server_names;
-use crate::frame::lease_reporter::LeaseReporter;
-use crate::frame::protocol_writer::ProtocolWriter;
-use crate::frame::replicas::answer_digests;
-use crate::frame::storage_client::StorageServer;
-use crate::frame::{Helper, helper};
 use crate::zookeeper::errors::outcome;
 use crate::zookeeper::node::{RETRY, log_failure};
 use crate::zookeeper::{ephemeral, sequential, status};
@@ -44,6 +37,13 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Token};
+use splitbrain_frame::candidate_runtime::{CandidateRuntime, CommonSettings};
+use splitbrain_frame::client_system::server_names;
+use splitbrain_frame::lease_reporter::LeaseReporter;
+use splitbrain_frame::protocol_writer::ProtocolWriter;
+use splitbrain_frame::replicas::answer_digests;
+use splitbrain_frame::storage_client::StorageServer;
+use splitbrain_frame::{Helper, helper};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::rc::Rc;

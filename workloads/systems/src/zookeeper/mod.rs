@@ -34,20 +34,20 @@ mod sequential;
 pub(crate) mod server;
 mod status;
 
-use crate::frame::helper::unsupported;
-use crate::frame::log_observer::{self, LogSource};
-use crate::frame::observed::{ObservedSystem, ObserverSettings};
-use crate::frame::options;
-use crate::frame::processes::count;
-use crate::frame::promises::{Timing, promise, recovery};
-use crate::frame::reign_tracker::ReignTracker;
-use crate::frame::replicas::ServerStates;
-use crate::frame::{Helper, Manifest};
 use anyhow::Result;
 use register::Register;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
+use splitbrain_frame::helper::unsupported;
+use splitbrain_frame::log_observer::{self, LogSource};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::count;
+use splitbrain_frame::promises::{Timing, promise, recovery};
+use splitbrain_frame::reign_tracker::ReignTracker;
+use splitbrain_frame::replicas::ServerStates;
+use splitbrain_frame::{Helper, Manifest};
 use std::cell::Cell;
 use std::net::IpAddr;
 use std::time::Duration;

@@ -22,17 +22,17 @@
 //!
 //! **Disk faults** affect only the servers, because candidates do not use their disks. A server syncs each change to
 //! disk before it replies.
-use crate::frame::client_system::{self, WORK_OPTION};
-use crate::frame::observed::ObservedSystem;
-use crate::frame::options;
-use crate::frame::processes::{storage_address, storage_process};
-use crate::frame::promises::{Timing, promise, recovery, storage_promises};
-use crate::frame::{Manifest, System};
 pub use crate::zookeeper::candidate::ZookeeperRecipe;
 use crate::zookeeper::candidate::{self, OnDisconnect, Settings};
 use crate::zookeeper::{ZookeeperSystem, durability_promises, server};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_frame::client_system::{self, WORK_OPTION};
+use splitbrain_frame::observed::ObservedSystem;
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{storage_address, storage_process};
+use splitbrain_frame::promises::{Timing, promise, recovery, storage_promises};
+use splitbrain_frame::{Manifest, System};
 
 /// Default session timeout. The default is short, so that a run of one minute contains many elections.
 const SESSION_TIMEOUT: Nanos = Nanos::secs(3);

@@ -11,13 +11,13 @@
 //!
 //! **Jars.** Debian's `zookeeper.jar` loads all required jars except a logger. This module adds the logger
 //! slf4j-simple, which writes complete lines without a buffer ([`super`]).
-use crate::frame::log_pipe;
-use crate::frame::options;
-use crate::frame::processes::{installed_process, path_text};
-use crate::frame::programs::JAVA;
-use crate::frame::service::Service;
-use crate::frame::{Package, Ports, RequiredProgram, VersionQuery};
 use splitbrain_core::{ClusterLayout, Environment, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_frame::log_pipe;
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::programs::JAVA;
+use splitbrain_frame::service::Service;
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 

@@ -2,9 +2,9 @@
 //!
 //! ZooKeeper 3.6 and later store a hash of the data tree after every 128th transaction. To get a current hash, the
 //! client first commits 128 transactions that change no data.
-use crate::frame::replicas::ServerStates;
 use anyhow::{Context, Result};
 use splitbrain_core::Name;
+use splitbrain_frame::replicas::ServerStates;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

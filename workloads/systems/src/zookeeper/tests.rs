@@ -1,11 +1,11 @@
 //! Tests of the deployments, plans and promises of the three ZooKeeper systems.
 use super::recipes::ZookeeperRecipe;
 use super::*;
-use crate::frame::System;
-use crate::frame::testing::{LogReader, deployed, refuses, settings};
 use serde_json::json;
 use splitbrain_core::Environment;
 use splitbrain_core::fault::FaultKind;
+use splitbrain_frame::System;
+use splitbrain_frame::testing::{LogReader, deployed, refuses, settings};
 
 const SEQUENTIAL: ZookeeperRecipe = ZookeeperRecipe::Sequential;
 const EPHEMERAL: ZookeeperRecipe = ZookeeperRecipe::Ephemeral;

@@ -15,14 +15,14 @@
 //! lock has no fencing tokens.
 use super::Settings;
 use super::recipe::{Extension, Held, Lock};
-use crate::frame::candidate_runtime::CandidateRuntime;
-use crate::frame::lease_reporter::LeaseReporter;
-use crate::frame::protocol_writer::ProtocolWriter;
-use crate::frame::storage_client::StorageServer;
-use crate::frame::{Helper, helper};
 use anyhow::Result;
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Epoch, Token};
+use splitbrain_frame::candidate_runtime::CandidateRuntime;
+use splitbrain_frame::lease_reporter::LeaseReporter;
+use splitbrain_frame::protocol_writer::ProtocolWriter;
+use splitbrain_frame::storage_client::StorageServer;
+use splitbrain_frame::{Helper, helper};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;

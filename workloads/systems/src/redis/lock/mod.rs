@@ -26,16 +26,16 @@
 mod candidate;
 mod recipe;
 
-use crate::frame::candidate_runtime::CommonSettings;
-use crate::frame::client_system::{self, WORK_OPTION};
-use crate::frame::options;
-use crate::frame::processes::{storage_address, storage_process};
-use crate::frame::promises::{Timing, promise, recovery, storage_promises};
-use crate::frame::{Manifest, System};
 use crate::redis::server;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_frame::candidate_runtime::CommonSettings;
+use splitbrain_frame::client_system::{self, WORK_OPTION};
+use splitbrain_frame::options;
+use splitbrain_frame::processes::{storage_address, storage_process};
+use splitbrain_frame::promises::{Timing, promise, recovery, storage_promises};
+use splitbrain_frame::{Manifest, System};
 use std::net::SocketAddr;
 
 /// Default time to live of the lock's key. The default is short, so that a run of one minute contains many elections.

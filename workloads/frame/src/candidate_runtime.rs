@@ -48,7 +48,7 @@ const RETRY: Duration = Duration::from_millis(50);
 /// Settings that all candidates have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CommonSettings {
+pub struct CommonSettings {
     /// Name of the host. The candidate uses its host name in the election and in the storage.
     pub host: Name,
     /// Duration of the simulated work before each write to the storage.
@@ -60,14 +60,14 @@ pub(crate) struct CommonSettings {
 }
 
 /// Client that a leader uses to read and write data in the storage.
-pub(crate) trait StorageClient {
+pub trait StorageClient {
     /// Sends one request to the storage. Returns `None` after a timeout. The storage may still execute the request
     /// after the timeout.
     fn request(&self, op: StoreOp) -> Pin<Box<dyn Future<Output = Option<StoreResult>> + '_>>;
 }
 
 /// State of a candidate that does not depend on its recipe. All tasks run on one thread in a `LocalSet`.
-pub(crate) struct CandidateRuntime {
+pub struct CandidateRuntime {
     settings: CommonSettings,
     storage: Box<dyn StorageClient>,
     writer: ProtocolWriter,
@@ -113,11 +113,11 @@ struct Write {
 }
 
 /// A request to the recipe to end the current reign.
-pub(crate) struct Resignation(Option<oneshot::Sender<Outcome>>);
+pub struct Resignation(Option<oneshot::Sender<Outcome>>);
 
 impl Resignation {
     /// Sends the outcome to the task that has requested the resignation.
-    pub(crate) fn complete(self, outcome: Outcome) {
+    pub fn complete(self, outcome: Outcome) {
         // If the runtime itself has requested the resignation, no task waits for the outcome.
         if let Some(sender) = self.0 {
             let _ = sender.send(outcome);
@@ -126,7 +126,7 @@ impl Resignation {
 }
 
 impl CandidateRuntime {
-    pub(crate) fn new(
+    pub fn new(
         settings: CommonSettings,
         storage: Box<dyn StorageClient>,
         writer: ProtocolWriter,
@@ -144,7 +144,7 @@ impl CandidateRuntime {
     }
 
     /// Writes the `ready` event, runs `recipe`, and answers `requests` until standard input ends.
-    pub(crate) async fn serve(
+    pub async fn serve(
         self: &Rc<Self>,
         requests: Receiver<Request>,
         recipe: impl Future<Output = Infallible>,
@@ -160,32 +160,32 @@ impl CandidateRuntime {
         }
     }
 
-    pub(crate) fn host(&self) -> Name {
+    pub fn host(&self) -> Name {
         self.settings.host
     }
 
     /// Waits until the recipe should start a campaign. In the workload `lock`, candidates campaign only while an
     /// `acquire` request is pending.
-    pub(crate) async fn wait_to_campaign(&self) {
+    pub async fn wait_to_campaign(&self) {
         while !self.campaigns.get() {
             self.changed.notified().await;
         }
     }
 
     /// Records that the candidate has a session.
-    pub(crate) fn connected(&self) {
+    pub fn connected(&self) {
         *self.state.borrow_mut() = State::Candidate;
     }
 
     /// Records that the session has ended. This call also ends the current reign.
-    pub(crate) fn disconnected(&self, reason: &str) {
+    pub fn disconnected(&self, reason: &str) {
         self.step_down(reason);
         *self.state.borrow_mut() = State::Disconnected;
     }
 
     /// Starts a reign with this epoch and this fencing token. Systems without epochs or tokens use [`Epoch::NONE`] or
     /// [`Token::NONE`].
-    pub(crate) fn lead(self: &Rc<Self>, epoch: Epoch, token: Token) {
+    pub fn lead(self: &Rc<Self>, epoch: Epoch, token: Token) {
         // A pending resignation request is for an earlier reign, so it must not end the new reign.
         self.resignation.take();
         let reign = Reign(self.reigns.get() + 1);
@@ -215,14 +215,14 @@ impl CandidateRuntime {
     }
 
     /// Sets the time at which the current reign ends.
-    pub(crate) fn set_deadline(&self, deadline: Instant) {
+    pub fn set_deadline(&self, deadline: Instant) {
         if let State::Leader(leadership) = &*self.state.borrow() {
             leadership.deadline.set(Some(deadline));
         }
     }
 
     /// Waits until the current reign reaches its deadline. Never returns if the reign has no deadline.
-    pub(crate) async fn wait_for_deadline(&self) {
+    pub async fn wait_for_deadline(&self) {
         while let Some(deadline) = self.leadership().and_then(|leadership| leadership.deadline.get()) {
             sleep_until(deadline).await;
         }
@@ -245,7 +245,7 @@ impl CandidateRuntime {
     }
 
     /// Ends the current reign. Has no effect if the candidate does not lead.
-    pub(crate) fn step_down(&self, reason: &str) {
+    pub fn step_down(&self, reason: &str) {
         let mut state = self.state.borrow_mut();
         if let State::Leader(Leadership { reign, .. }) = *state {
             let why = reason.to_string();
@@ -256,13 +256,13 @@ impl CandidateRuntime {
         }
     }
 
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.leadership().is_some()
     }
 
     /// Waits until the candidate is asked to resign. The reign ends before this function returns, so the recipe can
     /// safely release its lock or key.
-    pub(crate) async fn wait_for_resignation(&self) -> Resignation {
+    pub async fn wait_for_resignation(&self) -> Resignation {
         loop {
             if let Some(resignation) = self.resignation.take() {
                 return resignation;

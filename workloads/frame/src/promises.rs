@@ -46,7 +46,7 @@ const RAFT: [(Guarantee, Holds, &str); 7] = [
 
 /// Returns the promises of an installed system that uses Raft. `others` contains the additional promises of the system.
 /// If a promise in `others` has the same guarantee as a common promise, it replaces the common promise.
-pub(crate) fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
+pub fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
     let common = RAFT.map(|(guarantee, holds, source)| promise(guarantee, holds, source));
     let mut promises = [&common[..], &timing.promises()].concat();
     others.into_iter().for_each(|other| set_promise(&mut promises, other));
@@ -55,7 +55,7 @@ pub(crate) fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Pro
 
 /// Adds the promise `new`. If the list already contains a promise with the same guarantee, the new promise replaces
 /// it.
-pub(crate) fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
+pub fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
     match promises.iter_mut().find(|known| known.guarantee == new.guarantee) {
         Some(known) => *known = new,
         None => promises.push(new),
@@ -63,13 +63,13 @@ pub(crate) fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
 }
 
 /// Creates a promise without a time limit.
-pub(crate) fn promise(guarantee: Guarantee, holds: Holds, source: &str) -> Promise {
+pub fn promise(guarantee: Guarantee, holds: Holds, source: &str) -> Promise {
     Promise::new(guarantee, holds, source)
 }
 
 /// Creates the promise that a leader is elected after the end of the last fault. `within` is the maximum time until
 /// the election.
-pub(crate) fn recovery(within: Nanos, source: &str) -> Promise {
+pub fn recovery(within: Nanos, source: &str) -> Promise {
     Promise {
         time_bound: Some(within),
         ..promise(Guarantee::Recovery, Holds::Always, source)
@@ -77,7 +77,7 @@ pub(crate) fn recovery(within: Nanos, source: &str) -> Promise {
 }
 
 /// Time bounds of an installed system, each with its source.
-pub(crate) struct Timing<'a> {
+pub struct Timing<'a> {
     /// Time to live of a lease, or election timeout.
     pub failure_timeout: Nanos,
     /// Maximum time in which a connected majority elects a leader.
@@ -88,7 +88,7 @@ pub(crate) struct Timing<'a> {
 
 impl Timing<'_> {
     /// Returns the promises about step-down, progress, stability and restarts.
-    pub(crate) fn promises(self) -> [Promise; 4] {
+    pub fn promises(self) -> [Promise; 4] {
         // A clock that was set back delays timers even after the healing. A disk fault can damage a server permanently.
         let holds = Holds::Unless(vec![FaultKind::Clock, FaultKind::Disk]);
         [
@@ -104,7 +104,7 @@ impl Timing<'_> {
 }
 
 /// Creates the promise that an installed server can be restarted.
-pub(crate) fn restart() -> Promise {
+pub fn restart() -> Promise {
     let source = "a server restarts from the files that it wrote (crash-recovery model); after a disk fault, an \
                   operator may have to restore these files";
     promise(Guarantee::Restart, Holds::Unless(vec![FaultKind::Disk]), source)
@@ -112,7 +112,7 @@ pub(crate) fn restart() -> Promise {
 
 /// Returns the promises that depend on the storage and the workload in `plan`. `has_token` must be true if the system
 /// has fencing tokens.
-pub(crate) fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
+pub fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
     use Holds::{Always, Never};
     let (order_why, damage, damage_why) = match plan.storage {
         Storage::Fenced if has_token => (

@@ -29,18 +29,18 @@ const CHUNK: usize = 16 * 1024;
 const MAX_LINE: usize = 1 << 20;
 
 /// Returns the path of the log pipe in the host directory `dir`.
-pub(crate) fn path(dir: &Path) -> PathBuf {
+pub fn path(dir: &Path) -> PathBuf {
     dir.join("server-log")
 }
 
 /// Returns a command that creates the log pipe in `dir` and then executes `argv`. The program in `argv` must write its
 /// log to the pipe.
-pub(crate) fn create_and_exec(dir: &Path, argv: Vec<String>) -> Vec<String> {
+pub fn create_and_exec(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, "")
 }
 
 /// Like [`create_and_exec`], but for a program that writes its log to standard output.
-pub(crate) fn redirect_output(dir: &Path, argv: Vec<String>) -> Vec<String> {
+pub fn redirect_output(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, r#" >"$0""#)
 }
 
@@ -53,7 +53,7 @@ fn shell_command(dir: &Path, argv: Vec<String>, redirection: &str) -> Vec<String
 
 /// Result of reading the pipe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogEvent<'a> {
+pub enum LogEvent<'a> {
     /// A complete line, without its newline.
     Line(&'a str),
     /// The server has not started yet or has ended.
@@ -62,7 +62,7 @@ pub(crate) enum LogEvent<'a> {
 
 /// Reader of the log pipe.
 #[derive(Debug)]
-pub(crate) struct LogPipe {
+pub struct LogPipe {
     path: PathBuf,
     ends: OnceCell<Ends>,
     /// Beginning of a log line.
@@ -91,7 +91,7 @@ enum Progress {
 
 impl LogPipe {
     /// Creates a reader for the log pipe in `dir`. The pipe does not have to exist yet.
-    pub(crate) fn new(dir: &Path) -> LogPipe {
+    pub fn new(dir: &Path) -> LogPipe {
         LogPipe {
             path: path(dir),
             ends: OnceCell::new(),
@@ -104,7 +104,7 @@ impl LogPipe {
     ///
     /// # Errors
     /// Returns an error if the pipe cannot be opened or read.
-    pub(crate) async fn follow(&self, mut take: impl FnMut(LogEvent<'_>)) -> Result<()> {
+    pub async fn follow(&self, mut take: impl FnMut(LogEvent<'_>)) -> Result<()> {
         let ends = open(&self.path).await?;
         let ends = self.ends.get_or_init(|| ends);
         let mut buffer = [0; CHUNK];
@@ -122,7 +122,7 @@ impl LogPipe {
     ///
     /// # Errors
     /// Returns an error if the pipe cannot be read.
-    pub(crate) fn drain(&self, mut take: impl FnMut(LogEvent<'_>)) -> Result<()> {
+    pub fn drain(&self, mut take: impl FnMut(LogEvent<'_>)) -> Result<()> {
         let Some(ends) = self.ends.get() else {
             return Ok(());
         };

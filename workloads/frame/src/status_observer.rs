@@ -27,7 +27,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 /// State of a server at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Observation {
+pub struct Observation {
     pub role: Role,
     pub epoch: Epoch,
     /// Leader in this epoch. `None` if the status of the server does not name a leader.
@@ -39,7 +39,7 @@ pub(crate) struct Observation {
 
 /// Reason why the observer did not receive the state of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PollError {
+pub enum PollError {
     /// The state of the server is unknown, for example after a timeout. This error does not end the current reign.
     Unknown(Outcome),
     /// The server definitely does not lead, but its exact role is unknown. This error ends the current reign.
@@ -47,7 +47,7 @@ pub(crate) enum PollError {
 }
 
 /// Requests the status of one type of server.
-pub(crate) trait StatusSource: Sized + 'static {
+pub trait StatusSource: Sized + 'static {
     /// Creates a source for the server that `settings` describes.
     fn new(settings: ObserverSettings) -> Self;
     /// Requests the status of the server once.
@@ -60,7 +60,7 @@ pub(crate) trait StatusSource: Sized + 'static {
 }
 
 /// Runs an observer that uses `S` to request the status of the server.
-pub(crate) fn run<S: StatusSource>(settings: &str, stdio: Stdio) -> HelperFuture {
+pub fn run<S: StatusSource>(settings: &str, stdio: Stdio) -> HelperFuture {
     helper::run(settings, stdio, |settings, requests, writer| async move {
         let observer = StatusObserver {
             source: Mutex::new(S::new(settings)),
@@ -132,7 +132,7 @@ impl<S: StatusSource> Observer for StatusObserver<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::testing::written;
+    use crate::testing::written;
 
     /// Test source that returns the elements of this list in reverse order.
     struct Script(Vec<Result<Observation, PollError>>);

@@ -8,7 +8,7 @@ use std::cell::Cell;
 
 /// State of a server at one point in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ServerState {
+pub struct ServerState {
     /// Role of the server. `None` if the role is unknown.
     pub role: Option<Role>,
     /// Epoch of the server. [`Epoch::NONE`] if the epoch is unknown.
@@ -37,26 +37,28 @@ impl ServerState {
 
 /// Tracks the state of one server and writes an event for the start and the end of each reign.
 #[derive(Debug)]
-pub(crate) struct ReignTracker {
+pub struct ReignTracker {
     state: Cell<ServerState>,
     writer: ProtocolWriter,
 }
 
 impl ReignTracker {
-    pub(crate) fn new(writer: ProtocolWriter) -> ReignTracker {
+    /// Creates a tracker for a server whose role is unknown.
+    pub fn new(writer: ProtocolWriter) -> ReignTracker {
         ReignTracker {
             state: Cell::default(),
             writer,
         }
     }
 
-    pub(crate) fn state(&self) -> ServerState {
+    /// Returns the current state of the server.
+    pub fn state(&self) -> ServerState {
         self.state.get()
     }
 
     /// Records that the server has changed to `role` in `epoch`. This call ends the current reign. If the new role is
     /// leader, a new reign starts.
-    pub(crate) fn enter(&self, role: Role, epoch: Epoch, reason: &str) {
+    pub fn enter(&self, role: Role, epoch: Epoch, reason: &str) {
         self.reset(reason);
         let reigns = self.state().reigns + u64::from(role == Role::Leader);
         let role = Some(role);
@@ -68,7 +70,7 @@ impl ReignTracker {
     }
 
     /// Records that the role of the server is unknown. This call ends the current reign.
-    pub(crate) fn reset(&self, reason: &str) {
+    pub fn reset(&self, reason: &str) {
         let state = self.state();
         if let Some(reign) = state.reign() {
             let why = reason.to_string();
@@ -82,7 +84,8 @@ impl ReignTracker {
     }
 }
 
-pub(crate) fn role_name(role: Role) -> &'static str {
+/// Returns the name of a role for messages.
+pub fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
         Role::Candidate => "candidate",
@@ -93,7 +96,7 @@ pub(crate) fn role_name(role: Role) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::frame::testing::written;
+    use crate::testing::written;
 
     #[test]
     fn each_leader_role_is_one_reign() {

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 type Pending = Rc<RefCell<BTreeMap<u64, oneshot::Sender<StoreResult>>>>;
 
 /// Client of the storage server. The tasks of the client run on one thread in a `LocalSet`.
-pub(crate) struct StorageServer {
+pub struct StorageServer {
     client: StoreClient,
     pending: Pending,
     last_id: Cell<u64>,
@@ -28,7 +28,7 @@ pub(crate) struct StorageServer {
 
 impl StorageServer {
     /// Creates a client for the writer `name`. The client connects to `addr` when it sends the first request.
-    pub(crate) fn new(name: Name, addr: SocketAddr) -> StorageServer {
+    pub fn new(name: Name, addr: SocketAddr) -> StorageServer {
         let (client, replies) = StoreClient::spawn(name, addr);
         let pending = Pending::default();
         tokio::task::spawn_local(dispatch(replies, pending.clone()));

@@ -30,20 +30,14 @@ pub type HelperFuture = Pin<Box<dyn Future<Output = Result<()>>>>;
 
 impl Helper {
     /// Returns the process specification that runs this helper on `host`.
-    pub(crate) fn process(
-        &self,
-        site: &ClusterLayout,
-        host: Name,
-        name: &str,
-        settings: &impl Serialize,
-    ) -> ProcessSpec {
+    pub fn process(&self, site: &ClusterLayout, host: Name, name: &str, settings: &impl Serialize) -> ProcessSpec {
         own_process(site, host, name, ["helper", self.kind], settings)
     }
 }
 
 /// Parses `settings` and runs `serve` until standard input ends. The arguments of `serve` are the parsed settings, the
 /// requests from `stdio`, and a writer for the output.
-pub(crate) fn run<T, F>(
+pub fn run<T, F>(
     settings: &str,
     stdio: Stdio,
     serve: impl FnOnce(T, Receiver<Request>, ProtocolWriter) -> F + 'static,
@@ -59,16 +53,14 @@ where
     })
 }
 
-pub(crate) fn parse<T: DeserializeOwned>(settings: &str) -> Result<T> {
+/// Parses the JSON settings of a helper.
+pub fn parse<T: DeserializeOwned>(settings: &str) -> Result<T> {
     serde_json::from_str(settings).context("failed to parse the settings of the helper")
 }
 
 /// Answers requests concurrently until standard input ends.
-pub(crate) async fn answer_requests<F>(
-    mut requests: Receiver<Request>,
-    writer: &ProtocolWriter,
-    carry_out: impl Fn(Op) -> F,
-) where
+pub async fn answer_requests<F>(mut requests: Receiver<Request>, writer: &ProtocolWriter, carry_out: impl Fn(Op) -> F)
+where
     F: Future<Output = Outcome> + 'static,
 {
     while let Some(Request { id, op }) = requests.recv().await {
@@ -78,6 +70,6 @@ pub(crate) async fn answer_requests<F>(
 }
 
 /// Returns the outcome of an operation that the helper does not support.
-pub(crate) fn unsupported(op: Op) -> Outcome {
+pub fn unsupported(op: Op) -> Outcome {
     Outcome::Fail(format!("unsupported operation {operation}", operation = op.name()))
 }

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Returns an error if the plan contains an option that is not in the manifest.
-pub(crate) fn refuse_unknown(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
+pub fn refuse_unknown(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
     let known: Vec<&str> = manifest.options.iter().map(|(name, _)| *name).collect();
     match plan.options.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
@@ -22,7 +22,7 @@ pub(crate) fn refuse_unknown(plan: &Plan, manifest: &Manifest) -> Result<(), Str
 
 /// Checks the rules that apply to all installed systems. The plan must contain only known options and no mutant. The
 /// environment must not be `sim`.
-pub(crate) fn check_installed(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
+pub fn check_installed(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
     refuse_unknown(plan, manifest)?;
     let system = &plan.system;
     if let Some(name) = &plan.mutant {
@@ -39,7 +39,7 @@ pub(crate) fn check_installed(plan: &Plan, manifest: &Manifest) -> Result<(), St
 }
 
 /// Parses the option `name` as a duration, which may be zero. Returns `default` if the option is not set.
-pub(crate) fn time_or_zero(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
+pub fn time_or_zero(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
     match plan.options.get(name) {
         None => Ok(default),
         Some(text) => text
@@ -49,7 +49,7 @@ pub(crate) fn time_or_zero(plan: &Plan, name: &str, default: Nanos) -> Result<Na
 }
 
 /// Parses the option `name` as a positive duration. Returns `default` if the option is not set.
-pub(crate) fn time(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
+pub fn time(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
     match time_or_zero(plan, name, default)? {
         Nanos::ZERO => Err(format!("option {name} must be positive")),
         time => Ok(time),
@@ -58,7 +58,7 @@ pub(crate) fn time(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, Str
 
 /// Returns the value of the option `name`. `values` contains all valid values and their names. If the option is not
 /// set, the function returns the first value in `values`.
-pub(crate) fn choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> Result<T, String> {
+pub fn choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> Result<T, String> {
     let Some(text) = plan.options.get(name) else {
         return Ok(values[0].1);
     };
@@ -73,7 +73,7 @@ pub(crate) fn choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> 
 }
 
 /// Parses the option `name` as a boolean. Returns `default` if the option is not set.
-pub(crate) fn switch(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
+pub fn switch(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
     match plan.options.get(name).map(String::as_str) {
         None => Ok(default),
         Some("true" | "on" | "yes") => Ok(true),
@@ -87,7 +87,7 @@ pub(crate) fn switch(plan: &Plan, name: &str, default: bool) -> Result<bool, Str
 ///
 /// # Errors
 /// Returns an error if the program does not exist. The error text explains how to install the program.
-pub(crate) fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
+pub fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
     let (path, option, remedy) = (PathBuf::from(need.path(plan)), need.path_option, need.remedy());
     let is_on_this_machine = match plan.environment {
         Environment::Docker => path.starts_with(cache_folder()),
@@ -113,7 +113,7 @@ pub(crate) fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, St
 
 /// Returns the path of an installed program as a command-line argument. This function returns no errors, so the caller
 /// must check the plan first.
-pub(crate) fn command(plan: &Plan, need: &RequiredProgram) -> String {
+pub fn command(plan: &Plan, need: &RequiredProgram) -> String {
     program(plan, need).map_or_else(|_| need.path(plan), |path| path_text(&path))
 }
 

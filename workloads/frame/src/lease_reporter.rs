@@ -6,14 +6,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Writes the events `renewed` and `expired`.
-pub(crate) struct LeaseReporter {
+pub struct LeaseReporter {
     writer: ProtocolWriter,
     /// Time at which the last acknowledged renewal was sent.
     last_renewal: Cell<Option<Instant>>,
 }
 
 impl LeaseReporter {
-    pub(crate) fn new(writer: ProtocolWriter) -> LeaseReporter {
+    /// Creates a reporter that writes its events to `writer`.
+    pub fn new(writer: ProtocolWriter) -> LeaseReporter {
         LeaseReporter {
             writer,
             last_renewal: Cell::new(None),
@@ -21,7 +22,7 @@ impl LeaseReporter {
     }
 
     /// Reports that a server has acknowledged a renewal. `sent` is the time of the request.
-    pub(crate) fn report_renewal(&self, sent: Instant, ttl: Duration) {
+    pub fn report_renewal(&self, sent: Instant, ttl: Duration) {
         self.last_renewal.set(Some(sent));
         self.writer.event(UnsolicitedEvent::Renewed {
             ttl_ms: ttl.as_millis() as u64,
@@ -29,7 +30,7 @@ impl LeaseReporter {
     }
 
     /// Reports that the lease no longer exists. The caller must not call this after it has revoked the lease.
-    pub(crate) fn report_expiry(&self) {
+    pub fn report_expiry(&self) {
         if let Some(sent) = self.last_renewal.take() {
             self.writer.event(UnsolicitedEvent::Expired {
                 age_ms: sent.elapsed().as_millis() as u64,

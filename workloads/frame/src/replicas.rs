@@ -6,10 +6,10 @@ use splitbrain_core::{Answer, Name, Op, Outcome, UnsolicitedEvent};
 use tokio::sync::mpsc::{Receiver, channel};
 
 /// Revision and state hash of each server, or the error of the request to this server.
-pub(crate) type ServerStates = Vec<(Name, Result<(u64, u64)>)>;
+pub type ServerStates = Vec<(Name, Result<(u64, u64)>)>;
 
 /// Writes one `replica` event for each state, and returns the outcome of the operation.
-pub(crate) fn report_states(writer: &ProtocolWriter, states: ServerStates) -> Outcome {
+pub fn report_states(writer: &ProtocolWriter, states: ServerStates) -> Outcome {
     let mut outcome = Outcome::Ok(Answer::Done);
     for (server, state) in states {
         match state {
@@ -25,7 +25,7 @@ pub(crate) fn report_states(writer: &ProtocolWriter, states: ServerStates) -> Ou
 }
 
 /// Answers each `digest` request of a candidate with the result of `read_states`. Returns all other requests.
-pub(crate) fn answer_digests(
+pub fn answer_digests(
     mut requests: Receiver<Request>,
     writer: ProtocolWriter,
     read_states: impl AsyncFn() -> ServerStates + 'static,

@@ -8,7 +8,7 @@ use splitbrain_core::system::ProgramRequirement;
 use std::path::{Path, PathBuf};
 
 /// The Java runtime on the PATH.
-pub(crate) const JAVA: RequiredProgram = RequiredProgram {
+pub const JAVA: RequiredProgram = RequiredProgram {
     program_or_file: "java",
     package: Package::Debian("default-jre-headless"),
     version_query: VersionQuery::Arguments(&["-version"]),
@@ -70,7 +70,7 @@ pub fn cache_folder() -> PathBuf {
 }
 
 /// Returns the command that installs a program.
-pub(crate) fn fetch_command(name: &str, version: &str) -> String {
+pub fn fetch_command(name: &str, version: &str) -> String {
     format!("environments/versions/fetch {name} {version}")
 }
 
@@ -86,7 +86,7 @@ impl RequiredProgram {
     }
 
     /// Returns the path or class path of this program in the fetched package `name`.
-    pub(crate) fn fetched_path(&self, name: &str, version: &str) -> String {
+    pub fn fetched_path(&self, name: &str, version: &str) -> String {
         let folder = cache_folder().join(name).join(version);
         path_text(&match self.version_query {
             VersionQuery::JavaClass(_) => folder.join("lib/*"),
@@ -95,7 +95,7 @@ impl RequiredProgram {
     }
 
     /// Returns the path that `plan` selects. A name without a folder means a program on the PATH.
-    pub(crate) fn path(&self, plan: &Plan) -> String {
+    pub fn path(&self, plan: &Plan) -> String {
         match (plan.options.get(self.path_option), self.package) {
             (Some(path), _) => path.clone(),
             (None, Package::Debian(_)) => self.program_or_file.to_string(),
@@ -104,7 +104,7 @@ impl RequiredProgram {
     }
 
     /// Returns advice for the user if the program is missing.
-    pub(crate) fn remedy(&self) -> String {
+    pub fn remedy(&self) -> String {
         let install = match self.package {
             Package::Debian(package) => format!("apt-get install {package}"),
             Package::Fetched { name, version } => format!("run {}", fetch_command(name, version)),
@@ -116,7 +116,7 @@ impl RequiredProgram {
     }
 
     /// Returns the programs and files that `plan` selects for this requirement.
-    pub(crate) fn for_plan(&self, plan: &Plan) -> Vec<ProgramRequirement> {
+    pub fn for_plan(&self, plan: &Plan) -> Vec<ProgramRequirement> {
         let paths = self.path(plan);
         let file = |path: &str| ProgramRequirement {
             path: path.trim_end_matches('*').to_string(),

@@ -83,7 +83,7 @@ impl StatusSource for ToyServer {
 mod tests {
     use super::*;
     use crate::System;
-    use crate::frame::testing::test_site;
+    use crate::testing::test_site;
     use splitbrain_node::stdio::Stdio;
     use std::io::{BufRead, BufReader, Write};
     use std::process::Command;

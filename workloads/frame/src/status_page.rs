@@ -15,14 +15,14 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Client for one URL.
-pub(crate) struct StatusPage {
+pub struct StatusPage {
     http: reqwest::Client,
     url: String,
 }
 
 impl StatusPage {
     /// Creates a client. `path` starts with a slash.
-    pub(crate) fn new(server: SocketAddr, path: &str) -> Result<StatusPage> {
+    pub fn new(server: SocketAddr, path: &str) -> Result<StatusPage> {
         let http = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build();
         Ok(StatusPage {
             http: http.context("failed to create an HTTP client")?,
@@ -31,7 +31,7 @@ impl StatusPage {
     }
 
     /// Requests and parses the page.
-    pub(crate) async fn read<T: DeserializeOwned>(&self) -> Result<T, Outcome> {
+    pub async fn read<T: DeserializeOwned>(&self) -> Result<T, Outcome> {
         let reply = async { self.http.get(&self.url).send().await?.error_for_status()?.bytes().await };
         let reply = reply.await.map_err(|error| match error.is_connect() {
             true => Outcome::Fail(format!("failed to connect to the status page: {error}")),

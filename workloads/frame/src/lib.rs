@@ -10,27 +10,29 @@
 //! To add a system whose servers are observed, implement [`observed::ObservedSystem`], and either
 //! [`log_observer::LogSource`] or [`status_observer::StatusSource`]. The file `toy.rs` in this folder is a minimal
 //! example.
-pub(crate) mod candidate_runtime;
-pub(crate) mod client_system;
-pub(crate) mod helper;
-pub(crate) mod lease_reporter;
-pub(crate) mod log_observer;
-pub(crate) mod log_pipe;
-pub(crate) mod manifest;
-pub(crate) mod observed;
-pub(crate) mod options;
-pub(crate) mod processes;
-pub(crate) mod programs;
-pub(crate) mod promises;
-pub(crate) mod protocol_writer;
-pub(crate) mod reign_tracker;
-pub(crate) mod replicas;
-pub(crate) mod service;
-pub(crate) mod status_observer;
-pub(crate) mod status_page;
-pub(crate) mod storage_client;
-#[cfg(test)]
-pub(crate) mod testing;
+// The helpers run on one thread, so their futures need not be `Send`.
+#![allow(async_fn_in_trait)]
+
+pub mod candidate_runtime;
+pub mod client_system;
+pub mod helper;
+pub mod lease_reporter;
+pub mod log_observer;
+pub mod log_pipe;
+pub mod manifest;
+pub mod observed;
+pub mod options;
+pub mod processes;
+pub mod programs;
+pub mod promises;
+pub mod protocol_writer;
+pub mod reign_tracker;
+pub mod replicas;
+pub mod service;
+pub mod status_observer;
+pub mod status_page;
+pub mod storage_client;
+pub mod testing;
 #[cfg(test)]
 mod toy;
 

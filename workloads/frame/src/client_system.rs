@@ -15,13 +15,13 @@ use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, Proc
 const CANDIDATES: usize = 3;
 
 /// Option that sets how long the leader works before each write.
-pub(crate) const WORK_OPTION: (&str, &str) = (
+pub const WORK_OPTION: (&str, &str) = (
     "work",
     "duration of the leader's work before each write (default: 20ms)",
 );
 
 /// Operations of candidates that can also read the state hashes of the servers.
-pub(crate) const OPERATIONS_WITH_DIGEST: &[&str] = &[
+pub const OPERATIONS_WITH_DIGEST: &[&str] = &[
     "observe", "write", "read", "next", "run", "acquire", "release", "campaign", "resign", "digest",
 ];
 
@@ -35,7 +35,7 @@ impl Manifest {
 }
 
 /// Returns the hosts of a run. `servers` is the default number of servers.
-pub(crate) fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
+pub fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
     let mut hosts = numbered_hosts("s", count(plan.nodes, servers), HostRole::Server, false);
     hosts.extend(candidate_hosts(plan));
     hosts.push(storage_host());
@@ -43,15 +43,17 @@ pub(crate) fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
 }
 
 /// Returns the names of the servers in their order: `s1`, `s2` and so on.
-pub(crate) fn server_names() -> impl Iterator<Item = Name> {
+pub fn server_names() -> impl Iterator<Item = Name> {
     (1..).map(|n| Name::with_number("s", n))
 }
 
-pub(crate) fn candidate_hosts(plan: &Plan) -> Vec<HostSpec> {
+/// Returns the hosts `c1`, `c2` and so on.
+pub fn candidate_hosts(plan: &Plan) -> Vec<HostSpec> {
     numbered_hosts("c", count(plan.candidates, CANDIDATES), HostRole::Candidate, true)
 }
 
-pub(crate) fn names(hosts: &[HostSpec], role: HostRole) -> Vec<Name> {
+/// Returns the names of the hosts with this role.
+pub fn names(hosts: &[HostSpec], role: HostRole) -> Vec<Name> {
     hosts
         .iter()
         .filter(|host| host.role == role)
@@ -59,14 +61,15 @@ pub(crate) fn names(hosts: &[HostSpec], role: HostRole) -> Vec<Name> {
         .collect()
 }
 
-pub(crate) fn work(plan: &Plan) -> Result<Nanos, String> {
+/// Parses the option [`WORK_OPTION`].
+pub fn work(plan: &Plan) -> Result<Nanos, String> {
     options::time_or_zero(plan, WORK_OPTION.0, Nanos::millis(20))
 }
 
 /// For each candidate, returns a process that runs `helper`. The function `settings` receives the index of a candidate
 /// and the common settings, and returns the settings of this candidate. Panics if the option [`WORK_OPTION`] is
 /// invalid.
-pub(crate) fn candidates<S: Serialize>(
+pub fn candidates<S: Serialize>(
     plan: &Plan,
     site: &ClusterLayout,
     helper: Helper,

@@ -19,7 +19,7 @@ use std::rc::Rc;
 use tokio::sync::mpsc::Receiver;
 
 /// An installed system with one observer for each server.
-pub(crate) trait ObservedSystem {
+pub trait ObservedSystem {
     /// Properties of the system that do not depend on the plan.
     const MANIFEST: Manifest;
     /// Helper process that observes one server. [`Manifest::helpers`] must contain this helper.
@@ -72,7 +72,7 @@ impl<T: ObservedSystem> System for T {
 /// Settings of an observer process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct ObserverSettings {
+pub struct ObserverSettings {
     /// Name of the host, which is also the name of its server.
     pub host: Name,
     /// Directory of the host.
@@ -95,7 +95,7 @@ impl ObserverSettings {
 }
 
 /// Observes one server and executes operations on it.
-pub(crate) trait Observer: 'static {
+pub trait Observer: 'static {
     /// Observes the server until an error occurs. Writes the events `ready`, `elected` and `deposed`.
     async fn watch_server(&self) -> Result<()>;
     /// Returns the status of the server. The server had this status at some time during the call.
@@ -105,7 +105,7 @@ pub(crate) trait Observer: 'static {
 }
 
 /// Runs `observer` until standard input ends.
-pub(crate) async fn serve(observer: impl Observer, requests: Receiver<Request>, writer: &ProtocolWriter) -> Result<()> {
+pub async fn serve(observer: impl Observer, requests: Receiver<Request>, writer: &ProtocolWriter) -> Result<()> {
     let observer = Rc::new(observer);
     let answers = answer_requests(requests, writer, |op| {
         let observer = observer.clone();

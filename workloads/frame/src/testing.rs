@@ -11,7 +11,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Returns the events that were written since the last call of this function, in the form `elected 5 1; deposed 1:
 /// killed`.
-pub(crate) fn written(output: &mut UnboundedReceiver<CandidateLine>) -> String {
+pub fn written(output: &mut UnboundedReceiver<CandidateLine>) -> String {
     let mut events = Vec::new();
     while let Ok(line) = output.try_recv() {
         events.push(match line {
@@ -24,14 +24,14 @@ pub(crate) fn written(output: &mut UnboundedReceiver<CandidateLine>) -> String {
 }
 
 /// Parses the log of the server `n1` in a test cluster of three servers.
-pub(crate) struct LogReader<S> {
+pub struct LogReader<S> {
     pub source: S,
     pub tracker: ReignTracker,
     output: UnboundedReceiver<CandidateLine>,
 }
 
 impl<S: LogSource> LogReader<S> {
-    pub(crate) fn new() -> LogReader<S> {
+    pub fn new() -> LogReader<S> {
         let (writer, output) = ProtocolWriter::new();
         LogReader {
             source: S::new(observer_settings()).unwrap(),
@@ -41,7 +41,7 @@ impl<S: LogSource> LogReader<S> {
     }
 
     /// Parses the log lines in `lines`. Returns the events that the observer writes for these lines.
-    pub(crate) fn read<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> String {
+    pub fn read<'a>(&mut self, lines: impl IntoIterator<Item = &'a str>) -> String {
         lines
             .into_iter()
             .for_each(|line| self.source.parse_line(line, &self.tracker));
@@ -50,7 +50,7 @@ impl<S: LogSource> LogReader<S> {
 }
 
 /// Returns the settings of the observer for `n1` in a cluster of three servers.
-pub(crate) fn observer_settings() -> ObserverSettings {
+pub fn observer_settings() -> ObserverSettings {
     let server = |n: usize| (Name::with_number("n", n), [10, 0, 0, n as u8].into());
     ObserverSettings {
         host: Name::with_number("n", 1),
@@ -61,7 +61,7 @@ pub(crate) fn observer_settings() -> ObserverSettings {
 
 /// Creates a test cluster layout with the addresses 10.0.0.1, 10.0.0.2 and so on. The layout also contains a
 /// directory for each host.
-pub(crate) fn test_site(hosts: &[HostSpec]) -> ClusterLayout {
+pub fn test_site(hosts: &[HostSpec]) -> ClusterLayout {
     let place = |(n, host): (usize, &HostSpec)| {
         let ip = [10, 0, 0, n as u8 + 1].into();
         let dir = format!("/data/{}", host.name).into();
@@ -74,19 +74,19 @@ pub(crate) fn test_site(hosts: &[HostSpec]) -> ClusterLayout {
 }
 
 /// Returns the names of all processes of `plan` in the form `HOST PROCESS`, and the specifications of these processes.
-pub(crate) fn deployed(system: &dyn System, plan: &Plan) -> (Vec<String>, Vec<ProcessSpec>) {
+pub fn deployed(system: &dyn System, plan: &Plan) -> (Vec<String>, Vec<ProcessSpec>) {
     let processes = system.process_specs(plan, 7, &test_site(&system.hosts(plan)));
     let names = processes.iter().map(|p| format!("{} {}", p.host, p.name)).collect();
     (names, processes)
 }
 
-pub(crate) fn settings(helper: &ProcessSpec) -> serde_json::Value {
+pub fn settings(helper: &ProcessSpec) -> serde_json::Value {
     serde_json::from_str(&helper.argv[3]).unwrap()
 }
 
 /// Checks that `system` rejects `plan` with an error that contains `expect`.
 #[track_caller]
-pub(crate) fn refuses(system: &dyn System, plan: &Plan, expect: &str) {
+pub fn refuses(system: &dyn System, plan: &Plan, expect: &str) {
     let error = system.check_plan(plan).unwrap_err();
     assert!(error.contains(expect), "{error}");
 }
@@ -94,7 +94,7 @@ pub(crate) fn refuses(system: &dyn System, plan: &Plan, expect: &str) {
 /// Checks that `system` rejects several kinds of invalid plans. The program paths in `plan` must not exist on this
 /// machine.
 #[track_caller]
-pub(crate) fn refuses_bad_plans(system: &dyn System, plan: &Plan) {
+pub fn refuses_bad_plans(system: &dyn System, plan: &Plan) {
     refuses(system, plan, "apt-get install ");
     let changed = |change: fn(&mut Plan)| {
         let mut plan = plan.clone();

@@ -7,16 +7,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 /// Port of the storage server.
-pub(super) const STORAGE_PORT: u16 = 7100;
+pub(crate) const STORAGE_PORT: u16 = 7100;
 
 /// Returns the number of hosts in the plan (`planned`), or `default` if `planned` is 0.
-pub(crate) fn count(planned: u32, default: usize) -> usize {
+pub fn count(planned: u32, default: usize) -> usize {
     if planned == 0 { default } else { planned as usize }
 }
 
 /// Returns `count` hosts with the names `prefix1`, `prefix2` and so on. If `asked` is true, the runner sends requests
 /// to these hosts.
-pub(crate) fn numbered_hosts(prefix: &str, count: usize, role: HostRole, asked: bool) -> Vec<HostSpec> {
+pub fn numbered_hosts(prefix: &str, count: usize, role: HostRole, asked: bool) -> Vec<HostSpec> {
     let host = |n| HostSpec {
         name: Name::with_number(prefix, n),
         role,
@@ -26,7 +26,7 @@ pub(crate) fn numbered_hosts(prefix: &str, count: usize, role: HostRole, asked: 
 }
 
 /// Returns the storage host, which must be the last host of the run.
-pub(crate) fn storage_host() -> HostSpec {
+pub fn storage_host() -> HostSpec {
     HostSpec {
         name: storage_name(),
         role: HostRole::Storage,
@@ -38,13 +38,13 @@ fn storage_name() -> Name {
     "storage".parse().expect("the name is valid")
 }
 
-pub(crate) fn storage_address(site: &ClusterLayout) -> SocketAddr {
+pub fn storage_address(site: &ClusterLayout) -> SocketAddr {
     SocketAddr::new(site.host_locations[&storage_name()].ip, STORAGE_PORT)
 }
 
 /// Returns the specification of the process that runs the storage server. This process must start before all processes
 /// that write to the storage.
-pub(crate) fn storage_process(plan: &Plan, site: &ClusterLayout) -> ProcessSpec {
+pub fn storage_process(plan: &Plan, site: &ClusterLayout) -> ProcessSpec {
     let config = StorageConfig {
         listen: storage_address(site),
         fenced: plan.storage == Storage::Fenced,
@@ -54,7 +54,7 @@ pub(crate) fn storage_process(plan: &Plan, site: &ClusterLayout) -> ProcessSpec 
 
 /// Returns the specification of a process that runs this executable and implements the candidate protocol. The command
 /// line has the form `PROGRAM COMMAND KIND CONFIG`.
-pub(crate) fn own_process(
+pub fn own_process(
     site: &ClusterLayout,
     host: Name,
     name: &str,
@@ -74,7 +74,7 @@ pub(crate) fn own_process(
 
 /// Returns the specification of a process that runs an installed program. The harness stores the output of the program
 /// as a log.
-pub(crate) fn installed_process(host: Name, name: &str, argv: Vec<String>) -> ProcessSpec {
+pub fn installed_process(host: Name, name: &str, argv: Vec<String>) -> ProcessSpec {
     ProcessSpec {
         host,
         name: name.to_string(),
@@ -85,6 +85,6 @@ pub(crate) fn installed_process(host: Name, name: &str, argv: Vec<String>) -> Pr
     }
 }
 
-pub(crate) fn path_text(path: &Path) -> String {
+pub fn path_text(path: &Path) -> String {
     path.to_str().expect("the paths of a site are UTF-8").to_string()
 }

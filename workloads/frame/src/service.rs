@@ -3,16 +3,18 @@ use super::{Ports, RequiredProgram};
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 
 /// Description of a service.
-pub(crate) struct Service {
+pub struct Service {
     /// Name for `--servers` and for the script `fetch`.
     pub name: &'static str,
     /// Default number of servers.
     pub default_count: usize,
     /// Name of an additional host that only the servers use.
     pub backend_host: Option<&'static str>,
+    /// TCP ports of each server.
     pub ports: Ports,
     /// Required programs. The version in `--servers` applies to the first program.
     pub programs: &'static [RequiredProgram],
+    /// Names and descriptions of the options of the servers.
     pub options: &'static [(&'static str, &'static str)],
     /// Returns an error if the servers cannot be started with this plan.
     pub check_plan: fn(&Plan) -> Result<(), String>,

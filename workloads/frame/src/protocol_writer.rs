@@ -14,20 +14,22 @@ use tokio::task::LocalSet;
 
 /// Ordered output channel of a helper. All clones of a writer use the same queue.
 #[derive(Clone, Debug)]
-pub(crate) struct ProtocolWriter(UnboundedSender<CandidateLine>);
+pub struct ProtocolWriter(UnboundedSender<CandidateLine>);
 
 impl ProtocolWriter {
     /// Creates a writer and the receiver of its queue.
-    pub(crate) fn new() -> (ProtocolWriter, UnboundedReceiver<CandidateLine>) {
+    pub fn new() -> (ProtocolWriter, UnboundedReceiver<CandidateLine>) {
         let (sender, receiver) = unbounded_channel();
         (ProtocolWriter(sender), receiver)
     }
 
-    pub(crate) fn event(&self, event: UnsolicitedEvent) {
+    /// Writes an event that belongs to no request.
+    pub fn event(&self, event: UnsolicitedEvent) {
         self.write(CandidateLine::Event(event));
     }
 
-    pub(crate) fn answer(&self, id: u64, outcome: Outcome) {
+    /// Writes the answer to the request `id`.
+    pub fn answer(&self, id: u64, outcome: Outcome) {
         self.write(CandidateLine::Answer { id, outcome });
     }
 
@@ -42,7 +44,7 @@ impl ProtocolWriter {
 ///
 /// # Errors
 /// Returns an error if the helper failed, or standard output is closed.
-pub(crate) async fn run_over<F>(stdio: Stdio, helper: impl FnOnce(Receiver<Request>, ProtocolWriter) -> F) -> Result<()>
+pub async fn run_over<F>(stdio: Stdio, helper: impl FnOnce(Receiver<Request>, ProtocolWriter) -> F) -> Result<()>
 where
     F: Future<Output = Result<()>>,
 {

@@ -27,7 +27,7 @@ use splitbrain_core::{Name, Op, Outcome, Role, Status, UnsolicitedEvent};
 use splitbrain_node::stdio::Stdio;
 
 /// Reads the log lines and the status of one type of server.
-pub(crate) trait LogSource: Sized + 'static {
+pub trait LogSource: Sized + 'static {
     /// Creates a source for the server that `settings` describes.
     fn new(settings: ObserverSettings) -> Result<Self>;
     /// Parses one log line. If the server has changed its role, the function records the new role in `tracker`.
@@ -50,7 +50,7 @@ pub(crate) trait LogSource: Sized + 'static {
 }
 
 /// Runs the observer for a server with the log format `S`.
-pub(crate) fn run<S: LogSource>(settings: &str, stdio: Stdio) -> HelperFuture {
+pub fn run<S: LogSource>(settings: &str, stdio: Stdio) -> HelperFuture {
     helper::run(
         settings,
         stdio,

@@ -96,7 +96,7 @@ pub struct Ports {
 }
 
 /// Returns the requirements of a cluster whose servers need `programs`, and listen on the ports `peer` and `client`.
-pub(crate) fn cluster_requirements(
+pub fn cluster_requirements(
     plan: &Plan,
     hosts: &[HostSpec],
     programs: &[RequiredProgram],
