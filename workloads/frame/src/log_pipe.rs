@@ -19,6 +19,7 @@ use std::io::{ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::time::sleep;
 
@@ -109,10 +110,12 @@ impl LogPipe {
         let ends = self.ends.get_or_init(|| ends);
         let mut buffer = [0; CHUNK];
         loop {
-            ends.receiver.readable().await?;
+            let was_closed = ends.receiver.ready(Interest::READABLE).await?.is_read_closed();
             let read = ends.receiver.try_read(&mut buffer);
-            if self.process(read, &buffer, &mut take)? == Progress::Closed {
-                // The delay prevents a busy loop, because a pipe without a writer is always ready for reading.
+            let progress = self.process(read, &buffer, &mut take)?;
+            if progress == Progress::Closed || was_closed && progress == Progress::Empty {
+                // The delay prevents a busy loop. After the last writer has closed the pipe, Tokio always reports the
+                // pipe as ready, even if a new writer has opened it.
                 sleep(POLL).await;
             }
         }
@@ -250,6 +253,27 @@ mod tests {
         tokio::select! {
             ended = follow => panic!("{ended:?}"),
             line = write => assert_eq!(line.as_deref(), Some("hello")),
+        }
+    }
+
+    #[tokio::test]
+    async fn follow_lets_other_tasks_run_after_a_new_writer_has_opened_the_pipe() {
+        let dir = tempfile::tempdir().unwrap();
+        let (reader, writer) = std::io::pipe().unwrap();
+        link(&reader, dir.path());
+        drop(writer);
+        let pipe = LogPipe::new(dir.path());
+        let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
+        let follow = pipe.follow(|event| sender.send(event == LogEvent::Closed).unwrap());
+        let reopen = async {
+            assert_eq!(events.recv().await, Some(true));
+            let mut writer = File::options().write(true).open(path(dir.path())).unwrap();
+            writer.write_all(b"hello\n").unwrap();
+            while events.recv().await == Some(true) {}
+        };
+        tokio::select! {
+            ended = follow => panic!("{ended:?}"),
+            () = reopen => {}
         }
     }
 }
