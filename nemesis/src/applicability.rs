@@ -118,6 +118,12 @@ impl FaultScope {
                 hosts.into_iter().try_for_each(|host| self.check_host(topology, host))?;
             }
             Target::Host(host) => self.check_host(topology, host)?,
+            Target::Process(..) if !matches!(self.kind, FaultKind::Kill | FaultKind::Pause) => {
+                return Err(format!(
+                    "{name} of target {target}: only kill and pause can affect a single process"
+                ));
+            }
+            Target::Process(..) => self.check_target(topology, target.hosts_and_process().0)?,
         }
         if self.needs_others && least_struck(topology, target) >= hosts.len() {
             return Err(format!("{name} of target {target} leaves no host on the other side"));
@@ -151,7 +157,7 @@ fn least_struck(topology: &Topology, target: Target) -> usize {
     match target {
         Target::All => peers,
         Target::Majority => peers / 2 + 1,
-        Target::Role(HostRole::Storage) | Target::Host(_) => 0,
+        Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,
         Target::Role(role) => topology.with_role(role).len(),
         Target::One | Target::Minority | Target::Leader | Target::NonLeader => 1,
     }

@@ -17,7 +17,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Fault that is due but not injected yet.
 pub(crate) struct PendingFault {
+    /// The target of this fault selects hosts, never a process.
     planned: PlannedFault,
+    /// Name of the process, if the fault affects only one process of its host.
+    process: Option<Name>,
     rng: Rng,
     queries: Queries,
     /// If no leader is elected until this time, the fault is not injected.
@@ -50,8 +53,10 @@ impl PendingFault {
     /// Creates the fault with index `number` in the schedule. A fault that targets the leader waits for a leader until
     /// `leader_deadline`.
     pub(crate) fn new(planned: PlannedFault, seed: u64, number: u64, leader_deadline: Nanos) -> PendingFault {
+        let (target, process) = planned.target.hosts_and_process();
         PendingFault {
-            planned,
+            planned: PlannedFault { target, ..planned },
+            process,
             rng: seed::rng_for_label(seed, &format!("fault-{number}")),
             queries: Queries::default(),
             leader_deadline,
@@ -170,6 +175,7 @@ impl PendingFault {
         let effect = self.planned.fault.create_effect(Strike {
             scope: self.planned.scope,
             targets,
+            process: self.process,
             leader: target == Target::Leader,
             topology,
             ledger,
@@ -223,6 +229,7 @@ impl PendingFault {
             }
             Target::Role(role) => self.without_occupied(topology.with_role(role), ledger),
             Target::Host(host) => self.without_occupied(vec![host], ledger),
+            Target::Process(..) => unreachable!("the constructor has replaced this target"),
         };
         if targets.is_empty() {
             Choice::AllHaveFaults

@@ -42,6 +42,7 @@ mod real_time;
 mod recovery;
 mod replicas;
 mod restart;
+mod rows;
 mod stability;
 mod state;
 mod step_down;
@@ -81,6 +82,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
     linearizable::CHECKER,
     applied::CHECKER,
     replicas::CHECKER,
+    rows::CHECKER,
     progress::CHECKER,
     stability::CHECKER,
     restart::CHECKER,

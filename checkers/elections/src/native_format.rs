@@ -109,6 +109,9 @@ fn operation_value(body: &Body) -> Option<(&'static str, Value)> {
         Body::Acquire { token, .. } => ("acquire", optional(token.map(|token| token.0))),
         Body::Release { .. } => ("release", Value::Nil),
         Body::Digest { .. } => ("digest", Value::Nil),
+        Body::Insert { value, .. } => ("insert", number(*value)),
+        Body::Scan { .. } => ("scan", Value::Nil),
+        Body::Fenced { target, .. } => ("fenced", name(*target)),
         _ => return None,
     })
 }
@@ -148,6 +151,8 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Expired { age_ms, .. } => ("expired", number(*age_ms)),
         Body::KeyMissing { host, .. } => ("key-missing", name(*host)),
         Body::Replica { server, revision, .. } => ("replica", Value::List(vec![name(*server), number(*revision)])),
+        Body::Rows { values, .. } => ("rows", Value::List(values.iter().copied().map(number).collect())),
+        Body::FenceRequest { target, .. } => ("fence-request", name(*target)),
         Body::Garbage { what, .. } => ("garbage", text(what)),
         Body::Fault(step) => ("fault", text(&step.description)),
         Body::Heal(step) => ("heal", text(&step.description)),

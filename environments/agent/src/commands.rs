@@ -16,6 +16,7 @@ use nix::sys::eventfd::EventFd;
 use nix::sys::signal::{Signal, killpg};
 use nix::sys::socket::SockaddrStorage;
 use nix::unistd::Pid;
+use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::{Name, Proof, UnsyncedWrites};
 use splitbrain_host::clock::ClockFaults;
 use splitbrain_host::executor::{Executor, HostCommand};
@@ -199,7 +200,8 @@ impl Worker {
                 what: format!("{unsynced:?}"),
             }),
             HostCommand::Disk(disk) => Some(Entry::Disk { what: disk.to_string() }),
-            HostCommand::Pause => Some(Entry::Pause),
+            HostCommand::Pause | HostCommand::Signal(_, ProcessSignal::Stop) => Some(Entry::Pause),
+            HostCommand::Signal(..) => None,
             HostCommand::Clock(skew, of) => {
                 let undo = self.executor.clock_undo_data(self.host, *skew, *of)?;
                 Some(Entry::Clock { undo })

@@ -8,6 +8,7 @@ use crate::processes::{self, ProcessLookup, ProcessTable, Spawn};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Action;
+use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::environment::{ClockTarget, WriteBack};
 use splitbrain_core::{Disk, FaultBypass, FaultKind, Name, Proof, Skew, UnsyncedWrites};
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ pub enum HostCommand {
     Pause,
     /// Continue all processes (SIGCONT).
     Resume,
+    /// Send a signal only to the process with this name.
+    Signal(Name, ProcessSignal),
     /// Set the disk fault of the processes.
     Disk(Disk),
     /// Skew the clocks of the processes, or the host's own clock.
@@ -102,6 +105,15 @@ impl Executor {
             }
             HostCommand::Pause => processes::pause(members, hosts, timeout, bypassed(FaultKind::Pause)),
             HostCommand::Resume => processes::resume(members, hosts, timeout),
+            HostCommand::Signal(process, signal) => {
+                let skip = match signal {
+                    ProcessSignal::Kill => bypassed(FaultKind::Kill),
+                    ProcessSignal::Stop => bypassed(FaultKind::Pause),
+                    ProcessSignal::Continue => false,
+                };
+                let send = |host: &Name| processes::signal_process(members, *host, process, signal, timeout, skip);
+                hosts.iter().map(send).collect()
+            }
             HostCommand::Disk(disk) => {
                 let skip = bypassed(FaultKind::Disk);
                 processes::set_disk_fault(members, hosts, disk, skip.then_some(timeout), skip)
@@ -115,6 +127,9 @@ impl Executor {
         let observed = match (injection, self.clocks.get(&host)) {
             (Action::Kill { .. }, _) => processes::verify_dead(&self.process_table, host),
             (Action::Pause { .. }, _) => processes::verify_paused(&self.process_table, host),
+            (Action::Signal { process, signal, .. }, _) => {
+                processes::verify_signal(&self.process_table, host, *process, *signal)
+            }
             (Action::Disk { disk, .. }, _) => processes::verify_disk_fault(&self.process_table, host, *disk),
             (Action::Clock { .. }, Some(clocks)) => clocks.verify_skew(),
             _ => Err(format!("no such fault was injected: {injection:?}")),

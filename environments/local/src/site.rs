@@ -232,6 +232,9 @@ impl HostBackend for LocalCluster {
             Action::Disk { hosts, disk } => SandboxCommand::Host(hosts, HostCommand::Disk(disk)),
             Action::Pause { hosts } => SandboxCommand::Host(hosts, HostCommand::Pause),
             Action::Resume { hosts } => SandboxCommand::Host(hosts, HostCommand::Resume),
+            Action::Signal { hosts, process, signal } => {
+                SandboxCommand::Host(hosts, HostCommand::Signal(process, signal))
+            }
             Action::Clock { .. } if self.clock == ClockTarget::Host => {
                 return Err(SHARED_CLOCK.into());
             }

@@ -37,6 +37,7 @@ impl SimWorld {
             Action::Start { hosts } => self.each_host("start", hosts, SimWorld::restart),
             Action::Pause { hosts } => self.each_host("pause", hosts, SimWorld::pause),
             Action::Resume { hosts } => self.each_host("resume", hosts, SimWorld::resume),
+            Action::Signal { .. } => Err("signal a single process: a simulated host has only one".into()),
             Action::Block { links } => self.each_link("block", links, SimWorld::block),
             Action::Unblock { links } => self.each_link("unblock", links, SimWorld::unblock),
             Action::Shape { links, shape } => self.each_link("shape", links, |world, link| world.shape(link, *shape)),

@@ -1,11 +1,14 @@
 //! Checks whether the selected system and environment support a plan. A run starts only if these checks succeed.
 use crate::backends::backend;
 use crate::exit::Failure;
+use splitbrain_core::fault::Target;
 use splitbrain_core::plan::{Storage, Workload};
-use splitbrain_core::{Environment, FaultKind, HostRole, Plan};
+use splitbrain_core::system::Stdio;
+use splitbrain_core::{ClusterLayout, Environment, FaultKind, HostRole, Plan};
 use splitbrain_nemesis::{InjectionSupport, Platform};
 use splitbrain_protocols::registry;
 use splitbrain_systems::System;
+use std::collections::BTreeSet;
 
 /// Returns the system with this name.
 pub fn find_system(name: &str) -> Result<Box<dyn System>, Failure> {
@@ -66,7 +69,47 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
     }
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
-    system.check_plan(plan)
+    system.check_plan(plan)?;
+    check_process_targets(plan, system)
+}
+
+/// Returns an error if a target names a process that its host does not run. The plan must be valid otherwise.
+fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String> {
+    for target in plan.named_targets() {
+        let Target::Process(process, host) = target else {
+            continue;
+        };
+        if plan.environment == Environment::Sim {
+            return Err(format!(
+                "target {target}: a simulated host has only one process: use host:NAME or leader"
+            ));
+        }
+        let hosts = system.hosts(plan);
+        let is_selected = |name| match host {
+            Some(host) => host == name,
+            None => hosts.iter().any(|spec| spec.name == name && spec.accepts_operations),
+        };
+        let specs = system.process_specs(plan, 0, &ClusterLayout::example(&hosts));
+        // The process that answers the requests must run as long as its host.
+        let specs = specs
+            .iter()
+            .filter(|spec| spec.is_under_test && spec.stdio == Stdio::Log);
+        let names: BTreeSet<&str> = specs
+            .filter(|spec| is_selected(spec.host))
+            .map(|spec| spec.name.as_str())
+            .collect();
+        if names.is_empty() {
+            return Err(format!(
+                "target {target}: no such host with a server process: use host:NAME or leader"
+            ));
+        } else if !names.contains(process.as_str()) {
+            let names = Vec::from_iter(names).join(", ");
+            return Err(format!(
+                "unknown process '{process}' in target {target}: expected one of {names}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns an error if the plan contains a fault that the environment cannot inject into the system.

@@ -167,6 +167,7 @@ fn record(
         workload: &mut workload,
         limits: limits(header),
         fencing_device: plan.stonith,
+        accepts_fence_requests: operations.contains(&"fenced"),
         record_event: &mut sink,
         stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
             0 => violated.borrow().clone(),

@@ -219,6 +219,18 @@ impl UnsyncedWrites {
     }
 }
 
+/// Signal for a single process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProcessSignal {
+    /// SIGKILL.
+    Kill,
+    /// SIGSTOP.
+    Stop,
+    /// SIGCONT.
+    Continue,
+}
+
 /// Primitive action that injects or heals a fault on hosts or links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
@@ -252,6 +264,15 @@ pub enum Action {
     Resume {
         /// Hosts whose processes continue.
         hosts: Vec<Name>,
+    },
+    /// Sends a signal to one started process and its process group. The other processes of the hosts keep running.
+    Signal {
+        /// Hosts of the process.
+        hosts: Vec<Name>,
+        /// Name of the process, for example `patroni`.
+        process: Name,
+        /// Signal to send.
+        signal: ProcessSignal,
     },
     /// Drops all packets on these links.
     Block {
@@ -299,6 +320,7 @@ impl Action {
             | Action::Start { hosts }
             | Action::Pause { hosts }
             | Action::Resume { hosts }
+            | Action::Signal { hosts, .. }
             | Action::Clock { hosts, .. }
             | Action::Disk { hosts, .. } => hosts,
             Action::Block { .. } | Action::Unblock { .. } | Action::Shape { .. } => &[],

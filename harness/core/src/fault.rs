@@ -111,7 +111,7 @@ named_enum! {
 }
 
 /// Hosts that a fault affects. The text forms are `one`, `minority`, `majority`, `all`, `leader`, `non-leader`,
-/// `role:server` and `host:n1`.
+/// `role:server`, `host:n1` and `process:patroni@n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// A random host.
@@ -131,11 +131,23 @@ pub enum Target {
     Role(HostRole),
     /// The host with this name.
     Host(Name),
+    /// The process with the first name, on the host with the second name. `None` selects the host of the current leader
+    /// (`process:patroni@leader`).
+    Process(Name, Option<Name>),
 }
 
 impl Target {
     /// Text forms of all targets, for help texts and error messages.
-    pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, role:ROLE, host:NAME";
+    pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, role:ROLE, host:NAME, \
+                                          process:NAME@HOST, process:NAME@leader";
+
+    /// Returns the target that selects the hosts, and the name of the process if this target selects a single process.
+    pub fn hosts_and_process(self) -> (Target, Option<Name>) {
+        match self {
+            Target::Process(process, host) => (host.map_or(Target::Leader, Target::Host), Some(process)),
+            hosts => (hosts, None),
+        }
+    }
 }
 
 impl fmt::Display for Target {
@@ -149,6 +161,8 @@ impl fmt::Display for Target {
             Target::NonLeader => f.write_str("non-leader"),
             Target::Role(role) => write!(f, "role:{}", role.name()),
             Target::Host(name) => write!(f, "host:{name}"),
+            Target::Process(process, Some(host)) => write!(f, "process:{process}@{host}"),
+            Target::Process(process, None) => write!(f, "process:{process}@leader"),
         }
     }
 }
@@ -166,6 +180,15 @@ impl FromStr for Target {
             _ => match s.split_once(':') {
                 Some(("role", role)) => Target::Role(role.parse()?),
                 Some(("host", name)) => Target::Host(name.parse().map_err(|e| format!("target '{s}': {e}"))?),
+                Some(("process", names)) => {
+                    let names = names.split_once('@').and_then(|(process, host)| {
+                        Some(Target::Process(
+                            process.parse().ok()?,
+                            Some(host.parse().ok()?).filter(|_| host != "leader"),
+                        ))
+                    });
+                    names.ok_or_else(|| format!("target '{s}': expected process:NAME@HOST or process:NAME@leader"))?
+                }
                 _ => return Err(format!("unknown target '{s}': expected one of {}", Target::TEXT_FORMS)),
             },
         })
@@ -217,10 +240,12 @@ mod tests {
             "non-leader",
             "role:server",
             "host:n1",
+            "process:patroni@n1",
+            "process:patroni@leader",
         ] {
             assert_eq!(s.parse::<Target>().unwrap().to_string(), s);
         }
-        for s in ["role:king", "host:N1", "two"] {
+        for s in ["role:king", "host:N1", "process:patroni", "process:@n1", "two"] {
             assert!(s.parse::<Target>().is_err(), "{s}");
         }
     }

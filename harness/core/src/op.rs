@@ -55,6 +55,18 @@ pub enum Op {
     Release,
     /// Reads a hash of the state of one or more servers. The host reports each hash in a `replica` event.
     Digest,
+    /// Adds a row to a table on the server of this host. Only a primary accepts the row.
+    Insert {
+        /// Value of the row, unique in the run.
+        value: u64,
+    },
+    /// Reads all rows on the server of this host. The host reports the rows in `rows` events.
+    Scan,
+    /// Informs a host that the runner has executed its `fence-request`.
+    Fenced {
+        /// Host that was stopped.
+        target: Name,
+    },
 }
 
 impl Op {
@@ -74,6 +86,9 @@ impl Op {
             Op::Acquire => "acquire",
             Op::Release => "release",
             Op::Digest => "digest",
+            Op::Insert { .. } => "insert",
+            Op::Scan => "scan",
+            Op::Fenced { .. } => "fenced",
         }
     }
 }

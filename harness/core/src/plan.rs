@@ -140,6 +140,12 @@ impl Plan {
         let scripted = self.script.iter().map(|fault| fault.fault);
         self.faults.kinds.iter().copied().chain(scripted).collect()
     }
+
+    /// Returns the targets that the random and the scripted faults name.
+    pub fn named_targets(&self) -> impl Iterator<Item = Target> {
+        let scripted = self.script.iter().filter_map(|fault| fault.target);
+        self.faults.targets.iter().copied().chain(scripted)
+    }
 }
 
 named_enum! {

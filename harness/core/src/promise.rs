@@ -64,6 +64,8 @@ named_enum! {
         ElectionKey = "election-key",
         /// At the end of the run, all servers have the same state at the same revision.
         ReplicaAgreement = "replica-agreement",
+        /// At the end of the run, the leader has every row whose insert was acknowledged.
+        DurableWrites = "durable-writes",
         /// After recovery, the running host with the highest id leads.
         HighestLeads = "highest-leads",
     }

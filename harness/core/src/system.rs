@@ -1,5 +1,5 @@
 //! Processes of a run, and the addresses and directories of their hosts.
-use crate::{Link, Name};
+use crate::{HostSpec, Link, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,6 +22,21 @@ pub struct ClusterLayout {
     pub host_locations: BTreeMap<Name, HostLocation>,
     /// Path of the `splitbrain` program on each host.
     pub program: PathBuf,
+}
+
+impl ClusterLayout {
+    /// Creates a layout for hosts that do not exist yet. The addresses are 10.0.0.1, 10.0.0.2 and so on.
+    pub fn example(hosts: &[HostSpec]) -> ClusterLayout {
+        let place = |(host, n): (&HostSpec, u32)| {
+            let ip = std::net::Ipv4Addr::from((10 << 24) + n).into();
+            let dir = format!("/data/{}", host.name).into();
+            (host.name, HostLocation { ip, dir })
+        };
+        ClusterLayout {
+            host_locations: hosts.iter().zip(1..).map(place).collect(),
+            program: "/opt/splitbrain".into(),
+        }
+    }
 }
 
 /// Purpose of the standard streams of a process.

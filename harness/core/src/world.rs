@@ -75,6 +75,16 @@ pub enum UnsolicitedEvent {
         /// Hash of the state.
         digest: u64,
     },
+    /// A part of the rows on the server of this host, reported during a `scan` operation.
+    Rows {
+        /// Values of the rows.
+        values: Vec<u64>,
+    },
+    /// The cluster manager of the tested system asks the runner to stop a host (STONITH).
+    FenceRequest {
+        /// Host that must be stopped.
+        target: Name,
+    },
     /// The storage accepted a write.
     Stored {
         /// Sequence number that the storage assigned, counted from 1.

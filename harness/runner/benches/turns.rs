@@ -154,6 +154,7 @@ fn run(hosts: &[HostSpec], mut sink: impl FnMut(&Event) -> Result<(), String>) -
     let (began, cpu) = (Instant::now(), cpu_time());
     let ended = execute_run(EventLoopInputs {
         fencing_device: None,
+        accepts_fence_requests: false,
         belief_source: "",
         world: &mut world,
         hosts,

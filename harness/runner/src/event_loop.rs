@@ -23,6 +23,7 @@
 //! Caveat: the time of an event is the time at which the runner received the event. An operation may therefore have
 //! completed before the recorded time. A recorded time that is too late cannot cause a false violation.
 mod actions;
+mod fence_requests;
 mod phases;
 mod restarts;
 mod stonith;
@@ -94,6 +95,8 @@ pub struct EventLoopInputs<'a> {
     pub limits: Limits,
     /// Device that stops old leaders. `None` disables STONITH.
     pub fencing_device: Option<FencingDevice>,
+    /// Whether the hosts can ask the runner to stop a host. Otherwise, such requests are only recorded.
+    pub accepts_fence_requests: bool,
     /// Function that records an event. The loop calls this function before the generators receive the event. If the
     /// function returns an error, the run ends.
     pub record_event: &'a mut dyn FnMut(&Event) -> Result<(), String>,
@@ -114,6 +117,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         checks: ProtocolChecks::default(),
         restarts: restarts::Restarts::default(),
         stonith: stonith::Stonith::default(),
+        fence_requests: Default::default(),
         index: 0,
         last: Nanos::ZERO,
         failure: None,
@@ -141,6 +145,7 @@ struct Loop<'a> {
     checks: ProtocolChecks,
     restarts: restarts::Restarts,
     stonith: stonith::Stonith,
+    fence_requests: fence_requests::FenceRequests,
     /// Index of the next event in the history.
     index: u64,
     /// Time of the last event.
@@ -175,6 +180,7 @@ impl Loop<'_> {
             self.enter(RunPhase::Heal);
         }
         self.advance_stonith(now);
+        self.advance_fence_requests(now);
         let wake = self.run_generators(now);
         self.generators_done = wake.is_none();
         self.verify_due_faults(now);
@@ -403,6 +409,9 @@ impl Loop<'_> {
         }
         self.state.apply_event(&event);
         self.restarts.apply_event(&event);
+        if self.input.accepts_fence_requests {
+            self.fence_requests.apply_event(&event);
+        }
         if self.input.fencing_device.is_some() {
             self.stonith.apply_event(&event, &mut self.state.view);
         }

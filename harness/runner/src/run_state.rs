@@ -267,6 +267,9 @@ pub(crate) fn body(host: Name, op: Op, outcome: Option<&Outcome>) -> Body {
         }
         Op::Release => Body::Release { host },
         Op::Digest => Body::Digest { host },
+        Op::Insert { value } => Body::Insert { host, value },
+        Op::Scan => Body::Scan { host },
+        Op::Fenced { target } => Body::Fenced { host, target },
     }
 }
 
@@ -279,6 +282,7 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
             | (Op::Next, Answer::Value(Some(_)))
             | (Op::Acquire, Answer::LockAcquired { .. })
             | (Op::Read | Op::Get, Answer::Value(_))
+            | (Op::Insert { .. } | Op::Scan | Op::Fenced { .. }, Answer::Done)
             | (
                 Op::Campaign | Op::Resign | Op::Release | Op::Digest | Op::Set { .. } | Op::Cas { .. },
                 Answer::Done
@@ -293,6 +297,8 @@ pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
         UnsolicitedEvent::Renewed { ttl_ms } => Body::Renewed { host, ttl_ms },
         UnsolicitedEvent::Expired { age_ms } => Body::Expired { host, age_ms },
         UnsolicitedEvent::KeyMissing { epoch } => Body::KeyMissing { host, epoch },
+        UnsolicitedEvent::Rows { values } => Body::Rows { host, values },
+        UnsolicitedEvent::FenceRequest { target } => Body::FenceRequest { host, target },
         UnsolicitedEvent::Replica {
             server,
             revision,

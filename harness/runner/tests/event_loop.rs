@@ -212,6 +212,7 @@ fn run(mut world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Ev
     };
     let ended = execute_run(EventLoopInputs {
         fencing_device: None,
+        accepts_fence_requests: false,
         world: &mut world,
         hosts: &hosts,
         belief_source: "the toy",

@@ -1,8 +1,12 @@
 //! Implements kill faults. The processes of a host end, as after SIGKILL, and start again later. The data on the disk
 //! is kept.
+//!
+//! A kill can also end a single process. The healing then restarts all processes of its host, because the processes
+//! of a host always start together.
 use super::{Fault, InjectionSupport, Platform, Strike};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
+use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::fault::{FaultKind, Grudge};
 use splitbrain_core::{Action, HostRole, UnsyncedWrites};
 
@@ -20,8 +24,15 @@ impl Fault for Kill {
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("kill {}", strike.names());
-        Some(kill(FaultKind::Kill, what, strike, UnsyncedWrites::Kept))
+        let (what, process) = (format!("kill {}", strike.process_names()), strike.process);
+        let mut effect = kill(FaultKind::Kill, what, strike, UnsyncedWrites::Kept);
+        if let Some(process) = process {
+            let (hosts, signal) = (effect.targets.clone(), ProcessSignal::Kill);
+            let host_kill = std::mem::replace(&mut effect.injection, Action::Signal { hosts, process, signal });
+            effect.healing.insert(0, host_kill);
+            effect.silences = false;
+        }
+        Some(effect)
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

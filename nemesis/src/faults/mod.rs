@@ -103,6 +103,8 @@ impl Streams {
 pub(crate) struct Strike<'a> {
     pub(crate) scope: FaultScope,
     pub(crate) targets: Vec<Name>,
+    /// Name of the process, if the fault affects only one process of its targets.
+    pub(crate) process: Option<Name>,
     /// Whether the target was selected because it is the leader.
     pub(crate) leader: bool,
     pub(crate) topology: &'a Topology,
@@ -111,6 +113,12 @@ pub(crate) struct Strike<'a> {
 }
 
 impl Strike<'_> {
+    /// Returns the names of the targets, for example `n1` or `patroni on n1`.
+    fn process_names(&self) -> String {
+        self.process
+            .map_or_else(|| self.names(), |process| format!("{process} on {}", self.names()))
+    }
+
     /// Formats the targets as text, for example `n1 n2` or `n1 (leader)`.
     fn names(&self) -> String {
         let leader = if self.leader { " (leader)" } else { "" };

@@ -6,6 +6,7 @@ use super::{Fault, InjectionSupport, Platform, Strike};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::Action;
+use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::fault::{FaultKind, Grudge};
 
 pub(super) struct Pause;
@@ -19,15 +20,27 @@ impl Fault for Pause {
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("pause {}", strike.names());
-        let hosts = strike.targets;
+        let what = format!("pause {}", strike.process_names());
+        let hosts = || strike.targets.clone();
+        let signal = |process, signal| Action::Signal {
+            hosts: hosts(),
+            process,
+            signal,
+        };
+        let (injection, healing) = match strike.process {
+            Some(process) => (
+                signal(process, ProcessSignal::Stop),
+                signal(process, ProcessSignal::Continue),
+            ),
+            None => (Action::Pause { hosts: hosts() }, Action::Resume { hosts: hosts() }),
+        };
         Some(OpenEffect {
             kind: FaultKind::Pause,
             what,
-            targets: hosts.clone(),
-            injection: Action::Pause { hosts: hosts.clone() },
-            healing: vec![Action::Resume { hosts }],
-            silences: true,
+            targets: hosts(),
+            injection,
+            healing: vec![healing],
+            silences: strike.process.is_none(),
         })
     }
 

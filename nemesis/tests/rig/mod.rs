@@ -314,6 +314,7 @@ impl Rig {
     fn carry_out(&mut self, action: &Action) {
         match action {
             Action::Verify { .. } | Action::Fence { .. } => unreachable!("only the runner starts this action"),
+            Action::Signal { .. } => {}
             Action::Kill { hosts, .. } => {
                 self.dead.extend(hosts);
                 self.view.ready_hosts.retain(|h| !hosts.contains(h));

@@ -126,6 +126,7 @@ impl Resignation {
 }
 
 impl CandidateRuntime {
+    /// Creates a candidate without a session.
     pub fn new(
         settings: CommonSettings,
         storage: Box<dyn StorageClient>,
@@ -160,6 +161,7 @@ impl CandidateRuntime {
         }
     }
 
+    /// Returns the name of the candidate's host.
     pub fn host(&self) -> Name {
         self.settings.host
     }
@@ -256,6 +258,7 @@ impl CandidateRuntime {
         }
     }
 
+    /// Returns `true` if the candidate believes that it leads.
     pub fn is_leader(&self) -> bool {
         self.leadership().is_some()
     }
@@ -316,7 +319,7 @@ impl CandidateRuntime {
             Op::Resign => self.resign("resigned").await,
             // The operation `campaign` does nothing, because these candidates campaign automatically.
             Op::Campaign => Outcome::Ok(Answer::Done),
-            Op::Get | Op::Set { .. } | Op::Cas { .. } | Op::Digest => unsupported(op),
+            _ => unsupported(op),
         }
     }
 

@@ -28,6 +28,7 @@ pub mod promises;
 pub mod protocol_writer;
 pub mod reign_tracker;
 pub mod replicas;
+pub mod rows;
 pub mod service;
 pub mod status_observer;
 pub mod status_page;

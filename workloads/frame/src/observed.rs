@@ -26,6 +26,10 @@ pub trait ObservedSystem {
     const OBSERVER: Helper;
     /// Default number of servers.
     const DEFAULT_SERVER_COUNT: usize = 3;
+    /// Returns the helper that observes the servers in this plan. [`Manifest::helpers`] must contain it.
+    fn observer(_plan: &Plan) -> Helper {
+        Self::OBSERVER
+    }
     /// Checks the plan, as described at [`System::check_plan`].
     fn check_plan(plan: &Plan) -> Result<(), String>;
     /// Returns the guarantees of the system, as described at [`System::promises`].
@@ -62,7 +66,7 @@ impl<T: ObservedSystem> System for T {
                 addresses: addresses.clone(),
             };
             let mut processes = T::server_processes(plan, site, &servers, host);
-            processes.push(T::OBSERVER.process(site, host, "observer", &settings));
+            processes.push(T::observer(plan).process(site, host, "observer", &settings));
             processes
         };
         servers.iter().flat_map(processes).collect()

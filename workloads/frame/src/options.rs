@@ -3,6 +3,7 @@
 //! An unknown option is an error, because it may be misspelled.
 use super::processes::path_text;
 use super::{Manifest, RequiredProgram, cache_folder};
+use splitbrain_core::environment::Isolation;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;
@@ -53,6 +54,26 @@ pub fn time(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
     match time_or_zero(plan, name, default)? {
         Nanos::ZERO => Err(format!("option {name} must be positive")),
         time => Ok(time),
+    }
+}
+
+/// Returns the value of a time option in milliseconds. The pair contains the name and the default value.
+pub fn milliseconds(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, String> {
+    match time(plan, name, default)?.0 / Nanos::millis(1).0 {
+        0 => Err(format!("option {name} must be at least 1ms")),
+        86_400_001.. => Err(format!("option {name} must be at most one day")),
+        milliseconds => Ok(milliseconds),
+    }
+}
+
+/// Returns an error unless the plan runs in `local` without isolation. `rights` describes what the system needs.
+pub fn check_privileged(plan: &Plan, rights: &str) -> Result<(), String> {
+    match (plan.environment, plan.hosts.isolation) {
+        (Environment::Local, Isolation::Off) => Ok(()),
+        _ => Err(format!(
+            "{} needs {rights}: use --env local --isolation off",
+            plan.system
+        )),
     }
 }
 

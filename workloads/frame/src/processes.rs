@@ -38,6 +38,7 @@ fn storage_name() -> Name {
     "storage".parse().expect("the name is valid")
 }
 
+/// Returns the address of the storage server. Panics if the run has no storage.
 pub fn storage_address(site: &ClusterLayout) -> SocketAddr {
     SocketAddr::new(site.host_locations[&storage_name()].ip, STORAGE_PORT)
 }
@@ -85,6 +86,28 @@ pub fn installed_process(host: Name, name: &str, argv: Vec<String>) -> ProcessSp
     }
 }
 
+/// Returns a command that creates `file` with these lines, and then executes `argv`. An existing file is kept, because
+/// some servers store their state in their configuration file.
+pub fn with_file(file: &Path, lines: &[String], argv: Vec<String>) -> Vec<String> {
+    // The shell renames only synced files, so a kill or a power cut never leaves an incomplete file.
+    let script = concat!(
+        r#"[ -e "$0" ] || { printf '%s\n' "$1" > "$0.new" && sync "$0.new" && mv "$0.new" "$0"; }; "#,
+        r#"shift; exec "$@""#
+    );
+    let shell = ["/bin/sh", "-c", script, &path_text(file), &lines.join("\n")].map(str::to_string);
+    shell.into_iter().chain(argv).collect()
+}
+
+/// Returns the position of `host` in `hosts`, counted from 1. Panics if the list does not contain the host.
+pub fn host_number(hosts: &[Name], host: Name) -> usize {
+    hosts
+        .iter()
+        .position(|name| *name == host)
+        .expect("the host is in the list")
+        + 1
+}
+
+/// Converts a path to a command-line argument. Panics if the path is not UTF-8.
 pub fn path_text(path: &Path) -> String {
     path.to_str().expect("the paths of a site are UTF-8").to_string()
 }

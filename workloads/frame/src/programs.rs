@@ -16,6 +16,13 @@ pub const JAVA: RequiredProgram = RequiredProgram {
     path_option: "java-bin",
 };
 
+/// The Java runtime of the scripts that `environments/versions/fetch` creates.
+pub const SCRIPT_JAVA: RequiredProgram = RequiredProgram {
+    min_version: (17, 0),
+    path_option: "",
+    ..JAVA
+};
+
 /// A program or file that must be installed on a system's hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequiredProgram {
@@ -75,6 +82,30 @@ pub fn fetch_command(name: &str, version: &str) -> String {
 }
 
 impl RequiredProgram {
+    /// Describes a program of a Debian package that accepts `--version`.
+    pub const fn debian(package: &'static str, program: &'static str, path_option: &'static str) -> RequiredProgram {
+        RequiredProgram {
+            program_or_file: program,
+            package: Package::Debian(package),
+            version_query: VersionQuery::Arguments(&["--version"]),
+            min_version: (0, 0),
+            path_option,
+        }
+    }
+
+    /// Describes a program of the fetched package `name` that accepts `--version`.
+    pub const fn fetched(
+        name: &'static str,
+        version: &'static str,
+        program: &'static str,
+        path_option: &'static str,
+    ) -> RequiredProgram {
+        RequiredProgram {
+            package: Package::Fetched { name, version },
+            ..RequiredProgram::debian("", program, path_option)
+        }
+    }
+
     /// Returns the file name without its extension, for example `zookeeper`.
     fn name(&self) -> &'static str {
         let stem = self

@@ -47,10 +47,14 @@ const RAFT: [(Guarantee, Holds, &str); 7] = [
 /// Returns the promises of an installed system that uses Raft. `others` contains the additional promises of the system.
 /// If a promise in `others` has the same guarantee as a common promise, it replaces the common promise.
 pub fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
-    let common = RAFT.map(|(guarantee, holds, source)| promise(guarantee, holds, source));
-    let mut promises = [&common[..], &timing.promises()].concat();
+    let mut promises = [&raft_safety()[..], &timing.promises()].concat();
     others.into_iter().for_each(|other| set_promise(&mut promises, other));
     promises
+}
+
+/// Returns the promises of Raft that do not depend on timers.
+pub fn raft_safety() -> [Promise; 7] {
+    RAFT.map(|(guarantee, holds, source)| promise(guarantee, holds, source))
 }
 
 /// Adds the promise `new`. If the list already contains a promise with the same guarantee, the new promise replaces
@@ -163,15 +167,10 @@ fn stonith_promise(plan: &Plan) -> Option<(Holds, &'static str)> {
         Target::Role(HostRole::Storage),
         Target::Host(super::processes::storage_host().name),
     ];
-    let mut targets = plan
-        .faults
-        .targets
-        .iter()
-        .chain(plan.script.iter().filter_map(|fault| fault.target.as_ref()));
     let mut delaying = vec![FaultKind::Partition, FaultKind::Packet];
     delaying.extend(
-        targets
-            .any(|target| storage.contains(target))
+        plan.named_targets()
+            .any(|target| storage.contains(&target))
             .then_some(FaultKind::Pause),
     );
     Some(match plan.stonith? {

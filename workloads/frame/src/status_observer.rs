@@ -10,10 +10,11 @@
 //! Caveat: if a reign starts and ends between two status requests, the observer does not detect this reign. The
 //! checkers may therefore miss a violation. The events may be up to 50 ms late.
 use super::HelperFuture;
-use super::helper::{self, unsupported};
+use super::helper;
 use super::observed::{Observer, ObserverSettings, serve};
 use super::protocol_writer::ProtocolWriter;
 use super::reign_tracker::{ReignTracker, role_name};
+use super::rows::{self, RowStore};
 use anyhow::Result;
 use splitbrain_core::{Epoch, Name, Op, Outcome, Role, Status, UnsolicitedEvent};
 use splitbrain_node::stdio::Stdio;
@@ -28,7 +29,9 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// State of a server at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
+    /// Role of the server.
     pub role: Role,
+    /// Epoch of the server, or [`Epoch::NONE`] if the status contains none.
     pub epoch: Epoch,
     /// Leader in this epoch. `None` if the status of the server does not name a leader.
     pub leader: Option<Name>,
@@ -61,8 +64,14 @@ pub trait StatusSource: Sized + 'static {
 
 /// Runs an observer that uses `S` to request the status of the server.
 pub fn run<S: StatusSource>(settings: &str, stdio: Stdio) -> HelperFuture {
+    run_with_rows::<S, ()>(settings, stdio)
+}
+
+/// Like [`run`], but the observer also executes the operations `insert` and `scan` with `R`.
+pub fn run_with_rows<S: StatusSource, R: RowStore>(settings: &str, stdio: Stdio) -> HelperFuture {
     helper::run(settings, stdio, |settings, requests, writer| async move {
         let observer = StatusObserver {
+            rows: R::new(&settings),
             source: Mutex::new(S::new(settings)),
             tracker: ReignTracker::new(writer.clone()),
             writer: writer.clone(),
@@ -72,7 +81,8 @@ pub fn run<S: StatusSource>(settings: &str, stdio: Stdio) -> HelperFuture {
     })
 }
 
-struct StatusObserver<S> {
+struct StatusObserver<S, R> {
+    rows: R,
     /// The lock prevents concurrent status requests, which could change the order of the events.
     source: Mutex<S>,
     tracker: ReignTracker,
@@ -80,7 +90,7 @@ struct StatusObserver<S> {
     ready: Cell<bool>,
 }
 
-impl<S: StatusSource> StatusObserver<S> {
+impl<S: StatusSource, R> StatusObserver<S, R> {
     fn announce(&self, source: &S) {
         if source.has_joined() && !self.ready.replace(true) {
             self.writer.event(UnsolicitedEvent::Ready);
@@ -88,7 +98,7 @@ impl<S: StatusSource> StatusObserver<S> {
     }
 }
 
-impl<S: StatusSource> Observer for StatusObserver<S> {
+impl<S: StatusSource, R: RowStore> Observer for StatusObserver<S, R> {
     async fn watch_server(&self) -> Result<()> {
         self.announce(&*self.source.lock().await);
         loop {
@@ -125,7 +135,7 @@ impl<S: StatusSource> Observer for StatusObserver<S> {
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {
-        unsupported(op)
+        rows::execute_op(&self.rows, op, &self.writer).await
     }
 }
 
@@ -151,6 +161,7 @@ mod tests {
     async fn a_reign_is_uninterrupted_leadership_in_one_epoch() {
         let (writer, mut output) = ProtocolWriter::new();
         let observer = StatusObserver {
+            rows: (),
             source: Mutex::new(Script(Vec::new())),
             tracker: ReignTracker::new(writer.clone()),
             writer,

@@ -30,13 +30,24 @@ impl StatusPage {
         })
     }
 
+    /// Returns whether the server answers with a successful status code.
+    pub async fn is_successful(&self) -> Result<bool, Outcome> {
+        let reply = self.http.get(&self.url).send().await;
+        reply.map(|reply| reply.status().is_success()).map_err(outcome)
+    }
+
     /// Requests and parses the page.
     pub async fn read<T: DeserializeOwned>(&self) -> Result<T, Outcome> {
         let reply = async { self.http.get(&self.url).send().await?.error_for_status()?.bytes().await };
-        let reply = reply.await.map_err(|error| match error.is_connect() {
-            true => Outcome::Fail(format!("failed to connect to the status page: {error}")),
-            false => Outcome::Info(format!("no reply from the status page: {error}")),
-        })?;
+        let reply = reply.await.map_err(outcome)?;
         serde_json::from_slice(&reply).map_err(|error| Outcome::Info(format!("invalid status page: {error}")))
+    }
+}
+
+/// Converts the error of an HTTP request to an outcome, as in the table above.
+fn outcome(error: reqwest::Error) -> Outcome {
+    match error.is_connect() {
+        true => Outcome::Fail(format!("failed to connect to the status page: {error}")),
+        false => Outcome::Info(format!("no reply from the status page: {error}")),
     }
 }

@@ -4,9 +4,8 @@ use super::log_observer::LogSource;
 use super::observed::ObserverSettings;
 use super::protocol_writer::ProtocolWriter;
 use super::reign_tracker::ReignTracker;
-use splitbrain_core::system::HostLocation;
 use splitbrain_core::wire::CandidateLine;
-use splitbrain_core::{ClusterLayout, Environment, HostSpec, Name, Plan, ProcessSpec, UnsolicitedEvent};
+use splitbrain_core::{ClusterLayout, Environment, Name, Plan, ProcessSpec, UnsolicitedEvent};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Returns the events that were written since the last call of this function, in the form `elected 5 1; deposed 1:
@@ -25,12 +24,16 @@ pub fn written(output: &mut UnboundedReceiver<CandidateLine>) -> String {
 
 /// Parses the log of the server `n1` in a test cluster of three servers.
 pub struct LogReader<S> {
+    /// Parser under test.
     pub source: S,
+    /// State that the parser has recorded.
     pub tracker: ReignTracker,
     output: UnboundedReceiver<CandidateLine>,
 }
 
 impl<S: LogSource> LogReader<S> {
+    /// Creates a reader that has read no line.
+    #[expect(clippy::new_without_default)]
     pub fn new() -> LogReader<S> {
         let (writer, output) = ProtocolWriter::new();
         LogReader {
@@ -59,27 +62,14 @@ pub fn observer_settings() -> ObserverSettings {
     }
 }
 
-/// Creates a test cluster layout with the addresses 10.0.0.1, 10.0.0.2 and so on. The layout also contains a
-/// directory for each host.
-pub fn test_site(hosts: &[HostSpec]) -> ClusterLayout {
-    let place = |(n, host): (usize, &HostSpec)| {
-        let ip = [10, 0, 0, n as u8 + 1].into();
-        let dir = format!("/data/{}", host.name).into();
-        (host.name, HostLocation { ip, dir })
-    };
-    ClusterLayout {
-        host_locations: hosts.iter().enumerate().map(place).collect(),
-        program: "/opt/splitbrain".into(),
-    }
-}
-
 /// Returns the names of all processes of `plan` in the form `HOST PROCESS`, and the specifications of these processes.
 pub fn deployed(system: &dyn System, plan: &Plan) -> (Vec<String>, Vec<ProcessSpec>) {
-    let processes = system.process_specs(plan, 7, &test_site(&system.hosts(plan)));
+    let processes = system.process_specs(plan, 7, &ClusterLayout::example(&system.hosts(plan)));
     let names = processes.iter().map(|p| format!("{} {}", p.host, p.name)).collect();
     (names, processes)
 }
 
+/// Returns the settings of a helper process.
 pub fn settings(helper: &ProcessSpec) -> serde_json::Value {
     serde_json::from_str(&helper.argv[3]).unwrap()
 }

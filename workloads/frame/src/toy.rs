@@ -83,7 +83,6 @@ impl StatusSource for ToyServer {
 mod tests {
     use super::*;
     use crate::System;
-    use crate::testing::test_site;
     use splitbrain_node::stdio::Stdio;
     use std::io::{BufRead, BufReader, Write};
     use std::process::Command;
@@ -123,7 +122,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let plan = Plan::new("toy", Environment::Local);
         assert_eq!(ToySystem.check_plan(&plan), Ok(()));
-        let mut site = test_site(&ToySystem.hosts(&plan));
+        let mut site = ClusterLayout::example(&ToySystem.hosts(&plan));
         for (name, place) in &mut site.host_locations {
             place.dir = dir.path().join(name.as_str());
             std::fs::create_dir(&place.dir).unwrap();

@@ -2,6 +2,8 @@
 //!
 //! If the system has its own replicated register, leaders also write to this register. The checkers use this register
 //! to test the replication of the log during leader changes.
+//!
+//! If the system has a table of rows, a client on *every* host inserts rows. Only a primary accepts them.
 use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::event::RunPhase;
@@ -21,7 +23,11 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn new(plan: &Plan, operations: &[&'static str]) -> Leadership {
-        let lanes = [("write", ClientKind::Write), ("set", ClientKind::Register)];
+        let lanes = [
+            ("write", ClientKind::Write),
+            ("insert", ClientKind::Write),
+            ("set", ClientKind::Register),
+        ];
         let supported = lanes.into_iter().filter(|(op, _)| operations.contains(op));
         Leadership {
             lanes: supported.map(|(_, lane)| lane).collect(),
@@ -39,6 +45,7 @@ impl OperationSource for Leadership {
 
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos> {
         match (slot.phase, slot.lane) {
+            _ if self.operations.contains("insert") => slot.is_working_phase().then_some(self.gap),
             _ if !slot.leads() => None,
             (RunPhase::Setup | RunPhase::Final | RunPhase::End, _) => None,
             (_, ClientKind::Register) => Some(self.gap + self.gap),
@@ -60,6 +67,9 @@ impl OperationSource for Leadership {
                 _ => Op::Set {
                     value: self.values.next(),
                 },
+            },
+            _ if self.operations.contains("insert") => Op::Insert {
+                value: self.values.next(),
             },
             _ if self.operations.contains("read") && rng.random_range(0..READ_ONE_IN) == 0 => Op::Read,
             _ => Op::Write {

@@ -15,6 +15,7 @@ mod leadership;
 mod lock;
 mod poll_schedule;
 mod register;
+mod scans;
 mod sequence;
 mod source;
 #[cfg(test)]
@@ -39,6 +40,8 @@ pub struct Workload {
     source: Box<dyn OperationSource>,
     /// `None` if the system cannot report the state of its servers.
     digests: Option<digests::Digests>,
+    /// `None` if the system has no rows.
+    scans: Option<scans::Scans>,
     /// Time and host index at which the search for due clients continues in a large cluster.
     next_search: (Nanos, usize),
 }
@@ -55,6 +58,7 @@ impl Workload {
             plan::Workload::Register => Box::new(register::Register::new(plan)),
         };
         Workload {
+            scans: operations.contains(&Op::Scan.name()).then(Default::default),
             next_search: (Nanos::ZERO, 0),
             schedule: PollSchedule::new(seed, hosts),
             digests: operations.contains(&Op::Digest.name()).then(Default::default),
@@ -69,9 +73,14 @@ impl Generator for Workload {
             return NextCommand::Wait(Nanos::MAX);
         };
         if phase == RunPhase::Final {
-            return match (self.schedule.final_observation(view), &mut self.digests) {
-                (NextCommand::Done, Some(digests)) => digests.next(now, view),
-                (next, _) => next,
+            return match (
+                self.schedule.final_observation(view),
+                &mut self.digests,
+                &mut self.scans,
+            ) {
+                (NextCommand::Done, Some(digests), _) => digests.next(now, view),
+                (NextCommand::Done, _, Some(scans)) => scans.next(now, view),
+                (next, ..) => next,
             };
         }
         let mut wake = Nanos::MAX;
@@ -126,6 +135,9 @@ impl Generator for Workload {
             && self.schedule.hosts.len() > LARGE_CLUSTER
         {
             self.schedule.observe_now(host);
+        }
+        if let Some(scans) = &mut self.scans {
+            scans.notify(event);
         }
         if let Some(digests) = &mut self.digests {
             digests.revisions.apply_event(event);

@@ -14,7 +14,7 @@ use serde_json::json;
 use splitbrain_core::{ClusterLayout, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::processes::{host_number, installed_process, path_text};
 use splitbrain_frame::promises::{Timing, raft_promises, recovery};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::service::Service;
@@ -104,11 +104,7 @@ impl ObservedSystem for ConsulSystem {
 
 fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<String> {
     let place = &site.host_locations[&host];
-    let number = servers
-        .iter()
-        .position(|name| *name == host)
-        .expect("the host is a server")
-        + 1;
+    let number = host_number(servers, host);
     let settings = json!({
         "server": true,
         "node_name": host,

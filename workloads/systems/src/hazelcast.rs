@@ -4,7 +4,7 @@
 //! keeps the CP state only in memory. If a majority of the members restarts, the CP subsystem is lost.
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_process;
-use splitbrain_frame::programs::JAVA;
+use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::service::Service;
 use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, options};
 
@@ -32,13 +32,7 @@ pub(crate) const SERVICE: Service = Service {
         peer: &[PORT],
         client: &[PORT],
     },
-    programs: &[
-        MEMBER,
-        RequiredProgram {
-            path_option: "",
-            ..JAVA
-        },
-    ],
+    programs: &[MEMBER, SCRIPT_JAVA],
     options: &[
         TTL_OPTION,
         (

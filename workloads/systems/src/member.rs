@@ -121,7 +121,6 @@ mod tests {
     use super::*;
     use splitbrain_core::Environment;
     use splitbrain_core::plan::Storage;
-    use splitbrain_frame::testing::test_site;
 
     const RAFT: MemberSystem = MemberSystem(ProtocolKind::Raft);
 
@@ -149,7 +148,7 @@ mod tests {
             ..plan()
         };
         plan.options.insert("election-timeout".into(), "1s".into());
-        let processes = RAFT.process_specs(&plan, 7, &test_site(&RAFT.hosts(&plan)));
+        let processes = RAFT.process_specs(&plan, 7, &ClusterLayout::example(&RAFT.hosts(&plan)));
         let [storage, member] = &processes[..] else {
             panic!("{processes:?}")
         };

@@ -283,6 +283,18 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
             revision: w.number(),
             digest: w.number(),
         }),
+        "rows" => note(Body::Rows {
+            host,
+            values: w.0.by_ref().map(|value| value.parse().unwrap()).collect(),
+        }),
+        word @ ("inserts" | "may-insert" | "scans" | "may-scan") => {
+            let body = w.0.next().map_or(Body::Scan { host }, |value| Body::Insert {
+                host,
+                value: value.parse().unwrap(),
+            });
+            let kind = if word.starts_with("may") { Kind::Info } else { Kind::Ok };
+            (Process::Client(client), body.clone(), Some((kind, body)))
+        }
         "garbage" => note(Body::Garbage { host, what: w.rest() }),
         "applied" => note(Body::Applied {
             host,

@@ -122,3 +122,31 @@ fn one_cause_is_one_anomaly() {
     let leaders = [1, 2, 3].map(|n| format!("10 n{n} elected {n}/1; 3110..3120 n{n} leads {n}/1"));
     invalid("exclusion", &leaders.join(";"), "3 leaders at once for 3.1");
 }
+
+#[test]
+fn the_final_leader_has_all_acknowledged_rows() {
+    let run = |inserts: &str, scans: &str| {
+        let agreed = "60..61 n1 leads 7/1; 60..61 n2 follows 7 n1; 60..61 n3 follows 7 n1";
+        format!("5 n1 elected 7/1; 10..11 n1 inserts 1; {inserts}; 50 phase final; {agreed}; {scans}")
+    };
+    let (checker, scan) = ("durable-writes", "70..80 n1 scans; 75 n1 rows 1");
+    valid(checker, &run("20..21 n2 inserts 2", &format!("{scan}; 76 n1 rows 2")));
+    valid(checker, &run("20..21 n2 may-insert 2", scan));
+    // The scan may have read the table before this insert.
+    valid(checker, &run("20..72 n1 inserts 2", scan));
+    let lost = run(
+        "20..21 n2 inserts 2; 22..23 n2 inserts 3",
+        &format!("{scan}; 70..80 n2 scans; 75 n2 rows 3"),
+    );
+    invalid(checker, &lost, "n2 acknowledged 2 rows");
+    let summary = verdict(&header(), checker, &lost).summary;
+    assert_eq!(
+        summary,
+        "2 of 3 acknowledged rows were lost, and 1 of them remained on another host"
+    );
+    unknown(
+        checker,
+        &run("20..21 n2 inserts 2", "70..80 n1 may-scan; 75 n1 rows 1"),
+        "did not report its rows",
+    );
+}

@@ -385,6 +385,7 @@ impl HostBackend for Fleet {
             },
             Action::Pause { hosts } => self.send_same(hosts, &HostCommand::Pause),
             Action::Resume { hosts } => self.send_same(hosts, &HostCommand::Resume),
+            Action::Signal { hosts, process, signal } => self.send_same(hosts, &HostCommand::Signal(*process, *signal)),
             Action::Disk { hosts, disk } => self.send_same(hosts, &HostCommand::Disk(*disk)),
             Action::Clock { hosts, skew } => {
                 let scopes = self.clock_scopes(hosts)?.into_iter();

@@ -6,6 +6,7 @@ mod kill;
 mod members;
 mod pause;
 mod scope;
+mod single;
 pub mod tree;
 
 pub use disk::{cut_power, set_disk_fault, verify_disk_fault};
@@ -13,6 +14,7 @@ pub use kill::{kill, verify_dead};
 pub use members::ProcessTable;
 pub use pause::{pause, resume, verify_paused};
 pub use scope::ProcessLookup;
+pub use single::{signal_process, verify_signal};
 
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;

@@ -106,7 +106,14 @@ fn answer(op: Op, all: &[IpAddr], received: &Received) -> Option<Outcome> {
             shell.status().expect("run a shell");
             Answer::Done
         }
-        Op::Next | Op::Run { .. } | Op::Acquire | Op::Release | Op::Digest => panic!("no test sends this request"),
+        Op::Next
+        | Op::Run { .. }
+        | Op::Acquire
+        | Op::Release
+        | Op::Insert { .. }
+        | Op::Scan
+        | Op::Fenced { .. }
+        | Op::Digest => panic!("no test sends this request"),
         // The request `Cas` makes the candidate print a long line. The field `to` is the approximate length in bytes.
         Op::Cas { to, .. } => {
             let bytes = vec![b'x'; 4096];

@@ -120,6 +120,25 @@ pub enum Body {
         /// Host that received the operation.
         host: Name,
     },
+    /// Invocation or completion of [`crate::Op::Insert`].
+    Insert {
+        /// Host that received the operation.
+        host: Name,
+        /// Value of the row.
+        value: u64,
+    },
+    /// Invocation or completion of [`crate::Op::Scan`].
+    Scan {
+        /// Host that received the operation.
+        host: Name,
+    },
+    /// Invocation or completion of [`crate::Op::Fenced`].
+    Fenced {
+        /// Host that received the operation.
+        host: Name,
+        /// Host that was stopped.
+        target: Name,
+    },
     /// A host started to believe that it is the leader.
     Elected {
         /// Host that is the new leader.
@@ -184,6 +203,20 @@ pub enum Body {
         revision: u64,
         /// Hash of the state.
         digest: u64,
+    },
+    /// A part of the rows on one server, reported during a `scan` operation.
+    Rows {
+        /// Host of the server.
+        host: Name,
+        /// Values of the rows.
+        values: Vec<u64>,
+    },
+    /// The cluster manager of the tested system asks the runner to stop a host (STONITH).
+    FenceRequest {
+        /// Host that sent the event.
+        host: Name,
+        /// Host that must be stopped.
+        target: Name,
     },
     /// The storage accepted a write.
     Stored {
@@ -306,6 +339,11 @@ impl Body {
             | Body::Acquire { host, .. }
             | Body::Release { host }
             | Body::Digest { host }
+            | Body::Insert { host, .. }
+            | Body::Scan { host }
+            | Body::Fenced { host, .. }
+            | Body::Rows { host, .. }
+            | Body::FenceRequest { host, .. }
             | Body::Renewed { host, .. }
             | Body::Expired { host, .. }
             | Body::KeyMissing { host, .. }
@@ -341,6 +379,9 @@ impl Body {
                 | Body::Acquire { .. }
                 | Body::Release { .. }
                 | Body::Digest { .. }
+                | Body::Insert { .. }
+                | Body::Scan { .. }
+                | Body::Fenced { .. }
         )
     }
 }

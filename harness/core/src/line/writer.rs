@@ -342,6 +342,11 @@ impl Event {
                 | Body::Abandoned { .. }
                 | Body::Stonith { .. }
                 | Body::Digest { .. }
+                | Body::Insert { .. }
+                | Body::Scan { .. }
+                | Body::Fenced { .. }
+                | Body::Rows { .. }
+                | Body::FenceRequest { .. }
                 | Body::Renewed { .. }
                 | Body::Expired { .. }
                 | Body::KeyMissing { .. }

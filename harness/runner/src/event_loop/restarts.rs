@@ -90,7 +90,10 @@ impl Loop<'_> {
         let must_wait = |host: Name| {
             let mut actions = self.active_faults.values().map(|(step, _)| &step.action);
             self.state.expected_exits.contains(host)
-                || actions.any(|a| matches!(a, Action::Kill { .. } | Action::Pause { .. }) && a.hosts().contains(&host))
+                || actions.any(|a| {
+                    matches!(a, Action::Kill { .. } | Action::Pause { .. } | Action::Signal { .. })
+                        && a.hosts().contains(&host)
+                })
         };
         let due = self.restarts.hosts.iter_mut().find(|(host, (state, restarts))| {
             let delay = if *restarts < MAX_RESTARTS {

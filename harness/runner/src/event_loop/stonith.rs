@@ -158,7 +158,7 @@ impl Loop<'_> {
         }
     }
 
-    fn stop_host(&mut self, since: Nanos, host: Name) {
+    pub(super) fn stop_host(&mut self, since: Nanos, host: Name) {
         // A fault such as a pause can be verified only while its process exists.
         let faults = self.active_faults.values().map(|(step, _)| step);
         for step in Vec::from_iter(faults.filter(|step| step.action.hosts().contains(&host)).cloned()) {
@@ -203,7 +203,7 @@ impl Loop<'_> {
         self.record_step(now, host, StonithStep::Released, Vec::new());
     }
 
-    fn record_step(&mut self, time: Nanos, host: Name, step: StonithStep, proofs: Vec<Proof>) {
+    pub(super) fn record_step(&mut self, time: Nanos, host: Name, step: StonithStep, proofs: Vec<Proof>) {
         self.record(
             time,
             Process::Control,

@@ -33,7 +33,7 @@ use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::processes::{installed_process, path_text, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
 use splitbrain_frame::{Helper, Manifest, Ports};
@@ -88,8 +88,8 @@ impl ObservedSystem for RedisSentinelSystem {
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
-        milliseconds(plan, DOWN_AFTER)?;
-        milliseconds(plan, FAILOVER_TIMEOUT)?;
+        options::milliseconds(plan, DOWN_AFTER)?;
+        options::milliseconds(plan, FAILOVER_TIMEOUT)?;
         server::check(plan)
     }
 
@@ -159,7 +159,7 @@ impl ObservedSystem for RedisSentinelSystem {
         if host != servers[0] {
             redis.push(format!("replicaof {first_ip} {first_port}"));
         }
-        let time = |option| milliseconds(plan, option).expect("the plan was checked before the deployment");
+        let time = |option| options::milliseconds(plan, option).expect("the plan was checked before the deployment");
         let quorum = servers.len() / 2 + 1;
         let sentinel = [
             format!("port {SENTINEL_PORT}"),
@@ -172,29 +172,15 @@ impl ObservedSystem for RedisSentinelSystem {
             format!("sentinel parallel-syncs {MASTER} 1"),
             format!("sentinel config-epoch {MASTER} 1"),
         ];
-        // The shell renames only synced files, so a kill or a power cut never leaves an incomplete file.
-        let script = concat!(
-            r#"[ -e "$0" ] || { printf '%s\n' "$1" > "$0.new" && sync "$0.new" && mv "$0.new" "$0"; }; "#,
-            r#"shift; exec "$@""#
-        );
-        let configured = |name: &str, lines: &[String], mode: &[&str]| {
-            let (program, file) = (server::binary(plan), path_text(&dir.join(format!("{name}.conf"))));
-            let shell = ["/bin/sh", "-c", script, &file, &lines.join("\n"), &program, &file];
-            let argv = shell.iter().chain(mode).map(ToString::to_string).collect();
-            installed_process(host, name, argv)
+        let configured = |name: &str, lines: &[String], mode: &[String]| {
+            let file = dir.join(format!("{name}.conf"));
+            let argv = [&[server::binary(plan), path_text(&file)], mode].concat();
+            installed_process(host, name, with_file(&file, lines, argv))
         };
         vec![
             configured("redis", &redis, &[]),
-            configured("sentinel", &sentinel, &["--sentinel"]),
+            configured("sentinel", &sentinel, &["--sentinel".into()]),
         ]
-    }
-}
-
-/// Returns the value of a time option in milliseconds.
-fn milliseconds(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, String> {
-    match options::time(plan, name, default)?.0 / Nanos::millis(1).0 {
-        0 => Err(format!("option {name} must be at least 1ms")),
-        milliseconds => Ok(milliseconds),
     }
 }
 
