@@ -30,6 +30,7 @@ PYTHON_VERSIONS = ["3.11", "3.12", "3.13"]
 JAVA = "java -Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData"
 REMEDIES = {
     "go": "install Go 1.26 or later",
+    "cargo": "install Rust",
     "mvn": "apt-get install maven",
     "javac": "apt-get install default-jdk-headless",
     "zstd": "apt-get install zstd",
@@ -204,6 +205,24 @@ class Go:
         publish(program, binary, folder)
 
 
+class Cargo:
+    """Builds a client candidate in Rust. The folder is a workspace of its own. Build scripts of the crates run."""
+
+    def inputs(self, program):
+        files = [program.locks / "Cargo.toml", program.locks / "Cargo.lock"]
+        return [*files, *sorted(program.locks.glob("*.rs")), program.protocol / "rust" / "candidate.rs"]
+
+    def pin(self, program, work):
+        run("cargo", "update", "--workspace", cwd=program.locks)
+        for name, version in (package.split("@") for package in program.packages):
+            run("cargo", "update", name, "--precise", version, cwd=program.locks)
+
+    def install(self, program, work, folder):
+        lock_file(program, "Cargo.lock")
+        run("cargo", "build", "--locked", "--quiet", "--target-dir", work, cwd=program.locks)
+        publish(program, work / "debug" / f"{program.name}-member", folder)
+
+
 class Maven:
     """Copies jars with their runtime dependencies, and compiles the class `main`."""
 
@@ -269,7 +288,7 @@ def prepare_metadata_for_build_wheel(folder, config_settings=None):
 """
 
     def sources(self, program):
-        return [program.main, program.protocol / "python" / "candidate.py"]
+        return [program.main, *([program.protocol / "python" / "candidate.py"] if program.protocol else [])]
 
     def inputs(self, program):
         return [program.locks / "requirements.txt", *self.sources(program)]
@@ -323,6 +342,7 @@ def prepare_metadata_for_build_wheel(folder, config_settings=None):
         with tarfile.open(file) as archive:
             for member in archive:
                 parts = Path(member.name).parts[1:]
+                parts = parts[1:] if parts[:1] == ("src",) else parts
                 if member.isfile() and len(parts) > 1 and ".." not in parts and parts[0] not in ("docs", "tests"):
                     lib.joinpath(*parts).parent.mkdir(parents=True, exist_ok=True)
                     lib.joinpath(*parts).write_bytes(archive.extractfile(member).read())
@@ -381,4 +401,4 @@ class Conda:
         (folder / "partial").rmdir()
 
 
-BUILDERS = {"go": Go(), "maven": Maven(), "pypi": Pypi(), "debian": Debian(), "conda": Conda()}
+BUILDERS = {"go": Go(), "cargo": Cargo(), "maven": Maven(), "pypi": Pypi(), "debian": Debian(), "conda": Conda()}

@@ -56,7 +56,7 @@ pub fn all_systems() -> Vec<Box<dyn System>> {
         Box::new(redis::sentinel::RedisSentinelSystem),
         Box::new(consul::ConsulSystem),
     ];
-    let clients = clients::ALL.iter().map(|client| Box::new(*client) as Box<dyn System>);
+    let clients = clients::ALL.iter().map(clients::Library::system);
     let custom: Box<dyn System> = Box::new(custom::CustomSystem);
     members.chain(others).chain(clients).chain([custom]).collect()
 }

@@ -22,6 +22,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -105,12 +106,64 @@ func Run(campaign func() error) {
 	os.Exit(0)
 }
 
+// Members returns the names and IP addresses of all members of a replicated register.
+func Members() map[string]string {
+	members := map[string]string{}
+	for _, entry := range strings.Split(os.Getenv("SPLITBRAIN_CANDIDATES"), ",") {
+		name, ip, _ := strings.Cut(entry, "=")
+		members[name] = ip
+	}
+	return members
+}
+
+// Command is a log entry of a replicated register. The value 0 stands for the empty register.
+type Command struct{ From, To int64 }
+
+// Apply writes To if To is not 0, and if From is -1 or equals the register. It returns the previous value.
+func (c Command) Apply(register *int64) int64 {
+	previous := *register
+	if c.To != 0 && (c.From == -1 || c.From == previous) {
+		*register = c.To
+	}
+	return previous
+}
+
+// ServeRegister enables the workload register. The function replicates a command, and returns the result of Apply.
+func ServeRegister(replicate func(Command) (int64, error)) {
+	submit.Store(&replicate)
+}
+
+var submit atomic.Pointer[func(Command) (int64, error)]
+var errNoCommit = errors.New("the command may have been committed")
+
+func useRegister(r request) (object, error) {
+	if currentReign() == nil {
+		return nil, errNotLeader
+	}
+	command := Command{-1, r.Value}
+	if r.Op == "cas" {
+		command = Command{r.From, r.To}
+	}
+	previous, err := (*submit.Load())(command)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %v", errNoCommit, err)
+	case r.Op == "cas" && previous != r.From:
+		return nil, errors.New("mismatch")
+	case r.Op != "get":
+		return object{}, nil
+	case previous == 0:
+		return object{"value": nil}, nil
+	}
+	return object{"value": previous}, nil
+}
+
 type object = map[string]any
 
 type request struct {
-	ID         *int64
-	Op         string
-	Value, Job int64
+	ID                   *int64
+	Op                   string
+	Value, Job, From, To int64
 }
 
 type storageReply struct {
@@ -197,6 +250,8 @@ func answer(r request) {
 	var err error
 	if r.Op == "read" || r.Op == "write" || r.Op == "next" || r.Op == "run" {
 		result, err = useStorage(r)
+	} else if submit.Load() != nil && (r.Op == "get" || r.Op == "set" || r.Op == "cas") {
+		result, err = useRegister(r)
 	}
 	state.Lock()
 	defer state.Unlock()
@@ -219,7 +274,7 @@ func answer(r request) {
 	switch {
 	case err == nil:
 		writeLine(object{"id": r.ID, "ok": result})
-	case errors.Is(err, errNoReply):
+	case errors.Is(err, errNoReply) || errors.Is(err, errNoCommit):
 		writeLine(object{"id": r.ID, "info": object{"reason": err.Error()}})
 	default:
 		writeLine(object{"id": r.ID, "fail": object{"reason": err.Error()}})

@@ -8,6 +8,7 @@ import java.io.PrintStream;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
+import java.nio.ByteBuffer;
 import java.time.LocalTime;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -15,9 +16,11 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.TreeMap;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -115,6 +118,34 @@ public final class Candidate {
         Runtime.getRuntime().halt(0);
     }
 
+    /** Returns the names and IP addresses of all members of a replicated register. */
+    public static Map<String, String> members() {
+        Map<String, String> members = new TreeMap<>();
+        for (String entry : variable("SPLITBRAIN_CANDIDATES").split(",")) {
+            members.put(entry.split("=")[0], entry.split("=")[1]);
+        }
+        return members;
+    }
+
+    /** Replicates a command, and returns the result of {@link #apply}. */
+    public interface Register {
+        long replicate(byte[] command) throws Exception;
+    }
+
+    /** Enables the workload register. */
+    public static void serveRegister(Register replicated) {
+        register = replicated;
+    }
+
+    /**
+     * Applies a log entry to the register, and returns the previous value. An entry has two numbers. The second number
+     * is written if it is not 0, and if the first number is -1 or equals the register.
+     */
+    public static long apply(ByteBuffer command, AtomicLong value) {
+        long from = command.getLong(), to = command.getLong();
+        return value.getAndUpdate(previous -> to != 0 && (from == -1 || from == previous) ? to : previous);
+    }
+
     private static final int RETRY_MILLIS = 100;
     private static final int STORAGE_TIMEOUT_MILLIS = 1000;
     private static final Pattern TOKEN = Pattern.compile("\"(?:[^\"\\\\]++|\\\\.)*+\"|[-+.\\w]+|[{}\\[\\]:]");
@@ -123,6 +154,7 @@ public final class Candidate {
     private static final Object STORAGE = new Object();
 
     private static volatile Reign reign;
+    private static volatile Register register;
     private static long reigns;
     private static Socket connection;
     private static BufferedReader replies;
@@ -195,6 +227,10 @@ public final class Candidate {
             }
             return;
         }
+        if (register != null && List.of("get", "set", "cas").contains(op)) {
+            OUT.println(start + useRegister(op, request) + "}");
+            return;
+        }
         try {
             String value = request.getOrDefault("value", request.getOrDefault("job", "0"));
             OUT.println(start + "\"ok\":{" + execute(op, value) + "}}");
@@ -203,6 +239,24 @@ public final class Candidate {
         } catch (IOException | InterruptedException error) {
             OUT.println(start + "\"info\":{\"reason\":" + quote("no reply from the storage: " + error) + "}}");
         }
+    }
+
+    /** Returns the outcome as a JSON field. */
+    private static String useRegister(String op, Map<String, String> request) {
+        if (reign == null) {
+            return "\"fail\":{\"reason\":\"not-leader\"}";
+        }
+        long from = op.equals("cas") ? Long.parseLong(request.getOrDefault("from", "0")) : -1;
+        long to = Long.parseLong(request.getOrDefault("to", request.getOrDefault("value", "0"))), previous;
+        try {
+            previous = register.replicate(ByteBuffer.allocate(16).putLong(from).putLong(to).array());
+        } catch (Exception error) {
+            return "\"info\":{\"reason\":" + quote("the command may have been committed: " + error) + "}";
+        }
+        if (op.equals("get")) {
+            return "\"ok\":{\"value\":" + (previous == 0 ? "null" : previous) + "}";
+        }
+        return from == -1 || from == previous ? "\"ok\":{}" : "\"fail\":{\"reason\":\"mismatch\"}";
     }
 
     /** Returns the fields of the answer. */

@@ -82,12 +82,29 @@ def run(campaign):
     for line in sys.stdin:
         try:
             request = json.loads(line)
-            arguments = int(request["id"]), request["op"], request.get("value", request.get("job"))
+            arguments = int(request["id"]), request["op"], request
         except (ValueError, TypeError, KeyError):
             _log(f"ignored an invalid request: {line!a}")
             continue
         threading.Thread(target=_answer, args=arguments, daemon=True).start()
     os._exit(0)
+
+
+def members():
+    """Returns the names and IP addresses of all members of a replicated register."""
+    return dict(entry.split("=") for entry in os.environ["SPLITBRAIN_CANDIDATES"].split(","))
+
+
+def serve_register(replicate):
+    """Enables the workload register. replicate(command) returns the value of the register before the command."""
+    global _replicate
+    _replicate = replicate
+
+
+def apply(command, value):
+    """Returns the value of the register after a command. The empty register has the value 0."""
+    expected, new = command
+    return new if new and expected in (-1, value) else value
 
 
 class _Reign:
@@ -107,7 +124,7 @@ class _Unknown(Exception):
 
 
 _lock = threading.RLock()
-_reign, _reigns = None, 0
+_reign, _reigns, _replicate = None, 0, None
 # This lock protects the connection and the fields `seq` and `value` of all reigns.
 _storage_lock = threading.Lock()
 _connection, _received, _last_id = None, b"", 0
@@ -134,18 +151,34 @@ def _write_line(line):
         print(json.dumps(line), flush=True)
 
 
-def _answer(request_id, op, value):
+def _answer(request_id, op, request):
     if op == "observe":
         with _lock:
             status = {"role": "leader", "leader": HOST, **_reign.fields} if _reign else {"role": "candidate"}
             return _write_line({"id": request_id, "ok": status})
     try:
-        answer = {"ok": _execute(op, value)}
+        if _replicate and op in ("get", "set", "cas"):
+            answer = {"ok": _use_register(op, request)}
+        else:
+            answer = {"ok": _execute(op, request.get("value", request.get("job")))}
     except _Failed as error:
         answer = {"fail": {"reason": str(error)}}
     except _Unknown as error:
         answer = {"info": {"reason": str(error)}}
     _write_line({"id": request_id, **answer})
+
+
+def _use_register(op, request):
+    if not _reign:
+        raise _Failed("not-leader")
+    expected, new = (request.get("from") or 0, request["to"]) if op == "cas" else (-1, request.get("value", 0))
+    try:
+        previous = _replicate((expected, new))
+    except Exception as error:  # Raft libraries raise many types of errors.
+        raise _Unknown(f"the command may have been committed: {error!r}") from error
+    if expected not in (-1, previous):
+        raise _Failed("mismatch")
+    return {"value": previous or None} if op == "get" else {}
 
 
 def _execute(op, value):

@@ -19,7 +19,11 @@ pub(super) struct Definition {
     pub library: String,
     /// Version of the library.
     pub version: String,
-    /// Default value of `--servers`.
+    /// Older versions that `fetch` can build. Only the script reads this key.
+    #[serde(default, rename = "other-versions")]
+    _other_versions: Vec<String>,
+    /// Default value of `--servers`. The value is empty for a Raft library, whose members need no servers.
+    #[serde(default)]
     pub servers: String,
     /// Source of the epoch and the fencing token. `None` if the election has no such number.
     pub token: Option<String>,
@@ -43,6 +47,7 @@ pub(super) struct Build {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Builder {
     Go,
+    Cargo,
     Maven,
     Pypi,
 }
@@ -78,15 +83,18 @@ const MAX_DURATION: Nanos = Nanos::secs(86_400);
 
 impl Definition {
     /// Evaluates a time expression. Fails if the expression or one of its options is invalid.
-    pub(super) fn evaluate(&self, expression: &str, plan: &Plan, service: &Service) -> Result<Nanos, String> {
+    pub(super) fn evaluate(&self, expression: &str, plan: &Plan, service: Option<&Service>) -> Result<Nanos, String> {
         let invalid = || format!("invalid time expression '{expression}'");
         expression.split('+').try_fold(Nanos::ZERO, |sum, term| {
             let (factor, name) = term.split_once('*').unwrap_or(("1", term));
             let (factor, name) = (factor.trim().parse::<u8>().map_err(|_| invalid())?, name.trim());
             let time = match self.options.get(name) {
                 Some(option) => options::time(plan, name, option.default.parse().map_err(|_| invalid())?)?,
-                None if name == "server-recovery" => (service.recovery_time)(plan),
-                None => (service.timer)(plan, name).or(name.parse().ok()).ok_or_else(invalid)?,
+                None if name == "server-recovery" => (service.ok_or_else(invalid)?.recovery_time)(plan),
+                None => service
+                    .and_then(|service| (service.timer)(plan, name))
+                    .or(name.parse().ok())
+                    .ok_or_else(invalid)?,
             };
             if time > MAX_DURATION {
                 return Err(format!("option {name} must be at most one day"));
@@ -99,7 +107,7 @@ impl Definition {
     ///
     /// # Errors
     /// Returns an error if the plan contains an invalid value.
-    pub(super) fn variables(&self, plan: &Plan, service: &Service) -> Result<BTreeMap<String, String>, String> {
+    pub(super) fn variables(&self, plan: &Plan, service: Option<&Service>) -> Result<BTreeMap<String, String>, String> {
         let mut variables = BTreeMap::new();
         for (name, option) in &self.options {
             let variable = name.to_uppercase().replace('-', "_");

@@ -7,16 +7,19 @@
 //! ([`definition`]). The script `environments/versions/fetch` builds the program. A run deploys it like a program of
 //! the user ([`crate::custom`]), but with the options and promises of the manifest.
 //!
+//! A folder without servers contains a member that uses a Raft library ([`raft_library`]).
+//!
 //! Caveat: the binary contains the manifests, but not the programs. After a change of a folder, run `fetch` again.
 mod definition;
+mod raft_library;
 
 use crate::custom::{CustomSystem, Deployment};
 use crate::services::Selection;
 use definition::{Builder, Definition};
 use splitbrain_core::system::{Requirements, Stdio};
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_OPTION};
-use splitbrain_frame::programs::JAVA;
+use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::promises::{promise, restart, storage_promises};
 use splitbrain_frame::service::Service;
 use splitbrain_frame::{Manifest, Package, RequiredProgram, System, VersionQuery, options};
@@ -36,29 +39,46 @@ const PROGRAM_OPTION: (&str, &str) = (
     "path of the candidate program on every host (default: the fetched program)",
 );
 
-/// A system whose candidates use a client library.
-#[derive(Clone, Copy)]
-pub(crate) struct ClientSystem {
+/// A program that uses one library.
+pub(crate) struct Library {
     definition: &'static Definition,
-    service: &'static Service,
+    /// Servers of the candidates. `None` for a Raft library.
+    service: Option<&'static Service>,
     /// The required programs are those of a candidate host. The first one is the candidate.
     manifest: Manifest,
 }
 
-/// All client systems. The manifests contain static references, so their data is never freed.
-pub(crate) static ALL: LazyLock<Vec<ClientSystem>> = LazyLock::new(|| {
+/// A system whose candidates use a client library.
+struct ClientSystem {
+    library: &'static Library,
+    service: &'static Service,
+}
+
+/// All libraries. The manifests contain static references, so their data is never freed.
+pub(crate) static ALL: LazyLock<Vec<Library>> = LazyLock::new(|| {
     let load = |(name, text): &(&'static str, &str)| {
-        let system = toml::from_str(text)
+        let library = toml::from_str(text)
             .map_err(|error| error.to_string())
-            .and_then(|definition| ClientSystem::new(name, Box::leak(Box::new(definition))));
-        system.unwrap_or_else(|error| panic!("invalid file workloads/clients/{name}/client.toml: {error}"))
+            .and_then(|definition| Library::new(name, Box::leak(Box::new(definition))));
+        library.unwrap_or_else(|error| panic!("invalid file workloads/clients/{name}/client.toml: {error}"))
     };
     FOLDERS.iter().map(load).collect()
 });
 
-impl ClientSystem {
-    fn new(name: &'static str, definition: &'static Definition) -> Result<ClientSystem, String> {
-        let service = Selection::parse(&definition.servers)?.service;
+impl Library {
+    /// Returns the system that tests this library.
+    pub(crate) fn system(&'static self) -> Box<dyn System> {
+        match self.service {
+            Some(service) => Box::new(ClientSystem { library: self, service }),
+            None => Box::new(raft_library::RaftLibrary(self)),
+        }
+    }
+
+    fn new(name: &'static str, definition: &'static Definition) -> Result<Library, String> {
+        let service = match definition.servers.as_str() {
+            "" => None,
+            servers => Some(Selection::parse(servers)?.service),
+        };
         let version = definition.version.as_str();
         let mut programs = vec![RequiredProgram {
             program_or_file: name,
@@ -68,12 +88,8 @@ impl ClientSystem {
             path_option: PROGRAM_OPTION.0,
         }];
         programs.extend(match definition.build.builder {
-            Builder::Go => None,
-            Builder::Maven => Some(RequiredProgram {
-                min_version: (17, 0),
-                path_option: "",
-                ..JAVA
-            }),
+            Builder::Go | Builder::Cargo => None,
+            Builder::Maven => Some(SCRIPT_JAVA),
             Builder::Pypi => Some(PYTHON),
         });
         let own_options = definition.options.iter().map(|(name, option)| {
@@ -81,8 +97,9 @@ impl ClientSystem {
             (name.as_str(), &*description.leak())
         });
         let options = own_options
-            .chain([WORK_OPTION, PROGRAM_OPTION])
-            .chain(service.options.iter().copied());
+            .chain(service.map(|_| WORK_OPTION))
+            .chain([PROGRAM_OPTION])
+            .chain(service.into_iter().flat_map(|service| service.options).copied());
         let manifest = Manifest {
             name,
             description: &definition.description,
@@ -97,37 +114,11 @@ impl ClientSystem {
             has_selectable_servers: true,
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
-        Ok(ClientSystem {
+        Ok(Library {
             definition,
             service,
             manifest,
         })
-    }
-
-    /// Returns the plan with which the system `candidate` starts the same servers. The settings of the user replace the
-    /// default version and the default number of servers.
-    fn with_servers(&self, plan: &Plan) -> Plan {
-        let default = Selection::parse(&self.definition.servers).expect("the manifest was checked");
-        let mut selection = match &plan.deploy.server_system {
-            Some(text) => match Selection::parse(text) {
-                Ok(selection) => selection,
-                Err(_) => return plan.clone(),
-            },
-            None => Selection {
-                version: None,
-                count: None,
-                ..default
-            },
-        };
-        if !plan.options.contains_key(self.service.programs[0].path_option) {
-            selection.version = selection.version.or(default.version);
-        }
-        if plan.nodes == 0 {
-            selection.count = selection.count.or(default.count);
-        }
-        let mut complete = plan.clone();
-        complete.deploy.server_system = Some(selection.to_string());
-        complete
     }
 
     fn time(&self, expression: &str, plan: &Plan) -> Result<Nanos, String> {
@@ -149,11 +140,59 @@ impl ClientSystem {
         });
         promises.collect()
     }
+
+    /// Returns an error if an option is invalid, or if the program is not installed.
+    fn check_plan(&self, plan: &Plan) -> Result<(), String> {
+        self.definition.variables(plan, self.service)?;
+        for program in self.manifest.required_programs {
+            options::program(plan, program)?;
+        }
+        self.declared_promises(plan).map(drop)
+    }
+
+    fn process(&self, plan: &Plan, host: Name, name: &str, env: Vec<(String, String)>) -> ProcessSpec {
+        ProcessSpec {
+            host,
+            name: name.to_string(),
+            argv: vec![options::command(plan, &self.manifest.required_programs[0])],
+            env,
+            stdio: Stdio::Protocol,
+            is_under_test: true,
+        }
+    }
+}
+
+impl ClientSystem {
+    /// Returns the plan with which the system `candidate` starts the same servers. The settings of the user replace the
+    /// default version and the default number of servers.
+    fn with_servers(&self, plan: &Plan) -> Plan {
+        let default = Selection::parse(&self.library.definition.servers).expect("the manifest was checked");
+        let mut selection = match &plan.deploy.server_system {
+            Some(text) => match Selection::parse(text) {
+                Ok(selection) => selection,
+                Err(_) => return plan.clone(),
+            },
+            None => Selection {
+                version: None,
+                count: None,
+                ..default
+            },
+        };
+        if !plan.options.contains_key(self.service.programs[0].path_option) {
+            selection.version = selection.version.or(default.version);
+        }
+        if plan.nodes == 0 {
+            selection.count = selection.count.or(default.count);
+        }
+        let mut complete = plan.clone();
+        complete.deploy.server_system = Some(selection.to_string());
+        complete
+    }
 }
 
 impl System for ClientSystem {
     fn manifest(&self) -> Manifest {
-        self.manifest
+        self.library.manifest
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
@@ -161,9 +200,9 @@ impl System for ClientSystem {
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
-        let mut promises = self.declared_promises(plan).unwrap_or_default();
-        let mut storage = storage_promises(plan, self.definition.token.is_some());
-        if let Some(unique) = self.definition.promises.get(&Guarantee::TokenPerReign) {
+        let mut promises = self.library.declared_promises(plan).unwrap_or_default();
+        let mut storage = storage_promises(plan, self.library.definition.token.is_some());
+        if let Some(unique) = self.library.definition.promises.get(&Guarantee::TokenPerReign) {
             // A fenced storage prevents damage only while the tokens are unique.
             let needs_tokens =
                 |promise: &&mut Promise| promise.holds == Holds::Always && promise.guarantee != Guarantee::StorageOrder;
@@ -180,28 +219,25 @@ impl System for ClientSystem {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed(plan, &self.manifest)?;
+        options::check_installed(plan, &self.library.manifest)?;
         let complete = self.with_servers(plan);
         let selection = Selection::parse(complete.deploy.server_system.as_deref().unwrap_or_default())?;
-        let (name, service) = (self.manifest.name, self.service.name);
+        let (name, service) = (self.library.manifest.name, self.service.name);
         if selection.service.name != service {
             return Err(format!(
                 "{name} needs {service} servers: use --servers {service}[@VERSION][:COUNT]"
             ));
         }
         client_system::work(plan)?;
-        self.definition.variables(plan, self.service)?;
-        for program in self.manifest.required_programs {
-            options::program(plan, program)?;
-        }
-        selection.check(plan)?;
-        self.declared_promises(plan).map(drop)
+        self.library.check_plan(plan)?;
+        selection.check(plan)
     }
 
     fn requirements(&self, plan: &Plan) -> Requirements {
         let mut all = CustomSystem.requirements(&self.with_servers(plan));
         for host in client_system::names(&self.hosts(plan), HostRole::Candidate) {
             let programs = self
+                .library
                 .manifest
                 .required_programs
                 .iter()
@@ -213,19 +249,16 @@ impl System for ClientSystem {
 
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let mut plan = self.with_servers(plan);
-        let variables = self.definition.variables(&plan, self.service);
+        let variables = self.library.definition.variables(&plan, Some(self.service));
         plan.deploy.candidate.env = variables.expect("the plan was checked before the deployment");
         let deployment = Deployment::new(&plan, site);
         let mut processes = deployment.server_processes();
         // The candidates do not wait for the servers, because the libraries repeat their requests.
-        processes.extend(deployment.candidates.iter().map(|&host| ProcessSpec {
-            host,
-            name: "candidate".to_string(),
-            argv: vec![options::command(&plan, &self.manifest.required_programs[0])],
-            env: deployment.env(&plan.deploy.candidate, host),
-            stdio: Stdio::Protocol,
-            is_under_test: true,
-        }));
+        let candidate = |&host| {
+            self.library
+                .process(&plan, host, "candidate", deployment.env(&plan.deploy.candidate, host))
+        };
+        processes.extend(deployment.candidates.iter().map(candidate));
         processes
     }
 }

@@ -4,8 +4,13 @@ use splitbrain_frame::programs::cache_folder;
 use splitbrain_frame::testing::{deployed, refuses};
 use std::path::Path;
 
-fn system(name: &str) -> ClientSystem {
-    *ALL.iter().find(|system| system.manifest.name == name).unwrap()
+fn system(name: &str) -> &'static dyn System {
+    Box::leak(
+        ALL.iter()
+            .find(|library| library.manifest.name == name)
+            .unwrap()
+            .system(),
+    )
 }
 
 /// The environment is ssh, so that the programs need not exist on this machine.
@@ -23,10 +28,10 @@ fn find_promise(name: &str, plan: &Plan, guarantee: Guarantee) -> Option<Promise
 
 #[test]
 fn each_manifest_is_valid_and_has_the_basic_promises() {
-    assert!(ALL.len() >= 12);
+    assert!(ALL.len() >= 18);
     for system in ALL.iter() {
         let (name, plan) = (system.manifest.name, plan("", &[]));
-        assert_eq!(system.check_plan(&plan), Ok(()), "{name}");
+        assert_eq!(system.system().check_plan(&plan), Ok(()), "{name}");
         let find = |guarantee| find_promise(name, &plan, guarantee);
         assert!(find(Guarantee::Exclusion).is_some(), "{name}");
         for guarantee in [Guarantee::Recovery, Guarantee::StepDown] {
@@ -44,12 +49,12 @@ fn each_manifest_is_valid_and_has_the_basic_promises() {
 fn each_default_version_is_pinned() {
     let locks = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../environments/versions/locks");
     let check = |name: &str, version: &str| assert!(locks.join(format!("{name}-{version}")).is_dir(), "{name}");
-    for system in ALL.iter() {
-        if let Package::Fetched { name, version } = system.service.programs[0].package {
+    for (system, service) in ALL.iter().filter_map(|library| Some((library, library.service?))) {
+        if let Package::Fetched { name, version } = service.programs[0].package {
             check(name, version);
         }
         if let Some(version) = Selection::parse(&system.definition.servers).unwrap().version {
-            check(system.service.name, version);
+            check(service.name, version);
         }
     }
 }
@@ -57,7 +62,7 @@ fn each_default_version_is_pinned() {
 #[test]
 fn options_reach_the_candidate_and_the_time_bounds() {
     let plan = plan("", &[("renew-deadline", "5s"), ("release-on-cancel", "true")]);
-    let (names, processes) = deployed(&system("k8s-lease-go"), &plan);
+    let (names, processes) = deployed(system("k8s-lease-go"), &plan);
     assert_eq!(
         names[..6].join(", "),
         "storage storage, s1 kube-apiserver, s2 kube-apiserver, s3 kube-apiserver, etcd etcd, c1 candidate"
@@ -76,7 +81,7 @@ fn options_reach_the_candidate_and_the_time_bounds() {
 fn settings_of_the_user_replace_the_default_servers() {
     let check = |plan: Plan, count: usize, class_path: &str| {
         assert_eq!(system("curator-latch").check_plan(&plan), Ok(()));
-        let (names, processes) = deployed(&system("curator-latch"), &plan);
+        let (names, processes) = deployed(system("curator-latch"), &plan);
         assert_eq!(names.iter().filter(|name| name.ends_with(" zookeeper")).count(), count);
         assert!(
             processes[1]
@@ -94,7 +99,7 @@ fn settings_of_the_user_replace_the_default_servers() {
 
 #[test]
 fn invalid_settings_are_refused() {
-    let check = |name, servers, option: &[_], expected| refuses(&system(name), &plan(servers, option), expected);
+    let check = |name, servers, option: &[_], expected| refuses(system(name), &plan(servers, option), expected);
     check("etcd-mutex-go", "", &[("ttl", "1s")], "ttl = '1s': expected at least 2");
     check("etcd-mutex-go", "", &[("ttl", "2500ms")], "a multiple of 1");
     check("etcd-mutex-go", "", &[("ttl", "2d")], "at most one day");
@@ -126,7 +131,7 @@ fn invalid_settings_are_refused() {
         "expected false or true",
     );
     refuses(
-        &system("etcd-mutex-go"),
+        system("etcd-mutex-go"),
         &Plan {
             nodes: 3,
             ..plan("etcd:5", &[])
