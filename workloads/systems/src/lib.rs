@@ -1,14 +1,16 @@
 //! Systems that Splitbrain can deploy and check.
 //!
 //! - [`member`]: systems that run a protocol of this project;
-//! - [`etcd`], [`ovsdb`], [`nats`], [`consul`], [`zookeeper`] and [`redis::sentinel`]: installed systems whose servers
-//!   elect a leader. An observer reports the state of each server;
+//! - [`etcd`], [`ovsdb`], [`nats`], [`zookeeper`], [`redis::sentinel`] and most other modules: installed systems whose
+//!   servers elect a leader. An observer reports the state of each server;
 //! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: clients of installed servers that elect a leader
 //!   among themselves;
 //! - `clients`: candidates that use unmodified client libraries;
 //! - [`custom`]: a program of the user, in any programming language;
 //! - `services`: the servers that `clients` and [`custom`] can use;
 //! - [`etcd_json`]: a client for the JSON gateway of etcd.
+//!
+//! The crate `splitbrain-frame` contains the common code of all systems, and the trait [`System`].
 //!
 //! Helper processes never run in the simulation, so this crate may use clocks, files and sockets directly.
 
@@ -19,10 +21,15 @@ pub mod etcd;
 pub mod etcd_json;
 pub mod etcd_recipes;
 mod hazelcast;
+mod kafka;
+mod keepalived;
 mod kubernetes;
 pub mod member;
 pub mod nats;
+mod opensearch;
 pub mod ovsdb;
+mod pacemaker;
+mod patroni;
 pub mod redis;
 mod services;
 pub mod zookeeper;
@@ -54,7 +61,14 @@ pub fn all_systems() -> Vec<Box<dyn System>> {
         Box::new(redis::lock::RedisLock::Single),
         Box::new(redis::lock::RedisLock::Redlock),
         Box::new(redis::sentinel::RedisSentinelSystem),
+        Box::new(redis::cluster::RedisCluster),
         Box::new(consul::ConsulSystem),
+        Box::new(kafka::Kafka),
+        Box::new(opensearch::OPENSEARCH),
+        Box::new(opensearch::ELASTICSEARCH),
+        Box::new(patroni::Patroni),
+        Box::new(pacemaker::Pacemaker),
+        Box::new(keepalived::Keepalived),
     ];
     let clients = clients::ALL.iter().map(clients::Library::system);
     let custom: Box<dyn System> = Box::new(custom::CustomSystem);

@@ -25,6 +25,8 @@
 //! Caveats. If a server is paused after it logs "Switching to leader", the observer reports the new leader too early.
 //! The timers of `nats-server` cannot be configured. A follower campaigns 4 to 9 s after the last heartbeat. A leader
 //! without a majority steps down after 10 to 20 s. The cluster contains no streams.
+mod raftz;
+
 use anyhow::Result;
 use serde::Deserialize;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
@@ -83,11 +85,11 @@ impl ObservedSystem for NatsSystem {
         description: "the meta leader of a NATS JetStream cluster, observed at every server",
         belief_source: "each server's debug log: the term of its last voteRequest before 'Switching to leader', \
                         confirmed by /jsz; no epoch if a line in between may have changed the term, and none for \
-                        followers",
+                        followers; with the option source = raftz, the page /raftz",
         required_programs: SERVICE.programs,
         ports: SERVICE.ports,
-        options: SERVICE.options,
-        helpers: &[NatsSystem::OBSERVER],
+        options: &[SERVICE.options[0], raftz::OPTION],
+        helpers: &[NatsSystem::OBSERVER, raftz::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };
     const OBSERVER: Helper = Helper {
@@ -95,8 +97,17 @@ impl ObservedSystem for NatsSystem {
         run: log_observer::run::<MetaGroup>,
     };
 
+    fn observer(plan: &Plan) -> Helper {
+        if raftz::is_selected(plan) == Ok(true) {
+            raftz::OBSERVER
+        } else {
+            Self::OBSERVER
+        }
+    }
+
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
+        raftz::is_selected(plan)?;
         (SERVICE.check_plan)(plan)
     }
 
@@ -137,6 +148,9 @@ impl ObservedSystem for NatsSystem {
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let dir = &site.host_locations[&host].dir;
         let mut argv = argv(plan, site, servers, host);
+        if raftz::is_selected(plan) == Ok(true) {
+            return vec![installed_process(host, "nats-server", argv)];
+        }
         argv.extend([
             "--log".to_string(),
             path_text(&log_pipe::path(dir)),
@@ -191,12 +205,13 @@ impl LogSource for MetaGroup {
 
     fn parse_line(&self, line: &str, tracker: &ReignTracker) {
         /// Beginnings of the log messages after which the term may change.
-        const TERM_CHANGES: [&str; 5] = [
+        const TERM_CHANGES: [&str; 6] = [
             "Stepping down from candidate, detected higher term",
             "Received append entry in candidate state",
             "Received append entry from another leader, stepping down",
             "Term higher than ours and we are not a follower",
             "AppendEntry did not match",
+            "Detected another leader with higher term",
         ];
         let Some(message) = meta_group_message(line) else {
             return;

@@ -38,7 +38,8 @@ const ASKS_5: &str = "Sending out voteRequest {term:5 lastTerm:3 lastIndex:12 ca
 const ASKS_7: &str = "Sending out voteRequest {term:7 lastTerm:3 lastIndex:12 candidate:fjFyEjc1 reply:}";
 const LEADS: &str = "Switching to leader";
 const FOLLOWS: &str = "Switching to follower";
-const TERM_CHANGES: [&str; 5] = [
+const TERM_CHANGES: [&str; 6] = [
+    "Detected another leader with higher term, will stepdown",
     "Stepping down from candidate, detected higher term: 6 vs 5",
     "Received append entry in candidate state from \"BXScrY9i\", converting to follower",
     "Received append entry from another leader, stepping down to \"BXScrY9i\"",

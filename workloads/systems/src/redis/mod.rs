@@ -2,7 +2,9 @@
 //!
 //! - [`lock`]: the systems `redis-lock` and `redlock`, whose clients use the lock from the redis documentation;
 //! - [`sentinel`]: the system `redis-sentinel`, observed at every host;
+//! - `cluster`: the system `redis-cluster`, observed at every node;
 //! - `server` and `connection`: an installed redis server, and a client for it.
+pub(crate) mod cluster;
 mod connection;
 pub mod lock;
 pub mod sentinel;

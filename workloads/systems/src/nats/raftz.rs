@@ -1,0 +1,78 @@
+//! Reads the state of the Raft group `_meta_` from the page `/raftz` of nats-server 2.12.
+//!
+//! The server reads state, term and leader under one lock (`server/monitor.go`, `Raftz`). Unlike the log, the page
+//! therefore gives a term for every leader and follower. The server needs no debug log.
+use super::MONITOR_PORT;
+use serde::Deserialize;
+use splitbrain_core::{Epoch, Name, Outcome, Plan, Role};
+use splitbrain_frame::observed::ObserverSettings;
+use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
+use splitbrain_frame::status_page::StatusPage;
+use splitbrain_frame::{Helper, options};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+pub(super) const OPTION: (&str, &str) = (
+    "source",
+    "source of the state: log (default), or raftz for version 2.12 or later",
+);
+pub(super) const OBSERVER: Helper = Helper {
+    kind: "nats-raftz-observer",
+    run: status_observer::run::<Raftz>,
+};
+
+pub(super) fn is_selected(plan: &Plan) -> Result<bool, String> {
+    options::choice(plan, OPTION.0, &[("log", false), ("raftz", true)])
+}
+
+struct Raftz {
+    host: Name,
+    page: StatusPage,
+}
+
+#[derive(Deserialize)]
+struct Group {
+    state: String,
+    term: u64,
+    #[serde(default)]
+    leader: String,
+    peers: BTreeMap<String, Peer>,
+}
+
+#[derive(Deserialize)]
+struct Peer {
+    name: String,
+}
+
+impl StatusSource for Raftz {
+    fn new(settings: ObserverSettings) -> Raftz {
+        let page = StatusPage::new(
+            SocketAddr::new(settings.ip(), MONITOR_PORT),
+            "/raftz?acc=$SYS&group=_meta_",
+        );
+        Raftz {
+            host: settings.host,
+            page: page.expect("a client without TLS can be created"),
+        }
+    }
+
+    async fn poll(&mut self) -> Result<Observation, PollError> {
+        let accounts: BTreeMap<String, BTreeMap<String, Group>> = self.page.read().await.map_err(PollError::Unknown)?;
+        let Some(group) = accounts.values().find_map(|groups| groups.get("_meta_")) else {
+            return Err(PollError::Unknown(Outcome::Info("the group has not started".into())));
+        };
+        let leader = group.peers.get(&group.leader).and_then(|peer| peer.name.parse().ok());
+        let (role, leader) = match group.state.as_str() {
+            "LEADER" => (Role::Leader, Some(self.host)),
+            "CANDIDATE" => (Role::Candidate, None),
+            _ => (Role::Follower, leader),
+        };
+        Ok(Observation {
+            role,
+            epoch: Epoch(group.term),
+            leader,
+            // Each campaign increases the term.
+            is_reign_uninterrupted: true,
+        })
+    }
+}

@@ -1,0 +1,260 @@
+//! The systems `opensearch` and `elasticsearch`: the elected cluster manager (master), observed at every node.
+//!
+//! The class `Coordinator` logs "coordinator becoming LEADER in term 2" under its lock, before each change of its mode.
+//! The observer confirms a leader with the local cluster state.
+//!
+//! The register is one document in an index with a copy on every node. `cas` reads the document, and writes it with
+//! `if_seq_no` and `if_primary_term`. The primary shard orders these writes, not the cluster manager.
+//!
+//! | error | outcome | reason |
+//! |---|---|---|
+//! | no connection, or no index | `fail` | no shard has received the request |
+//! | version conflict, other status, timeout | `info` | a node repeats a write that an old primary may have applied |
+use anyhow::Result;
+use reqwest::Method;
+use serde_json::{Value, json};
+use splitbrain_core::{
+    Answer, ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
+};
+use splitbrain_frame::helper::unsupported;
+use splitbrain_frame::log_observer::{self, LogSource};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::processes::installed_process;
+use splitbrain_frame::programs::SCRIPT_JAVA;
+use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
+use splitbrain_frame::reign_tracker::ReignTracker;
+use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, options};
+use std::time::Duration;
+
+const PROGRAMS: [RequiredProgram; 2] = [
+    RequiredProgram::fetched("elasticsearch", "7.10.2", "elasticsearch-node", "server-bin"),
+    RequiredProgram::fetched("opensearch", "2.19.6", "opensearch-node", "server-bin"),
+];
+const CHECK_INTERVAL: (&str, Nanos) = ("check-interval", Nanos::millis(500));
+const CHECK_TIMEOUT: (&str, Nanos) = ("check-timeout", Nanos::secs(1));
+const DOCUMENT: &str = "register/_doc/1";
+
+pub(crate) struct SearchEngine<const IS_OPENSEARCH: bool>;
+pub(crate) const OPENSEARCH: SearchEngine<true> = SearchEngine;
+pub(crate) const ELASTICSEARCH: SearchEngine<false> = SearchEngine;
+
+impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
+    const MANIFEST: Manifest = Manifest {
+        name: ["elasticsearch", "opensearch"][IS_OPENSEARCH as usize],
+        description: [
+            "the elected master of Elasticsearch, observed at every node",
+            "the elected cluster manager of OpenSearch, observed at every node",
+        ][IS_OPENSEARCH as usize],
+        belief_source: "each node's log line 'coordinator becoming MODE in term N', confirmed by its cluster state",
+        required_programs: &[PROGRAMS[IS_OPENSEARCH as usize], SCRIPT_JAVA],
+        ports: Ports {
+            peer: &[9300],
+            client: &[],
+        },
+        operations: &["observe", "get", "set", "cas"],
+        options: &[
+            (
+                CHECK_INTERVAL.0,
+                "time between two checks of the leader or a follower, at least 100ms (default: 500ms)",
+            ),
+            (
+                CHECK_TIMEOUT.0,
+                "timeout of a check; a node has failed after three timeouts (default: 1s)",
+            ),
+            ("server-bin", "path of the fetched start script on every host"),
+        ],
+        helpers: &[Self::OBSERVER],
+        ..Manifest::OBSERVED_SYSTEM_DEFAULTS
+    };
+    const OBSERVER: Helper = OBSERVER;
+
+    fn check_plan(plan: &Plan) -> Result<(), String> {
+        options::check_installed(plan, &Self::MANIFEST)?;
+        options::milliseconds(plan, CHECK_TIMEOUT)?;
+        if options::milliseconds(plan, CHECK_INTERVAL)? < 100 {
+            return Err("option check-interval must be at least 100ms".into());
+        }
+        options::program(plan, &Self::MANIFEST.required_programs[0]).map(drop)
+    }
+
+    fn promises(plan: &Plan) -> Vec<Promise> {
+        let time = |(name, default)| options::time(plan, name, default).unwrap_or(default);
+        let detection = (time(CHECK_INTERVAL) + time(CHECK_TIMEOUT)) * 3;
+        let (publication, bound) = (detection + Nanos::secs(30), detection + Nanos::secs(70));
+        let source = "time for a start (30 s), three failed checks, one publication (30 s) and an election back-off \
+                      (10 s) (Elasticsearch Reference, Discovery and cluster formation settings)";
+        let step_down = "a leader steps down if it cannot publish the removal of a failed node within 30 s \
+                         (Elasticsearch Reference, Publishing the cluster state)";
+        let timing = Timing {
+            failure_timeout: detection,
+            failover: (bound, source),
+            step_down: (publication, step_down),
+        };
+        let reads = "stale and dirty reads are possible (Elasticsearch Reference, Reading and writing documents)";
+        raft_promises(
+            timing,
+            [
+                recovery(bound, source),
+                promise(Guarantee::Linearizable, Holds::Never, reads),
+            ],
+        )
+    }
+
+    fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
+        let place = &site.host_locations[&host];
+        let list = |entry: &dyn Fn(&Name) -> String| servers.iter().map(entry).collect::<Vec<_>>().join(",");
+        let manager = if IS_OPENSEARCH { "cluster_manager" } else { "master" };
+        let mut argv = vec![
+            options::command(plan, &Self::MANIFEST.required_programs[0]),
+            format!("node.name={host}"),
+            format!("node.roles={manager},data"),
+            format!("network.host={}", place.ip),
+            format!(
+                "discovery.seed_hosts={}",
+                list(&|name| site.host_locations[name].ip.to_string())
+            ),
+            format!("cluster.initial_{manager}_nodes={}", list(&Name::to_string)),
+            "action.auto_create_index=false".to_string(),
+            // The hosts share the disk of one machine, and have a small heap.
+            "cluster.routing.allocation.disk.threshold_enabled=false".to_string(),
+            "indices.breaker.total.use_real_memory=false".to_string(),
+        ];
+        for (setting, option) in [("interval", CHECK_INTERVAL), ("timeout", CHECK_TIMEOUT)] {
+            let time = options::milliseconds(plan, option).expect("the plan was checked before the deployment");
+            argv.extend(
+                ["leader", "follower"].map(|of| format!("cluster.fault_detection.{of}_check.{setting}={time}ms")),
+            );
+        }
+        vec![installed_process(
+            host,
+            "server",
+            log_pipe::redirect_output(&place.dir, argv),
+        )]
+    }
+}
+
+const OBSERVER: Helper = Helper {
+    kind: "opensearch-observer",
+    run: log_observer::run::<Coordinator>,
+};
+
+/// Observes one node.
+struct Coordinator {
+    http: reqwest::Client,
+    settings: ObserverSettings,
+}
+
+impl LogSource for Coordinator {
+    fn new(settings: ObserverSettings) -> Result<Coordinator> {
+        let http = reqwest::Client::builder()
+            .no_proxy()
+            .timeout(Duration::from_millis(900))
+            .build()?;
+        Ok(Coordinator { http, settings })
+    }
+
+    fn parse_line(&self, line: &str, tracker: &ReignTracker) {
+        let Some((_, change)) = line.split_once(": coordinator becoming ") else {
+            return;
+        };
+        let (role, reason) = match change.split(' ').next() {
+            Some("LEADER") => (Role::Leader, "was elected again"),
+            Some("FOLLOWER") => (Role::Follower, "became follower"),
+            _ => (Role::Candidate, "became candidate"),
+        };
+        let term = change
+            .split_once(" in term ")
+            .and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+        tracker.enter(role, term.map_or(Epoch::NONE, Epoch), reason);
+    }
+
+    async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
+        let state = self
+            .call(Method::GET, "_cluster/state/master_node,nodes?local=true", None)
+            .await?;
+        let name = |id: &str| state["nodes"][id]["name"].as_str()?.parse().ok();
+        Ok(state["master_node"].as_str().and_then(name))
+    }
+
+    async fn execute_op(&self, op: Op) -> Outcome {
+        self.use_register(op).await.map_or_else(|outcome| outcome, Outcome::Ok)
+    }
+}
+
+impl Coordinator {
+    async fn use_register(&self, op: Op) -> Result<Answer, Outcome> {
+        let read = async || {
+            let failed = |outcome| Outcome::Fail(format!("failed to read the document: {outcome:?}"));
+            let document = self.call(Method::GET, DOCUMENT, None).await.map_err(failed)?;
+            Ok::<_, Outcome>((document["_source"]["value"].as_u64(), document))
+        };
+        let (condition, value) = match op {
+            Op::Get => return Ok(Answer::Value(read().await?.0)),
+            Op::Set { value } => (String::new(), value),
+            Op::Cas { from, to } => match read().await? {
+                (found, _) if found != from => return Err(Outcome::Fail("mismatch".into())),
+                (None, _) => ("?op_type=create".to_string(), to),
+                (_, found) => (
+                    format!(
+                        "?if_seq_no={}&if_primary_term={}",
+                        found["_seq_no"], found["_primary_term"]
+                    ),
+                    to,
+                ),
+            },
+            _ => return Err(unsupported(op)),
+        };
+        let written = self
+            .call(
+                Method::PUT,
+                &format!("{DOCUMENT}{condition}"),
+                Some(json!({"value": value})),
+            )
+            .await;
+        written.map(|_| Answer::Done)
+    }
+
+    /// Sends one request. If the index is missing, the method also requests its creation.
+    async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, Outcome> {
+        let url = |path: &str| format!("http://{}:9200/{path}", self.settings.ip());
+        let request = body
+            .iter()
+            .fold(self.http.request(method, url(path)), |request, body| request.json(body));
+        let reply = async { request.send().await?.json::<Value>().await };
+        let reply = reply.await.map_err(|error| match error.is_connect() {
+            true => Outcome::Fail(format!("failed to connect to the node: {error}")),
+            false => Outcome::Info(format!("no reply from the node: {error}")),
+        })?;
+        match &reply["error"] {
+            Value::Null => Ok(reply),
+            error if error["type"] == "index_not_found_exception" => {
+                let index = json!({"settings": {"number_of_replicas": self.settings.addresses.len() - 1}});
+                // The next operation repeats a failed creation.
+                let _ = self.http.put(url("register")).json(&index).send().await;
+                Err(Outcome::Fail("the index does not exist yet".into()))
+            }
+            error => Err(Outcome::Info(format!(
+                "the node replied with the error {}",
+                error["type"]
+            ))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use splitbrain_frame::testing::LogReader;
+
+    #[test]
+    fn each_change_of_the_mode_ends_the_reign() {
+        let lines = [
+            "Coordinator - handleJoinRequest: coordinator becoming LEADER in term 2 (was CANDIDATE, ...)",
+            "Coordinator - onFollowerCheckRequest: coordinator becoming FOLLOWER of [{n3}{m}] in term 3 (was LEADER)",
+        ];
+        assert_eq!(
+            LogReader::<Coordinator>::new().read(lines),
+            "elected 2 1; deposed 1: became follower"
+        );
+    }
+}

@@ -1,0 +1,249 @@
+//! The system `redis-cluster`: the master of one shard of a Redis Cluster, observed at every node.
+//!
+//! The first three nodes are masters, and the other nodes are their replicas. The masters elect the successor of a
+//! failed master, and give it a new configuration epoch (Redis cluster specification, "Replica election and
+//! promotion"). Each shard has its own master, so the observers report only the master of slot 0 (`n1` or `n4`).
+//!
+//! The rows are the members of one set in slot 0. Replication is asynchronous, so a failover can lose rows. All nodes
+//! write an append-only file, so a kill alone loses none. [`super::connection`] classifies the errors.
+use super::connection::{CallError, Connection};
+use super::server;
+use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::processes::{installed_process, with_file};
+use splitbrain_frame::promises::{promise, recovery, restart};
+use splitbrain_frame::rows::{self, RowStore};
+use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
+use splitbrain_frame::{Helper, Manifest, Ports, options};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const BUS_PORT: u16 = 16379;
+const SLOTS: [&str; 3] = ["0-5460", "5461-10922", "10923-16383"];
+/// The hash tag of this key belongs to slot 0.
+const KEY: &str = "rows{06S}";
+const NODE_TIMEOUT: (&str, Nanos) = ("node-timeout", Nanos::secs(1));
+
+pub(crate) struct RedisCluster;
+
+impl ObservedSystem for RedisCluster {
+    const MANIFEST: Manifest = Manifest {
+        name: "redis-cluster",
+        description: "the master of one shard in a Redis Cluster of three masters and their replicas",
+        token_source: "none: clients write without the configuration epoch",
+        belief_source: "each node's reply to CLUSTER NODES: the master of slot 0 with its configuration epoch",
+        required_programs: server::NEEDS,
+        ports: Ports {
+            peer: &[server::PORT, BUS_PORT],
+            client: &[],
+        },
+        operations: rows::OPERATIONS,
+        options: &[
+            (
+                NODE_TIMEOUT.0,
+                "time without a reply after which a node is suspected (default: 1s)",
+            ),
+            server::BINARY_OPTION,
+        ],
+        helpers: &[RedisCluster::OBSERVER],
+        ..Manifest::OBSERVED_SYSTEM_DEFAULTS
+    };
+    const OBSERVER: Helper = Helper {
+        kind: "redis-cluster-observer",
+        run: status_observer::run_with_rows::<Node, Node>,
+    };
+    const DEFAULT_SERVER_COUNT: usize = 6;
+
+    fn check_plan(plan: &Plan) -> Result<(), String> {
+        options::check_installed(plan, &Self::MANIFEST)?;
+        if (1..4).contains(&plan.nodes) {
+            return Err("redis-cluster needs three masters and a replica: use --nodes 4 or more".into());
+        }
+        options::milliseconds(plan, NODE_TIMEOUT)?;
+        server::check(plan)
+    }
+
+    fn promises(plan: &Plan) -> Vec<Promise> {
+        use Holds::{Always, Never};
+        let timeout = options::time(plan, NODE_TIMEOUT.0, NODE_TIMEOUT.1).unwrap_or(NODE_TIMEOUT.1);
+        let cite = |guarantee, holds, text| promise(guarantee, holds, &format!("{text} (Redis cluster specification)"));
+        let bound = timeout * 10 + Nanos::secs(10);
+        vec![
+            cite(
+                Guarantee::LeaderPerEpoch,
+                Always,
+                "a master votes only once in each epoch",
+            ),
+            cite(
+                Guarantee::EpochsPerObserver,
+                Always,
+                "a slot moves only to a node with a greater configuration epoch",
+            ),
+            cite(
+                Guarantee::EpochsInRealTime,
+                Never,
+                "a restarted master claims its slots with its old epoch",
+            ),
+            cite(
+                Guarantee::Exclusion,
+                Never,
+                "an old master keeps its slots until it receives a greater epoch",
+            ),
+            cite(
+                Guarantee::DurableWrites,
+                Never,
+                "replication is asynchronous, and the last failover wins",
+            ),
+            cite(
+                Guarantee::FinalAgreement,
+                Always,
+                "all nodes adopt the configuration with the greatest epoch",
+            ),
+            Promise::for_progress(
+                Never,
+                bound,
+                timeout,
+                "a failover needs a replica and a majority of the masters",
+            ),
+            Promise::for_stability(),
+            restart(),
+            recovery(
+                bound,
+                "a failed election is repeated after four node timeouts (Redis cluster specification)",
+            ),
+        ]
+    }
+
+    fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
+        let node = |(n, name): (usize, &Name)| {
+            let (address, shard) = (server::address(site.host_locations[name].ip), n % SLOTS.len());
+            let (myself, epoch) = (if *name == host { "myself," } else { "" }, shard + 1);
+            let rest = match SLOTS.get(n) {
+                Some(slots) => format!("master - 0 0 {epoch} connected {slots}"),
+                None => format!("slave {epoch:040} 0 0 {epoch} connected"),
+            };
+            format!("{:040} {address}@{BUS_PORT} {myself}{rest}", n + 1)
+        };
+        let mut nodes: Vec<String> = servers.iter().enumerate().map(node).collect();
+        nodes.push(format!("vars currentEpoch {} lastVoteEpoch 0", SLOTS.len()));
+        let timeout = options::milliseconds(plan, NODE_TIMEOUT).expect("the plan was checked before the deployment");
+        let mut argv = server::instance(plan, site, host, None).argv;
+        let flags = format!(
+            "--cluster-enabled yes --cluster-node-timeout {timeout} --cluster-allow-replica-migration no \
+             --appendonly yes --repl-diskless-sync-delay 0"
+        );
+        argv.extend(flags.split(' ').map(str::to_string));
+        let argv = with_file(&site.host_locations[&host].dir.join("nodes.conf"), &nodes, argv);
+        vec![installed_process(host, "redis", argv)]
+    }
+}
+
+/// Client of one node.
+struct Node {
+    settings: ObserverSettings,
+    redis: Connection,
+    /// Whether the node has been a master or a synchronised replica. Other replicas cannot be promoted.
+    has_joined: bool,
+}
+
+impl Node {
+    async fn request<T: redis::FromRedisValue>(&self, command: &str) -> Result<T, CallError> {
+        let mut words = redis::Cmd::new();
+        let reply = self
+            .redis
+            .request(words.arg(command.split(' ').collect::<Vec<_>>()))
+            .await?;
+        redis::from_redis_value(reply).map_err(|error| CallError::Lost(error.to_string()))
+    }
+}
+
+impl StatusSource for Node {
+    fn new(settings: ObserverSettings) -> Node {
+        let redis = Connection::new(server::address(settings.ip()), Duration::from_secs(1));
+        Node {
+            settings,
+            redis,
+            has_joined: false,
+        }
+    }
+
+    async fn poll(&mut self) -> Result<Observation, PollError> {
+        let unknown = |error: CallError| PollError::Unknown(Outcome::Info(error.to_string()));
+        let info: String = self.request("INFO replication").await.map_err(unknown)?;
+        if info.contains("master_link_status:down") {
+            return Err(PollError::NotLeading(
+                "the replica is not synchronised with a master".into(),
+            ));
+        }
+        self.has_joined = true;
+        let nodes: String = self.request("CLUSTER NODES").await.map_err(unknown)?;
+        parse_nodes(&nodes, &self.settings).ok_or_else(|| PollError::NotLeading("slot 0 has no master".into()))
+    }
+
+    fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+}
+
+impl RowStore for Node {
+    fn new(settings: &ObserverSettings) -> Node {
+        StatusSource::new(settings.clone())
+    }
+
+    async fn insert(&self, value: u64) -> Result<(), Outcome> {
+        self.request(&format!("SADD {KEY} {value}"))
+            .await
+            .map_err(|error| error.outcome())
+    }
+
+    async fn scan(&self) -> Result<Vec<u64>, Outcome> {
+        self.request::<()>("READONLY").await.map_err(|error| error.outcome())?;
+        self.request(&format!("SMEMBERS {KEY}"))
+            .await
+            .map_err(|error| error.outcome())
+    }
+}
+
+fn parse_nodes(reply: &str, settings: &ObserverSettings) -> Option<Observation> {
+    reply.lines().find_map(|line| {
+        let [_, address, flags, _, _, _, epoch, _, slots] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let (role, leader) = match flags.starts_with("myself,master") {
+            true => (Role::Leader, Some(settings.host)),
+            false => (
+                Role::Follower,
+                settings.host_at_ip(address.split('@').next()?.parse::<SocketAddr>().ok()?.ip()),
+            ),
+        };
+        let epoch = Epoch(epoch.parse().ok().filter(|_| slots == SLOTS[0])?);
+        // A master that has lost its slots needs a new epoch to get them back.
+        Some(Observation {
+            role,
+            epoch,
+            leader,
+            is_reign_uninterrupted: true,
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use splitbrain_frame::testing::observer_settings;
+
+    #[test]
+    fn only_the_master_of_slot_0_leads() {
+        let check = |own: &str, other: &str| {
+            let reply = format!(
+                "a 10.0.0.1:6379@16379 myself,master - 0 0 4 connected {own}\n\
+                 b 10.0.0.3:6379@16379 slave c 0 0 9 connected\n\
+                 c 10.0.0.2:6379@16379 master,fail? - 0 0 7 connected {other}\n"
+            );
+            let found = parse_nodes(&reply, &observer_settings()).unwrap();
+            (found.role, found.epoch.0, found.leader.unwrap().number())
+        };
+        assert_eq!(check(SLOTS[0], SLOTS[1]), (Role::Leader, 4, 1));
+        assert_eq!(check(SLOTS[1], SLOTS[0]), (Role::Follower, 7, 2));
+    }
+}
