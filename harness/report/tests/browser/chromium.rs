@@ -23,9 +23,11 @@ pub struct Chromium {
     loaded: bool,
 }
 
+/// With reduced motion, the page scrolls without animation. An animation could move an element after a test has read
+/// its position.
 const SHELL: &str = "exec timeout --kill-after=5 300 \"$CHROMIUM\" --headless --no-sandbox --disable-gpu \
     --no-first-run --hide-scrollbars --disable-dev-shm-usage --remote-debugging-pipe \
-    --user-data-dir=\"$PROFILE\" about:blank \
+    --force-prefers-reduced-motion --user-data-dir=\"$PROFILE\" about:blank \
     3<&0 4>&1 </dev/null >/dev/null 2>\"$PROFILE/stderr\"";
 
 impl Chromium {
