@@ -5,11 +5,12 @@
 //!
 //! - For `read`, the value is the number that was read, or nil if no number was read.
 //! - For `next`, the value is the returned id, or nil if no id was returned.
-//! - For `write`, the value is the written number.
+//! - For `write` and `insert`, the value is the written number.
+//! - For `fenced`, the value is the stopped host.
 //! - For `cas`, the value is the list `[from to]`.
 //! - For `run`, the value is the number of the job.
 //! - For `acquire`, the value is the fencing token, or nil if no token was returned.
-//! - For `campaign`, `resign` and `release`, the value is nil.
+//! - For `campaign`, `resign`, `release`, `digest` and `scan`, the value is nil.
 //! - For `observe`, the value is the list `[role epoch token reign leader]`, or nil if the host did not answer.
 //!
 //! Other events, such as faults, keep their process and their name.

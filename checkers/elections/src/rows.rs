@@ -4,7 +4,8 @@
 //! if its insert was acknowledged before the scan of the final leader began, and this scan does not contain it. A lost
 //! row has *diverged* if another host still has it. The lost rows of one host are one anomaly.
 //!
-//! The verdict is unknown if no insert was acknowledged, or if the final leader did not report its rows.
+//! The verdict is unknown if no insert was acknowledged, if the hosts did not agree on a final leader, or if this
+//! leader did not report its rows.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};

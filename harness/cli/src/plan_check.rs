@@ -90,7 +90,7 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
             None => hosts.iter().any(|spec| spec.name == name && spec.accepts_operations),
         };
         let specs = system.process_specs(plan, 0, &ClusterLayout::example(&hosts));
-        // The process that answers the requests must run as long as its host.
+        // Observers and candidates cannot be targets, because they must answer requests.
         let specs = specs
             .iter()
             .filter(|spec| spec.is_under_test && spec.stdio == Stdio::Log);

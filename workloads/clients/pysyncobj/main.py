@@ -26,7 +26,7 @@ class Register(SyncObj):
 
     @replicated
     def apply(self, command):
-        previous, self.value = self.value, candidate.apply(command, self.value)
+        previous, self.value = self.value, candidate.next_value(command, self.value)
         return previous
 
 

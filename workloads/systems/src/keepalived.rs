@@ -68,7 +68,7 @@ impl ObservedSystem for Keepalived {
         let takeover = "a backup takes over within four intervals (RFC 5798, 6.1, Master_Down_Interval); a start may \
                         take 5 s";
         let no_quorum = "a backup takes the address whenever it receives no advertisements (RFC 5798, 6.4.2)";
-        let priority = "a holder gives up the address when it receives a higher priority (RFC 5798, 6.4.3)";
+        let priority = "a holder gives up the address if a peer has a higher priority (RFC 5798, 6.4.3)";
         vec![
             promise(Guarantee::Exclusion, Holds::Never, no_quorum),
             promise(Guarantee::FinalAgreement, Holds::Always, priority),
@@ -108,7 +108,7 @@ impl ObservedSystem for Keepalived {
 }
 
 struct VirtualAddress {
-    /// Whether the host has been without the address since its start. A kill leaves the address, unlike a reboot.
+    /// Whether the host has been without the address since its start. The address stays assigned after a kill.
     was_absent: bool,
 }
 

@@ -5,7 +5,7 @@
 //!   servers elect a leader. An observer reports the state of each server;
 //! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: clients of installed servers that elect a leader
 //!   among themselves;
-//! - `clients`: candidates that use unmodified client libraries;
+//! - `clients`: candidates that use unmodified client libraries or Raft libraries;
 //! - [`custom`]: a program of the user, in any programming language;
 //! - `services`: the servers that `clients` and [`custom`] can use;
 //! - [`etcd_json`]: a client for the JSON gateway of etcd.

@@ -9,7 +9,7 @@
 //! | error | outcome | reason |
 //! |---|---|---|
 //! | no connection, or no index | `fail` | no shard has received the request |
-//! | version conflict, other status, timeout | `info` | a node repeats a write that an old primary may have applied |
+//! | version conflict, other status, timeout | `info` | nodes retry writes, so the first try may have succeeded |
 use anyhow::Result;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -55,7 +55,7 @@ impl ObservedSystem for Patroni {
             ),
             (
                 "retry-timeout",
-                "time without etcd after which a leader stops (default and minimum: 3s)",
+                "etcd outage after which a leader steps down (default and minimum: 3s)",
             ),
             (
                 "synchronous-mode",
@@ -90,7 +90,7 @@ impl ObservedSystem for Patroni {
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
         if plan.environment != Environment::Local || plan.hosts.isolation == Isolation::Off {
-            return Err("PostgreSQL refuses to run as root: use --env local with isolation".into());
+            return Err("patroni needs --env local with isolation, because PostgreSQL refuses root".into());
         }
         timers(plan)?;
         observer(plan)?;

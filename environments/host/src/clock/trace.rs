@@ -342,7 +342,7 @@ impl BlockedSignals {
         Ok(BlockedSignals { pid, tid, mask, stop })
     }
 
-    /// Ends the blocking after `sigreturn`, which has already restored the mask of the interrupted code.
+    /// Ends the blocking of signals. `sigreturn` has already restored the original signal mask.
     fn keep_current_mask(mut self) -> Result<(), Errno> {
         mask_request(libc::PTRACE_GETSIGMASK, self.tid, &raw mut self.mask)
     }

@@ -121,7 +121,7 @@ fn change(
         });
         wrong.extend(strays.map(|(host, pid)| format!("pid {pid} on {host}")));
         if wrong.is_empty() {
-            // The kernel also reports the changes of adopted orphans. `verify_paused` must not find these reports.
+            // The wait statuses of reparented processes are discarded, so that `verify_paused` does not read them.
             for (_, pid) in &everything {
                 reported(*pid, change.report);
             }

@@ -286,7 +286,7 @@ pub enum Body {
     Verify(FaultStep),
     /// A step of STONITH.
     Stonith {
-        /// The old leader, or the new leader in the step `released`.
+        /// The host to stop, or the new leader in the step `released`.
         host: Name,
         /// Step that has occurred.
         step: StonithStep,

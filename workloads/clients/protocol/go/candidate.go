@@ -3,7 +3,7 @@
 //
 // Write a function that takes part in the election once, and pass it to Run. The function calls Lead when it is
 // elected, and StepDown when it loses the leadership. This package answers all requests and writes to the storage. It
-// supports the workloads leadership, sequence and jobs.
+// supports the workloads leadership, sequence and jobs, and the workload register after ServeRegister.
 //
 // One lock protects the state and standard output, so the output lines have the same order as the state changes. A
 // write checks only this local state, because a check at the servers would hide errors of the election.

@@ -30,7 +30,8 @@ import java.util.regex.Pattern;
  *
  * <p>Write a function that takes part in the election once, and pass it to {@link #run}. The function calls
  * {@link #lead} when it is elected, and {@link #stepDown} when it loses the leadership. This class answers all requests
- * and writes to the storage. It supports the workloads leadership, sequence and jobs.
+ * and writes to the storage. It supports the workloads leadership, sequence and jobs, and the workload register
+ * after {@link #serveRegister}.
  *
  * <p>One lock protects the state and standard output, so the output lines have the same order as the state changes. A
  * write checks only this local state, because a check at the servers would hide errors of the election.

@@ -2,7 +2,7 @@
 
 Write a function campaign() that takes part in the election once, and pass it to run(). The function calls lead() when
 it is elected, and step_down() when it loses the leadership. This module answers all requests and writes to the storage.
-It supports the workloads leadership, sequence and jobs.
+It supports the workloads leadership, sequence and jobs, and the workload register after serve_register().
 
 One lock protects the state and standard output, so the output lines have the same order as the state changes. A write
 checks only this local state, because a check at the servers would hide errors of the election.
@@ -101,7 +101,7 @@ def serve_register(replicate):
     _replicate = replicate
 
 
-def apply(command, value):
+def next_value(command, value):
     """Returns the value of the register after a command. The empty register has the value 0."""
     expected, new = command
     return new if new and expected in (-1, value) else value

@@ -19,7 +19,7 @@ pub(super) struct Definition {
     pub library: String,
     /// Version of the library.
     pub version: String,
-    /// Older versions that `fetch` can build. Only the script reads this key.
+    /// Other versions that `fetch` can build. Only the script reads this key.
     #[serde(default, rename = "other-versions")]
     _other_versions: Vec<String>,
     /// Default value of `--servers`. The value is empty for a Raft library, whose members need no servers.

@@ -14,7 +14,7 @@ mount --bind group /etc/group
 mount --bind ocf /usr/lib/ocf/resource.d
 mount -t overlay -o lowerdir=sbin:/usr/sbin overlay /usr/sbin
 mount --bind lib /var/lib
-# After a fatal error, Pacemaker reboots the machine with this file, or with the capability SYS_BOOT.
+# Pacemaker reboots after a fatal error. To prevent this, the script hides this file and drops SYS_BOOT.
 [ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
 for folder in /run /dev/shm /var/log; do
     mount -t tmpfs tmpfs "$folder"

@@ -2,7 +2,7 @@
 //!
 //! The first three nodes are masters, and the other nodes are their replicas. The masters elect the successor of a
 //! failed master, and give it a new configuration epoch (Redis cluster specification, "Replica election and
-//! promotion"). Each shard has its own master, so the observers report only the master of slot 0 (`n1` or `n4`).
+//! promotion"). Each shard has its own master, so the observers report only the master of slot 0 (`n1` or its replica).
 //!
 //! The rows are the members of one set in slot 0. Replication is asynchronous, so a failover can lose rows. All nodes
 //! write an append-only file, so a kill alone loses none. [`super::connection`] classifies the errors.
