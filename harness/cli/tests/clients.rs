@@ -1,7 +1,6 @@
 //! Short runs of all client libraries and of Consul. `environments/versions/fetch --clients` installs the programs.
 mod common;
-use common::{Bench, elections, faults, verdict};
-use std::sync::{Mutex, MutexGuard};
+use common::{Bench, elections, faults, one_large_cluster, verdict};
 
 /// The kill guarantees a second election. The other faults have fixed targets, so they need no leader.
 const PLAN: &str = r#"
@@ -14,12 +13,6 @@ script = [
     { at = "5s", lasting = "1s", fault = "pause", target = "host:SERVER" },
 ]
 "#;
-
-/// Returns a lock for tests whose servers need much processor time to start.
-fn one_large_cluster() -> MutexGuard<'static, ()> {
-    static LOCK: Mutex<()> = Mutex::new(());
-    LOCK.lock().unwrap_or_else(|error| error.into_inner())
-}
 
 /// Runs `system` with a kill, a partition and a pause. `version` is the version of its library.
 #[track_caller]

@@ -1,9 +1,8 @@
 //! Short runs of the Raft libraries, and of the systems that only this file tests. `.ci/run` installs the programs.
 mod common;
-use common::{Bench, elections, faults, verdict};
+use common::{Bench, elections, faults, one_large_cluster, verdict};
 use splitbrain_core::Body;
 use splitbrain_core::event::StonithStep;
-use std::sync::{Mutex, MutexGuard};
 
 /// The kill guarantees a second election. The other faults have fixed targets, so they need no leader.
 const THREE_FAULTS: &str = r#"
@@ -18,12 +17,6 @@ script = [
 ]
 "#;
 const PLANS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../nemesis/plans");
-
-/// Returns a lock for tests whose servers need much processor time to start.
-fn one_large_cluster() -> MutexGuard<'static, ()> {
-    static LOCK: Mutex<()> = Mutex::new(());
-    LOCK.lock().unwrap_or_else(|error| error.into_inner())
-}
 
 fn fetched(name: &str, version: &str, program: &str) -> String {
     format!(

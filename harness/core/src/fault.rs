@@ -131,8 +131,8 @@ pub enum Target {
     Role(HostRole),
     /// The host with this name.
     Host(Name),
-    /// The process with the first name, on the host with the second name. `None` selects the host of the current leader
-    /// (`process:patroni@leader`).
+    /// One process of a host. The fields are the name of the process and the name of the host. `None` selects the host
+    /// of the current leader (`process:patroni@leader`).
     Process(Name, Option<Name>),
 }
 

@@ -141,7 +141,7 @@ impl Plan {
         self.faults.kinds.iter().copied().chain(scripted).collect()
     }
 
-    /// Returns the targets that the random and the scripted faults name.
+    /// Returns all targets in the plan, of both random and scripted faults.
     pub fn named_targets(&self) -> impl Iterator<Item = Target> {
         let scripted = self.script.iter().filter_map(|fault| fault.target);
         self.faults.targets.iter().copied().chain(scripted)

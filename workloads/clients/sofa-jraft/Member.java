@@ -18,7 +18,7 @@ import java.util.concurrent.atomic.AtomicLong;
 public final class Member extends StateMachineAdapter {
     private final AtomicLong value = new AtomicLong();
 
-    /** Result of one command. The library calls run only after an error. */
+    /** Result of one command. The library calls the method {@code run} only after an error. */
     private static final class Result extends CompletableFuture<Long> implements Closure {
         @Override
         public void run(Status status) {

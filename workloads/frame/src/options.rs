@@ -57,7 +57,13 @@ pub fn time(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
     }
 }
 
-/// Returns the value of a time option in milliseconds. The pair contains the name and the default value.
+/// Returns the value of a time option, or the default value if the option is missing or invalid. Promises use this
+/// function, because they are also listed for plans that were not checked.
+pub fn time_or_default(plan: &Plan, (name, default): (&str, Nanos)) -> Nanos {
+    time(plan, name, default).unwrap_or(default)
+}
+
+/// Returns the value of a time option in milliseconds. Returns an error unless the value is from 1 ms to one day.
 pub fn milliseconds(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, String> {
     match time(plan, name, default)?.0 / Nanos::millis(1).0 {
         0 => Err(format!("option {name} must be at least 1ms")),

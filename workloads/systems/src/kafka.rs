@@ -75,7 +75,7 @@ impl ObservedSystem for Kafka {
     }
 
     fn promises(plan: &Plan) -> Vec<Promise> {
-        let time = |(name, default)| options::time(plan, name, default).unwrap_or(default);
+        let time = |option| options::time_or_default(plan, option);
         let (fetch, election) = (time(FETCH_TIMEOUT), time(ELECTION_TIMEOUT));
         let bound = Nanos::secs(20) + fetch + election * 10;
         let source = "time for the start of a JVM (20 s), one fetch timeout and five elections (Kafka documentation, \

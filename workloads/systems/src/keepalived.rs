@@ -3,8 +3,8 @@
 //! VRRP has no quorum and no epoch. A backup takes the address after about three missed advertisements. Each side of a
 //! partition therefore has its own holder.
 //!
-//! A host leads while its kernel has the address, whatever keepalived believes. The observer tests this by binding a
-//! socket. If only keepalived is killed (`process:keepalived@leader`), the address stays on its host.
+//! A host leads while its kernel has the address, even if keepalived has ended. The observer binds a socket to
+//! test this. If only keepalived is killed (`process:keepalived@leader`), the address stays on its host.
 //!
 //! Caveat: no client uses the address, so the run does not show which holder receives the packets.
 use splitbrain_core::{
@@ -64,7 +64,7 @@ impl ObservedSystem for Keepalived {
     }
 
     fn promises(plan: &Plan) -> Vec<Promise> {
-        let down = options::time(plan, INTERVAL.0, INTERVAL.1).unwrap_or(INTERVAL.1) * 4;
+        let down = options::time_or_default(plan, INTERVAL) * 4;
         let takeover = "a backup takes over within four intervals (RFC 5798, 6.1, Master_Down_Interval); a start may \
                         take 5 s";
         let no_quorum = "a backup takes the address whenever it receives no advertisements (RFC 5798, 6.4.2)";

@@ -78,7 +78,7 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
     }
 
     fn promises(plan: &Plan) -> Vec<Promise> {
-        let time = |(name, default)| options::time(plan, name, default).unwrap_or(default);
+        let time = |option| options::time_or_default(plan, option);
         let detection = (time(CHECK_INTERVAL) + time(CHECK_TIMEOUT)) * 3;
         let (publication, bound) = (detection + Nanos::secs(30), detection + Nanos::secs(70));
         let source = "time for a start (30 s), three failed checks, one publication (30 s) and an election back-off \

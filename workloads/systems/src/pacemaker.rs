@@ -71,7 +71,7 @@ impl System for Pacemaker {
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
-        let token = options::time(plan, TOKEN.0, TOKEN.1).unwrap_or(TOKEN.1);
+        let token = options::time_or_default(plan, TOKEN);
         let (exclusion, source) = match (has_stonith(plan), observes_dc(plan)) {
             (_, Ok(true)) => (Holds::Never, "each partition elects its own DC (Pacemaker Explained)"),
             (Ok(true), _) => (

@@ -4,8 +4,8 @@
 //! cannot renew the key, it stops PostgreSQL. If only Patroni is killed or paused (`process:patroni@leader`), nothing
 //! stops PostgreSQL, because the hosts have no watchdog.
 //!
-//! A host leads while its PostgreSQL is not in recovery, whatever Patroni believes. One query returns this state and
-//! the timeline, which is the epoch. With `belief = patroni`, the REST API must also confirm the leader key.
+//! A host leads while its PostgreSQL is not in recovery, even without the leader key. One query returns this state
+//! and the timeline (the epoch). With `belief = patroni`, the REST API must also confirm the leader key.
 mod observer;
 mod postgres;
 

@@ -1,7 +1,7 @@
 //! Kills, pauses and resumes one started process of a host, and proves each action.
 //!
-//! The signal goes to the process group. It therefore also affects the child processes, unless they have their own
-//! session, as the PostgreSQL server of Patroni does. The proof is the kernel's report about the started process.
+//! The signal goes to the process group. It does not affect a child process with its own session, such as the
+//! PostgreSQL server of Patroni. The proof is the wait status of the started process.
 use super::members::ProcessTable;
 use super::pause::reported;
 use nix::sys::signal::{Signal, killpg};
@@ -11,7 +11,8 @@ use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::{Name, Proof};
 use std::time::{Duration, Instant};
 
-/// Sends `signal` to `process` on `host`, and waits for its effect. If `sabotage` is true, no signal is sent.
+/// Sends `signal` to `process` on `host`, and waits for its effect. Fails if the signal has no effect within
+/// `patience`. If `sabotage` is true, no signal is sent.
 pub fn signal_process(
     members: &mut ProcessTable,
     host: Name,

@@ -5,6 +5,7 @@ use splitbrain_core::History;
 use splitbrain_core::event::{Body, Event, Kind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::{Mutex, MutexGuard};
 
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_splitbrain");
 
@@ -123,4 +124,10 @@ pub fn faults(history: &History) -> usize {
 /// Returns the bytes of the compressed history of a run.
 pub fn history_bytes(run: &Path) -> Vec<u8> {
     std::fs::read(run.join(splitbrain_runner::run_store::COMPRESSED_HISTORY_FILE)).unwrap()
+}
+
+/// Returns a lock for tests whose servers need much processor time to start.
+pub fn one_large_cluster() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(|error| error.into_inner())
 }

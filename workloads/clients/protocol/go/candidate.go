@@ -119,7 +119,8 @@ func Members() map[string]string {
 // Command is a log entry of a replicated register. The value 0 stands for the empty register.
 type Command struct{ From, To int64 }
 
-// Apply writes To if To is not 0, and if From is -1 or equals the register. It returns the previous value.
+// Apply executes the command, and returns the previous value. From is the expected value, or -1 for any value. To is
+// the new value, or 0 for a read.
 func (c Command) Apply(register *int64) int64 {
 	previous := *register
 	if c.To != 0 && (c.From == -1 || c.From == previous) {

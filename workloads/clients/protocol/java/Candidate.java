@@ -139,8 +139,8 @@ public final class Candidate {
     }
 
     /**
-     * Applies a log entry to the register, and returns the previous value. An entry has two numbers. The second number
-     * is written if it is not 0, and if the first number is -1 or equals the register.
+     * Applies a log entry to the register, and returns the previous value. An entry contains the expected value (-1
+     * for any value) and the new value (0 for a read).
      */
     public static long apply(ByteBuffer command, AtomicLong value) {
         long from = command.getLong(), to = command.getLong();

@@ -5,7 +5,7 @@
 //! promotion"). Each shard has its own master, so the observers report only the master of slot 0 (`n1` or its replica).
 //!
 //! The rows are the members of one set in slot 0. Replication is asynchronous, so a failover can lose rows. All nodes
-//! write an append-only file, so a kill alone loses none. [`super::connection`] classifies the errors.
+//! write an append-only file, so a restart loses no rows. [`super::connection`] classifies the errors.
 use super::connection::{CallError, Connection};
 use super::server;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
@@ -65,7 +65,7 @@ impl ObservedSystem for RedisCluster {
 
     fn promises(plan: &Plan) -> Vec<Promise> {
         use Holds::{Always, Never};
-        let timeout = options::time(plan, NODE_TIMEOUT.0, NODE_TIMEOUT.1).unwrap_or(NODE_TIMEOUT.1);
+        let timeout = options::time_or_default(plan, NODE_TIMEOUT);
         let cite = |guarantee, holds, text| promise(guarantee, holds, &format!("{text} (Redis cluster specification)"));
         let bound = timeout * 10 + Nanos::secs(10);
         vec![

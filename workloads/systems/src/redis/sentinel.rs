@@ -96,7 +96,7 @@ impl ObservedSystem for RedisSentinelSystem {
     fn promises(plan: &Plan) -> Vec<Promise> {
         use Guarantee::{EpochsInRealTime, EpochsPerObserver, Exclusion, FinalAgreement, LeaderPerEpoch};
         use Holds::{Always, Never};
-        let time = |(name, default)| options::time(plan, name, default).unwrap_or(default);
+        let time = |option| options::time_or_default(plan, option);
         let failover_timeout = time(FAILOVER_TIMEOUT);
         vec![
             promise(

@@ -1,7 +1,7 @@
 //! Handles threads whose signal handler will return into the code that must be replaced.
 //!
-//! In a running process, the handler returns soon, so the caller tries again later. In a process that SIGSTOP has
-//! stopped, the handler never returns. This module therefore single-steps the thread until the handler has returned.
+//! In a running process, the handler returns soon, so the caller tries again later. In a paused process, the
+//! handler never returns. This module therefore single-steps the thread until the handler has returned.
 //!
 //! Caveat: a paused process must have no visible effect. If the handler makes a system call, the patch fails.
 use super::{BlockedSignals, Regs, STEPS, StoppedProcess, TraceError, failed};
