@@ -85,7 +85,7 @@ impl ObservedSystem for NatsSystem {
         description: "the meta leader of a NATS JetStream cluster, observed at every server",
         belief_source: "each server's debug log: the term of its last voteRequest before 'Switching to leader', \
                         confirmed by /jsz; no epoch if a line in between may have changed the term, and none for \
-                        followers; with the option source = raftz, the page /raftz",
+                        followers; with the option source = raftz, the page /raftz (needs nats-server 2.12)",
         required_programs: SERVICE.programs,
         ports: SERVICE.ports,
         options: &[SERVICE.options[0], raftz::OPTION],

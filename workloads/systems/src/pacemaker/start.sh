@@ -1,6 +1,7 @@
 # Starts Corosync and Pacemaker on one host. The shell runs in new mount and UTS namespaces, in the host's folder.
 # $0 is the host name. Both programs use fixed paths, which this script replaces by private folders.
 set -eu
+PATH=$PATH:/usr/sbin:/sbin
 hostname "$0"
 mkdir -p lib/corosync lib/pacemaker/cib lib/pacemaker/pengine lib/pacemaker/cores sbin ocf/splitbrain
 [ -e lib/pacemaker/cib/cib.xml ] || cp cib.xml lib/pacemaker/cib/cib.xml
