@@ -21,10 +21,12 @@ pub(super) struct Member<const NEEDS_KEY: bool> {
     has_joined: bool,
 }
 
-/// Returns the start time, the timeline of a primary, and the server from which a replica receives the log.
+/// Returns the start time, the timeline of a primary, and the server from which a replica receives the log. After a
+/// failover, a replica first reads the old timeline and then reconnects, so a connection counts only after 2 s.
 const STATUS: &str = "SELECT pg_postmaster_start_time(), \
     CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END, \
-    (SELECT sender_host FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+    (SELECT sender_host FROM pg_stat_wal_receiver JOIN pg_stat_activity USING (pid) \
+     WHERE status = 'streaming' AND now() - backend_start NOT BETWEEN '0 s' AND '2 s')";
 
 impl<const NEEDS_KEY: bool> StatusSource for Member<NEEDS_KEY> {
     fn new(settings: ObserverSettings) -> Self {
