@@ -53,10 +53,7 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         },
         operations: &["observe", "get", "set", "cas"],
         options: &[
-            (
-                CHECK_INTERVAL.0,
-                "time between two checks of the leader or a follower, at least 100ms (default: 500ms)",
-            ),
+            (CHECK_INTERVAL.0, "time between two checks (default: 500ms)"),
             (
                 CHECK_TIMEOUT.0,
                 "timeout of a check; a node has failed after three timeouts (default: 1s)",
@@ -66,7 +63,10 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         helpers: &[Self::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };
-    const OBSERVER: Helper = OBSERVER;
+    const OBSERVER: Helper = Helper {
+        kind: "opensearch-observer",
+        run: log_observer::run::<Coordinator>,
+    };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::check_installed(plan, &Self::MANIFEST)?;
@@ -132,11 +132,6 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         )]
     }
 }
-
-const OBSERVER: Helper = Helper {
-    kind: "opensearch-observer",
-    run: log_observer::run::<Coordinator>,
-};
 
 /// Observes one node.
 struct Coordinator {
@@ -204,13 +199,8 @@ impl Coordinator {
             },
             _ => return Err(unsupported(op)),
         };
-        let written = self
-            .call(
-                Method::PUT,
-                &format!("{DOCUMENT}{condition}"),
-                Some(json!({"value": value})),
-            )
-            .await;
+        let (path, body) = (format!("{DOCUMENT}{condition}"), json!({"value": value}));
+        let written = self.call(Method::PUT, &path, Some(body)).await;
         written.map(|_| Answer::Done)
     }
 
@@ -233,10 +223,7 @@ impl Coordinator {
                 let _ = self.http.put(url("register")).json(&index).send().await;
                 Err(Outcome::Fail("the index does not exist yet".into()))
             }
-            error => Err(Outcome::Info(format!(
-                "the node replied with the error {}",
-                error["type"]
-            ))),
+            error => Err(Outcome::Info(format!("the node replied with {}", error["type"]))),
         }
     }
 }
