@@ -43,7 +43,8 @@ public final class Member implements StateMachine {
                 new MERGE3().setMinInterval(timeout / 2).setMaxInterval(timeout),
                 new FD_ALL3().setTimeout(timeout).setInterval(timeout / 4), new VERIFY_SUSPECT2().setTimeout(500),
                 new NAKACK2().useMcastXmit(false), new UNICAST3(), new STABLE(), new NO_DUPES(),
-                new GMS().setJoinTimeout(1000), new FRAG4(), new ELECTION2(), raft)
+                new GMS().setJoinTimeout(1000), new FRAG4(),
+                System.getenv("PRE_VOTE").equals("true") ? new ELECTION2() : new ELECTION(), raft)
                 .name(Candidate.HOST).connect("splitbrain");
         Candidate.serveRegister(
                 command -> ByteBuffer.wrap(raft.set(command, 0, command.length, 1, TimeUnit.SECONDS)).getLong());
