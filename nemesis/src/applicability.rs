@@ -103,6 +103,7 @@ impl FaultScope {
         match target {
             Target::Minority if hosts.len() < 3 => return too_few(3),
             Target::One | Target::Minority | Target::Majority | Target::All => {}
+            Target::OldLeader | Target::Voter | Target::EventHost => {}
             Target::Leader | Target::NonLeader if topology.observable(&hosts).is_empty() => {
                 return Err(format!(
                     "{name} of target {target}: no host can report whether it leads"
@@ -131,7 +132,7 @@ impl FaultScope {
         Ok(())
     }
 
-    fn check_host(&self, topology: &Topology, host: Name) -> Result<(), String> {
+    pub(crate) fn check_host(&self, topology: &Topology, host: Name) -> Result<(), String> {
         let Some(role) = topology.role(host) else {
             let known = crate::grudges::list(&topology.all());
             return Err(format!(
@@ -160,5 +161,6 @@ fn least_struck(topology: &Topology, target: Target) -> usize {
         Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,
         Target::Role(role) => topology.with_role(role).len(),
         Target::One | Target::Minority | Target::Leader | Target::NonLeader => 1,
+        Target::OldLeader | Target::Voter | Target::EventHost => 1,
     }
 }

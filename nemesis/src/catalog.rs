@@ -84,6 +84,9 @@ fn check_kinds(faults: &Faults) -> Result<(), String> {
             return Err(format!("faults.kinds contains {} twice", kind.name()));
         }
     }
+    if faults.targets.contains(&Target::EventHost) {
+        return Err("target event-host needs a script entry with the key `when`".to_string());
+    }
     if !faults.shapes.is_empty() && !faults.kinds.contains(&FaultKind::Partition) {
         return Err("faults.shapes needs partition in faults.kinds".to_string());
     }

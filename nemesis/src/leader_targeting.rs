@@ -93,6 +93,9 @@ impl LeaderTargeting {
     pub(crate) fn missed(&self, fault: u32, target: Target) -> Body {
         let who = match target {
             Target::Leader => "no host leads",
+            Target::OldLeader => "no host has lost its leadership",
+            Target::Voter => "no host has voted",
+            Target::EventHost => "the fault cannot affect the host of the event",
             _ => "all remaining hosts lead",
         };
         Body::Aim {

@@ -14,6 +14,12 @@
 //! If no leader is elected before a timeout, the fault is not injected and its result is recorded as *missed*. The
 //! nemesis also records whether the target was still the leader when the fault took effect.
 //!
+//! **Triggers.** A scripted fault can wait for an event, for example for a vote ([`triggers`]). Such a fault asks no
+//! candidates, and does not queue behind faults that wait for a leader.
+//!
+//! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. With the same seed, this script
+//! causes the same queries and actions in the simulator.
+//!
 //! **Overlap.** Several faults can be active at the same time. A host has at most one fault that affects its processes,
 //! clocks or disk. A link has at most one packet fault. The nemesis never injects or heals two partitions at the same
 //! time, because the environment could execute their actions in the wrong order.
@@ -36,19 +42,26 @@ mod grudges;
 mod leader_targeting;
 mod ledger;
 mod pending_fault;
+mod sampler;
 mod schedule;
 mod topology;
+mod triggers;
 
 pub use faults::{InjectionSupport, Platform, injection_support};
 use leader_targeting::LeaderTargeting;
 use ledger::Ledger;
 use pending_fault::PendingFault;
+pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_core::effects::FaultEffects;
-use splitbrain_core::event::RunPhase;
-use splitbrain_core::{Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView};
-use std::collections::VecDeque;
+use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
+use splitbrain_core::script::{Injection, ScheduledFault};
+use splitbrain_core::{
+    Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView, seed,
+};
+use std::collections::{BTreeMap, VecDeque};
 use topology::Topology;
+use triggers::Triggers;
 
 /// Timeout of the queries that determine the leader.
 const QUERY_TIMEOUT: Nanos = Nanos::millis(500);
@@ -68,9 +81,15 @@ pub struct Nemesis {
     ledger: Ledger,
     effects: FaultEffects,
     leaders: LeaderTargeting,
-    pending: Option<PendingFault>,
-    /// Number of faults that the nemesis has taken from the schedule.
-    scheduled: u64,
+    triggers: Triggers,
+    /// Faults that are due but not injected yet. At most one of them has no trigger.
+    pending: Vec<PendingFault>,
+    /// Faults that were due or had a trigger, each with its [`PlannedFault::position`].
+    recorded: Vec<(ScheduledFault, usize)>,
+    /// Index in `recorded` of each fault id whose injection is not confirmed yet.
+    injecting: BTreeMap<u32, usize>,
+    /// Start of the faults phase, or `None` in other phases.
+    faults_start: Option<Nanos>,
     /// Time for which the control process was stopped in the current phase. The schedule is delayed by this time.
     stalled: Nanos,
     notes: VecDeque<Body>,
@@ -80,7 +99,7 @@ impl Nemesis {
     /// Creates a nemesis for the faults of `plan`. Returns an error if a fault is not possible on `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
         let topology = Topology::new(hosts);
-        let schedule = Schedule::new(plan, seed, &topology)?;
+        let (schedule, triggered) = Schedule::new(plan, seed, &topology)?;
         Ok(Nemesis {
             seed,
             topology,
@@ -88,55 +107,96 @@ impl Nemesis {
             ledger: Ledger::default(),
             effects: FaultEffects::default(),
             leaders: LeaderTargeting::default(),
-            pending: None,
-            scheduled: 0,
+            triggers: Triggers::new(triggered),
+            pending: Vec::new(),
+            recorded: Vec::new(),
+            injecting: BTreeMap::new(),
+            faults_start: None,
             stalled: Nanos::ZERO,
             notes: VecDeque::new(),
         })
+    }
+
+    /// Returns the faults of the finished run as script entries, in order of time.
+    pub fn into_script(mut self) -> Vec<ScheduledFault> {
+        // Faults with the same time start in the order of the script.
+        self.recorded.sort_by_key(|(entry, position)| (entry.at, *position));
+        self.recorded.into_iter().map(|(entry, _)| entry).collect()
     }
 
     fn faults(&mut self, now: Nanos, view: &RunView) -> NextCommand {
         if let Some(step) = self.ledger.heal_due(now) {
             return NextCommand::Execute(Command::Heal(step));
         }
+        while let Some(planned) = self.triggers.pop_due(now) {
+            self.begin(planned, now, view);
+        }
+        let (mut at, mut wake) = (0, self.triggers.next_due());
         loop {
-            let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
-            if self.pending.is_none() && due.is_some_and(|at| at <= now) {
-                let mut covered = self.effects.effective_kinds();
-                covered.extend(self.ledger.open_kinds());
-                let planned = self.schedule.pop(&covered).expect("a due fault is scheduled");
-                self.begin(planned, now, view);
+            // Only one fault without a trigger is prepared at a time. Later faults wait.
+            if at == self.pending.len() && self.pending.iter().all(PendingFault::is_triggered) {
+                let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
+                if due.is_some_and(|at| at <= now) {
+                    let mut covered = self.effects.effective_kinds();
+                    covered.extend(self.ledger.open_kinds());
+                    let planned = self.schedule.pop(&covered).expect("a due fault is scheduled");
+                    self.begin(planned, now, view);
+                } else {
+                    wake = wake.min(due.unwrap_or(Nanos::MAX));
+                }
             }
-            let Some(pending) = &mut self.pending else {
-                return NextCommand::Wait(self.ledger.next_due().min(due.unwrap_or(Nanos::MAX)));
-            };
-            if let Some(host) = pending.next_query() {
-                return NextCommand::Execute(Command::Invoke {
-                    host,
-                    lane: ClientKind::Nemesis,
-                    op: Op::Observe,
-                });
+            if at == self.pending.len() {
+                return NextCommand::Wait(self.ledger.next_due().min(wake));
             }
-            let waits_for_cut = pending.scope().is_partition() && self.ledger.is_cutting();
-            if waits_for_cut || !pending.is_answered(now) {
-                // Only one fault is prepared at a time. Later faults wait.
-                return NextCommand::Wait(self.ledger.next_due().min(pending.next_due(now)));
-            }
-            if let Some(until) = pending.wait_for_leader(now, &self.topology, &self.ledger, &self.leaders) {
-                return NextCommand::Wait(self.ledger.next_due().min(until));
-            }
-            let pending = self.pending.take().expect("it is pending");
-            self.schedule.postpone(pending.waited(now));
-            if let Some(command) = pending.decide(&self.topology, &mut self.ledger, &mut self.leaders) {
-                return NextCommand::Execute(command);
+            match self.advance(at, now) {
+                NextCommand::Wait(until) => (at, wake) = (at + 1, wake.min(until)),
+                NextCommand::Done => {}
+                command => return command,
             }
         }
     }
 
-    fn begin(&mut self, planned: PlannedFault, now: Nanos, view: &RunView) {
-        self.scheduled += 1;
+    /// Returns the next step of the pending fault with the index `at`. Removes the fault when its targets are known.
+    /// Returns `Done` if the fault has no effect.
+    fn advance(&mut self, at: usize, now: Nanos) -> NextCommand {
+        // The claims of the hosts are incomplete while another fault waits for answers.
+        let asking = self.pending.iter().find(|pending| !pending.is_answered(now));
+        let answered_at = asking.map(|pending| pending.next_due(now));
+        let pending = &mut self.pending[at];
+        if let Some(time) = answered_at.filter(|_| pending.is_triggered() && pending.needs_claims()) {
+            return NextCommand::Wait(time);
+        }
+        if let Some(host) = pending.next_query() {
+            let (lane, op) = (ClientKind::Nemesis, Op::Observe);
+            return NextCommand::Execute(Command::Invoke { host, lane, op });
+        }
+        let waits_for_cut = pending.scope().is_partition() && self.ledger.is_cutting();
+        if waits_for_cut || !pending.is_answered(now) {
+            return NextCommand::Wait(pending.next_due(now));
+        }
+        if let Some(until) = pending.wait_for_leader(now, &self.topology, &self.ledger, &self.leaders) {
+            return NextCommand::Wait(until);
+        }
+        let pending = self.pending.remove(at);
+        if !pending.is_triggered() {
+            self.schedule.postpone(pending.waited(now));
+        }
+        let (record, roles) = (pending.record, self.triggers.roles);
+        let selected = &mut self.recorded[record].0.hosts;
+        let command = pending.decide(&self.topology, &mut self.ledger, &mut self.leaders, roles, selected);
+        if let Some(Command::Inject(step)) = &command {
+            self.injecting.insert(step.fault, record);
+        }
+        command.map_or(NextCommand::Done, NextCommand::Execute)
+    }
+
+    fn begin(&mut self, mut planned: PlannedFault, now: Nanos, view: &RunView) {
+        let record = self.recorded.len();
+        let choice = *planned.entry.seed.get_or_insert(record as u32 + 1);
+        self.recorded.push((planned.entry.clone(), planned.position));
+        let rng = seed::rng_for_label(self.seed, &format!("fault-{choice}"));
         let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.stalled + self.schedule.last());
-        let mut pending = PendingFault::new(planned, self.seed, self.scheduled, deadline);
+        let mut pending = PendingFault::new(planned, record, rng, deadline);
         if pending.needs_queries() {
             let mut hosts = self.topology.observable(&pending.scope().candidates(&self.topology));
             hosts.retain(|&host| {
@@ -146,11 +206,28 @@ impl Nemesis {
             pending.query(hosts, now + QUERY_TIMEOUT);
             self.leaders.reset();
         }
-        self.pending = Some(pending);
+        self.pending.push(pending);
     }
 
     fn heal(&mut self, now: Nanos, view: &RunView) -> NextCommand {
-        self.pending = None;
+        self.pending.clear();
+        if let Some(PlannedFault {
+            entry,
+            target,
+            position,
+            ..
+        }) = self.triggers.pop_unused()
+        {
+            let why = format!("the faults phase ended before the fault started: {entry}");
+            self.recorded.push((entry, position));
+            let (fault, hit) = (self.ledger.next_number(), TargetMatch::Missed);
+            return NextCommand::Execute(Command::RecordInfo(Body::Aim {
+                fault,
+                target,
+                hit,
+                why,
+            }));
+        }
         let deadline = view.phase_start + INJECTION_TIMEOUT;
         if let Some(step) = self.ledger.heal_any(now >= deadline) {
             return NextCommand::Execute(Command::Heal(step));
@@ -181,14 +258,28 @@ impl Generator for Nemesis {
     fn notify(&mut self, event: &Event) {
         self.ledger.notify(event);
         self.effects.apply_event(event);
-        match event.body {
-            Body::Stalled { duration } => self.stalled += duration,
-            Body::Phase { .. } => self.stalled = Nanos::ZERO,
+        let elapsed = self.faults_start.map(|start| event.time - start);
+        match &event.body {
+            Body::Stalled { duration } => self.stalled += *duration,
+            Body::Phase { phase } => {
+                self.stalled = Nanos::ZERO;
+                self.faults_start = (*phase == RunPhase::Faults).then_some(event.time);
+            }
+            Body::Fault(step) if event.kind == Kind::Ok => {
+                if let Some((record, at)) = self.injecting.remove(&step.fault).zip(elapsed) {
+                    self.recorded[record].0.injected = Some(Injection {
+                        id: step.fault,
+                        at,
+                        hosts: step.targets.clone(),
+                        description: step.description.clone(),
+                    });
+                }
+            }
             _ => {}
         }
-        if let Some(pending) = &mut self.pending {
-            pending.notify(event);
-        }
+        self.triggers
+            .notify(event, elapsed.map(|time| time - self.stalled), &self.topology);
+        self.pending.iter_mut().for_each(|pending| pending.notify(event));
         self.notes.extend(self.leaders.notify(event));
     }
 }

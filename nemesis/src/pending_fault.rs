@@ -7,11 +7,12 @@ use crate::leader_targeting::{Claim, LeaderTargeting};
 use crate::ledger::Ledger;
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
+use crate::triggers::RecentRoles;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::event::{Event, Kind, Process};
 use splitbrain_core::fault::Target;
-use splitbrain_core::seed::{self, Rng};
+use splitbrain_core::seed::Rng;
 use splitbrain_core::{Body, Command, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,6 +22,8 @@ pub(crate) struct PendingFault {
     planned: PlannedFault,
     /// Name of the process, if the fault affects only one process of its host.
     process: Option<Name>,
+    /// Index of the fault in the recorded schedule.
+    pub(crate) record: usize,
     rng: Rng,
     queries: Queries,
     /// If no leader is elected until this time, the fault is not injected.
@@ -50,14 +53,15 @@ enum Choice {
 }
 
 impl PendingFault {
-    /// Creates the fault with index `number` in the schedule. A fault that targets the leader waits for a leader until
-    /// `leader_deadline`.
-    pub(crate) fn new(planned: PlannedFault, seed: u64, number: u64, leader_deadline: Nanos) -> PendingFault {
+    /// Creates the fault with the index `record` in the recorded schedule. `rng` makes its random choices. A fault that
+    /// targets the leader waits for a leader until `leader_deadline`.
+    pub(crate) fn new(planned: PlannedFault, record: usize, rng: Rng, leader_deadline: Nanos) -> PendingFault {
         let (target, process) = planned.target.hosts_and_process();
         PendingFault {
             planned: PlannedFault { target, ..planned },
             process,
-            rng: seed::rng_for_label(seed, &format!("fault-{number}")),
+            record,
+            rng,
             queries: Queries::default(),
             leader_deadline,
             waits_since: None,
@@ -68,8 +72,18 @@ impl PendingFault {
         &self.planned.scope
     }
 
-    /// Returns `true` if the candidates must be queried to determine the target.
+    pub(crate) fn is_triggered(&self) -> bool {
+        self.planned.entry.when.is_some()
+    }
+
+    /// Returns `true` if the candidates must be queried to determine the target. A triggered fault uses the known
+    /// claims instead, because queries would delay it.
     pub(crate) fn needs_queries(&self) -> bool {
+        self.needs_claims() && !self.is_triggered()
+    }
+
+    /// Returns `true` if the target depends on which hosts lead.
+    pub(crate) fn needs_claims(&self) -> bool {
         matches!(self.planned.target, Target::Leader | Target::NonLeader)
     }
 
@@ -140,7 +154,7 @@ impl PendingFault {
     ) -> Option<Nanos> {
         let lacks_leader =
             self.planned.target == Target::Leader && leaders.leader(&self.available(topology, ledger)).is_none();
-        if lacks_leader && self.planned.accepts_any_host {
+        if lacks_leader && self.planned.entry.or_any_host {
             if !self.planned.scope.targets.contains(&Target::One) {
                 return None;
             }
@@ -159,19 +173,29 @@ impl PendingFault {
     }
 
     /// Returns the action that injects the fault. If no host has the selected role, the method returns an event with
-    /// the result `missed`. Returns `None` if all possible targets already have a fault.
+    /// the result `missed`. Returns `None` if all possible targets already have a fault. Writes a random selection
+    /// of hosts to `selected`.
     pub(crate) fn decide(
         mut self,
         topology: &Topology,
         ledger: &mut Ledger,
         leaders: &mut LeaderTargeting,
+        roles: RecentRoles,
+        selected: &mut Vec<Name>,
     ) -> Option<Command> {
         let target = self.planned.target;
-        let (targets, chosen) = match self.choose(topology, ledger, leaders) {
+        let (targets, chosen) = match self.choose(topology, ledger, leaders, roles) {
             Choice::Targets(targets, chosen) => (targets, chosen),
             Choice::NoMatchingHost => return Some(Command::RecordInfo(leaders.missed(ledger.next_number(), target))),
             Choice::AllHaveFaults => return None,
         };
+        let is_random = matches!(
+            self.planned.entry.target,
+            Some(Target::One | Target::Minority | Target::Majority)
+        );
+        if is_random && selected.is_empty() {
+            selected.clone_from(&targets);
+        }
         let effect = self.planned.fault.create_effect(Strike {
             scope: self.planned.scope,
             targets,
@@ -185,7 +209,11 @@ impl PendingFault {
         if let Some((host, claim)) = chosen {
             leaders.watch(number, target, host, claim);
         }
-        Some(Command::Inject(ledger.inject(number, effect, self.planned.lasting)))
+        Some(Command::Inject(ledger.inject(
+            number,
+            effect,
+            self.planned.entry.lasting,
+        )))
     }
 
     /// Returns the possible targets that have no conflicting fault.
@@ -198,7 +226,13 @@ impl PendingFault {
         hosts
     }
 
-    fn choose(&mut self, topology: &Topology, ledger: &Ledger, leaders: &LeaderTargeting) -> Choice {
+    fn choose(
+        &mut self,
+        topology: &Topology,
+        ledger: &Ledger,
+        leaders: &LeaderTargeting,
+        roles: RecentRoles,
+    ) -> Choice {
         let available = self.available(topology, ledger);
         if available.is_empty() && !matches!(self.planned.target, Target::Role(_) | Target::Host(_)) {
             return Choice::AllHaveFaults;
@@ -227,9 +261,25 @@ impl PendingFault {
                 };
                 return Choice::Targets(vec![one], Some((one, None)));
             }
+            target @ (Target::OldLeader | Target::Voter | Target::EventHost) => {
+                let host = match target {
+                    Target::OldLeader => roles.old_leader,
+                    Target::Voter => roles.voter,
+                    _ => self.planned.event_host,
+                };
+                match host.filter(|host| self.planned.scope.candidates(topology).contains(host)) {
+                    Some(host) => self.without_occupied(vec![host], ledger),
+                    None => return Choice::NoMatchingHost,
+                }
+            }
             Target::Role(role) => self.without_occupied(topology.with_role(role), ledger),
             Target::Host(host) => self.without_occupied(vec![host], ledger),
             Target::Process(..) => unreachable!("the constructor has replaced this target"),
+        };
+        // The random selection is made in both cases, so that the later random choices of a replay are the same.
+        let targets = match self.planned.entry.hosts.as_slice() {
+            [] => targets,
+            hosts => self.without_occupied(hosts.to_vec(), ledger),
         };
         if targets.is_empty() {
             Choice::AllHaveFaults

@@ -10,24 +10,59 @@ use crate::topology::Topology;
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Nanos, Plan};
+use splitbrain_core::{Name, Nanos, Plan};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Maximum number of additional rounds for kinds of fault that had no effect.
 const MAX_RETRIES: u32 = 8;
+/// Shortest duration that a plan file accepts.
+const MIN_LASTING: Nanos = Nanos::millis(1);
 
+/// A fault of the schedule, with checked parameters.
 pub(crate) struct PlannedFault {
-    /// Time from the start of the faults phase to the injection.
-    pub(crate) at: Nanos,
-    /// Time from the confirmation of the injection to the healing.
-    pub(crate) lasting: Nanos,
+    /// The fault as a script entry. The entry contains all parameters, including the random ones.
+    pub(crate) entry: ScheduledFault,
     pub(crate) scope: FaultScope,
     pub(crate) target: Target,
-    /// Whether the fault selects any host instead of waiting for a leader.
-    pub(crate) accepts_any_host: bool,
     pub(crate) fault: Box<dyn Fault>,
+    /// Host of the event that has triggered the fault.
+    pub(crate) event_host: Option<Name>,
+    /// Position of the entry in the plan's script, or `usize::MAX` for a random fault.
+    pub(crate) position: usize,
+}
+
+impl PlannedFault {
+    fn new(mut entry: ScheduledFault, scope: FaultScope, target: Target, fault: Box<dyn Fault>) -> PlannedFault {
+        (entry.shape, entry.target, entry.injected) = (scope.shape, Some(target), None);
+        fault.write_keys(&mut entry);
+        PlannedFault {
+            entry,
+            scope,
+            target,
+            fault,
+            event_host: None,
+            position: usize::MAX,
+        }
+    }
+
+    /// Checks a script entry, and draws the parameters that it does not contain.
+    pub(crate) fn from_entry(
+        entry: &ScheduledFault,
+        topology: &Topology,
+        streams: &mut Streams,
+    ) -> Result<PlannedFault, String> {
+        check_keys(entry)?;
+        check_trigger(entry, topology)?;
+        let mut fault = faults::draw(entry.fault, streams);
+        fault.configure(entry)?;
+        let scope = fault.possible_targets(&[entry.shape.unwrap_or(Grudge::IsolateOne)])[0];
+        let target = entry.target.unwrap_or(scope.default_target);
+        scope.check_target(topology, target)?;
+        check_hosts(entry, &scope, target, topology)?;
+        Ok(PlannedFault::new(entry.clone(), scope, target, fault))
+    }
 }
 
 /// Scheduled faults in order of time.
@@ -53,15 +88,24 @@ struct Random {
 }
 
 impl Schedule {
-    /// Creates the schedule. Returns an error if a fault in `plan` is not possible on the hosts.
-    pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<Schedule, String> {
+    /// Creates the schedule, and the list of the faults that wait for an event. Returns an error if a fault in `plan`
+    /// is not possible on the hosts.
+    pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
         let mut streams = Streams::new(seed);
         let mut script = Vec::new();
-        for (n, scripted) in plan.script.iter().enumerate() {
-            let planned = self::scripted(scripted, plan.time_limit, topology, &mut streams);
-            script.push(planned.map_err(|why| format!("script fault {}: {why}", n + 1))?);
+        for (position, entry) in plan.script.iter().enumerate() {
+            let planned = match entry.at < plan.time_limit {
+                true => PlannedFault::from_entry(entry, topology, &mut streams),
+                false => Err(format!(
+                    "at = {} is not before the time limit {}",
+                    entry.at, plan.time_limit
+                )),
+            };
+            let planned = planned.map_err(|why| format!("script fault {}: {why}", position + 1))?;
+            script.push(PlannedFault { position, ..planned });
         }
-        script.sort_by_key(|planned| planned.at);
+        script.sort_by_key(|planned| planned.entry.at);
+        let (triggered, script): (Vec<_>, Vec<_>) = script.into_iter().partition(|next| next.entry.when.is_some());
         let last = Nanos(plan.time_limit.0 / 10 * 9);
         let catalog = Catalog::new(&plan.faults, topology)?;
         if !catalog.is_empty() && plan.faults.every == Nanos::ZERO {
@@ -83,23 +127,20 @@ impl Schedule {
             random.advance_time(plan.faults.kinds.len());
             random
         });
-        Ok(Schedule {
-            script: script.into(),
-            random,
-            last,
-        })
+        let script = script.into();
+        Ok((Schedule { script, random, last }, triggered))
     }
 
     /// Returns the time from the start of the faults phase to the next fault.
     pub(crate) fn next_due(&self) -> Option<Nanos> {
-        let scripted = self.script.front().map(|planned| planned.at);
+        let scripted = self.script.front().map(|planned| planned.entry.at);
         scripted.into_iter().chain(self.random_due()).min()
     }
 
     /// Removes the next fault. `covered` contains the kinds of fault that are active or had an effect.
     pub(crate) fn pop(&mut self, covered: &BTreeSet<FaultKind>) -> Option<PlannedFault> {
         let random = self.random_due().unwrap_or(Nanos::MAX);
-        if self.script.front().is_some_and(|planned| planned.at <= random) {
+        if self.script.front().is_some_and(|planned| planned.entry.at <= random) {
             return self.script.pop_front();
         }
         self.random_due()?;
@@ -151,20 +192,18 @@ impl Random {
             _ => &[],
         };
         let (scope, target) = self.catalog.draw(kind, preferred, rng);
-        let mut planned = PlannedFault {
-            at: self.next_at,
-            lasting: spread(self.lasting, 20, 180, rng),
-            scope,
-            target,
-            accepts_any_host: !is_first && !missing.is_empty() && self.catalog.allows(kind, Target::One),
-            fault: faults::draw(kind, &mut self.streams),
-        };
+        let mut entry = ScheduledFault::new(kind, self.next_at, spread(self.lasting, 20, 180, rng).max(MIN_LASTING));
+        entry.or_any_host = target.hosts_and_process().0 == Target::Leader
+            && !is_first
+            && !missing.is_empty()
+            && self.catalog.allows(kind, Target::One);
+        let mut fault = faults::draw(kind, &mut self.streams);
         if self.retries > 1 && missing.contains(&kind) {
-            planned.fault.ensure_effect();
+            fault.ensure_effect();
         }
         missing.retain(|other| *other != kind);
         self.advance_time(missing.len());
-        planned
+        PlannedFault::new(entry, scope, target, fault)
     }
 
     /// Sets the time of the next fault. Tries to leave time for `missing` more faults and two retries.
@@ -182,29 +221,49 @@ fn spread(mean: Nanos, least: u64, most: u64, rng: &mut Rng) -> Nanos {
     Nanos(rng.random_range(percent(least)..=percent(most)).max(1))
 }
 
-fn scripted(
-    script: &ScheduledFault,
-    limit: Nanos,
-    topology: &Topology,
-    streams: &mut Streams,
-) -> Result<PlannedFault, String> {
-    check_keys(script)?;
-    if script.at >= limit {
-        return Err(format!("at = {} is not before the time limit {limit}", script.at));
+fn check_trigger(entry: &ScheduledFault, topology: &Topology) -> Result<(), String> {
+    let dependent = [
+        ("the key `of`", entry.of.is_some()),
+        ("the key `nth`", entry.nth.is_some()),
+        ("the key `delay`", entry.delay > Nanos::ZERO),
+        ("target event-host", entry.target == Some(Target::EventHost)),
+    ];
+    if let Some((key, _)) = dependent.iter().find(|(_, is_used)| *is_used && entry.when.is_none()) {
+        return Err(format!("{key} needs the key `when`"));
     }
-    let mut fault = faults::draw(script.fault, streams);
-    fault.configure(script)?;
-    let scope = fault.possible_targets(&[script.shape.unwrap_or(Grudge::IsolateOne)])[0];
-    let target = script.target.unwrap_or(scope.default_target);
-    scope.check_target(topology, target)?;
-    Ok(PlannedFault {
-        at: script.at,
-        lasting: script.lasting,
-        accepts_any_host: false,
-        scope,
-        target,
-        fault,
-    })
+    match entry.of {
+        None | Some(Target::Leader | Target::NonLeader | Target::OldLeader) => Ok(()),
+        Some(Target::Host(host)) if topology.role(host).is_some() => Ok(()),
+        Some(Target::Role(role)) if !topology.with_role(role).is_empty() => Ok(()),
+        Some(of @ (Target::Host(_) | Target::Role(_))) => Err(format!("of = {of} selects no host of the run")),
+        Some(of) => Err(format!(
+            "invalid of = {of}: expected leader, non-leader, old-leader, role:ROLE or host:NAME"
+        )),
+    }
+}
+
+fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topology: &Topology) -> Result<(), String> {
+    if entry.or_any_host && target.hosts_and_process().0 != Target::Leader {
+        return Err(format!("or-any-host needs the target leader, not {target}"));
+    }
+    if !entry.hosts.is_empty() && !matches!(target, Target::One | Target::Minority | Target::Majority) {
+        return Err(format!(
+            "the key `hosts` needs the target one, minority or majority, not {target}"
+        ));
+    }
+    for (n, host) in entry.hosts.iter().enumerate() {
+        scope.check_host(topology, *host)?;
+        if entry.hosts[..n].contains(host) {
+            return Err(format!("hosts contains {host} twice"));
+        }
+    }
+    match scope.needs_others && topology.peers().iter().all(|peer| entry.hosts.contains(peer)) {
+        true => Err(format!(
+            "{} of these hosts leaves no host on the other side",
+            scope.name()
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Returns an error if `script` contains a key that this kind of fault does not support.

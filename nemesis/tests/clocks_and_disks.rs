@@ -6,7 +6,7 @@ use hosts::{clients, members, name, scripted};
 use rig::{Behaviour, Rig, plan};
 use splitbrain_core::event::Kind;
 use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, Body, Disk, Nanos, Skew, SkewedClocks, UnsyncedWrites};
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@ mod hosts;
 
 use hosts::{clients, members, name, scripted};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Disk, Environment, HostRole, HostSpec, Nanos, Plan, Skew, TrafficShape, UnsyncedWrites};
 use splitbrain_nemesis::Nemesis;
 

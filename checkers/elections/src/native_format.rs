@@ -148,6 +148,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Exited { how, .. } => ("exited", text(how)),
         Body::Stonith { host, .. } => ("stonith", name(*host)),
         Body::Abandoned { host, .. } => ("abandoned", name(*host)),
+        Body::Voted { candidate, .. } => ("voted", name(*candidate)),
         Body::Renewed { ttl_ms, .. } => ("renewed", number(*ttl_ms)),
         Body::Expired { age_ms, .. } => ("expired", number(*age_ms)),
         Body::KeyMissing { host, .. } => ("key-missing", name(*host)),

@@ -70,7 +70,26 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)?;
+    check_triggers(plan, system)?;
     check_process_targets(plan, system)
+}
+
+/// Returns an error if a fault depends on an event that the system cannot report.
+fn check_triggers(plan: &Plan, system: &dyn System) -> Result<(), String> {
+    let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
+    match plan
+        .triggers()
+        .into_iter()
+        .find(|trigger| !known.contains(&trigger.name()))
+    {
+        None => Ok(()),
+        Some(trigger) => Err(format!(
+            "a fault needs the event {}, which {} does not report in this run: use one of {}",
+            trigger.name(),
+            plan.system,
+            known.join(", ")
+        )),
+    }
 }
 
 /// Returns an error if a target names a process that its host does not run. The plan must be valid otherwise.

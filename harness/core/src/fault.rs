@@ -111,7 +111,7 @@ named_enum! {
 }
 
 /// Hosts that a fault affects. The text forms are `one`, `minority`, `majority`, `all`, `leader`, `non-leader`,
-/// `role:server`, `host:n1` and `process:patroni@n1`.
+/// `old-leader`, `voter`, `event-host`, `role:server`, `host:n1` and `process:patroni@n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// A random host.
@@ -127,6 +127,12 @@ pub enum Target {
     /// A random host that is not the leader. The nemesis queries the candidates just before the fault to determine the
     /// leader.
     NonLeader,
+    /// The host that most recently lost its leadership, or was replaced by a new leader.
+    OldLeader,
+    /// The host that most recently granted a vote.
+    Voter,
+    /// The host of the event that has triggered the fault.
+    EventHost,
     /// All hosts with this role.
     Role(HostRole),
     /// The host with this name.
@@ -138,8 +144,8 @@ pub enum Target {
 
 impl Target {
     /// Text forms of all targets, for help texts and error messages.
-    pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, role:ROLE, host:NAME, \
-                                          process:NAME@HOST, process:NAME@leader";
+    pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, old-leader, voter, \
+                                          event-host, role:ROLE, host:NAME, process:NAME@HOST, process:NAME@leader";
 
     /// Returns the target that selects the hosts, and the name of the process if this target selects a single process.
     pub fn hosts_and_process(self) -> (Target, Option<Name>) {
@@ -159,6 +165,9 @@ impl fmt::Display for Target {
             Target::All => f.write_str("all"),
             Target::Leader => f.write_str("leader"),
             Target::NonLeader => f.write_str("non-leader"),
+            Target::OldLeader => f.write_str("old-leader"),
+            Target::Voter => f.write_str("voter"),
+            Target::EventHost => f.write_str("event-host"),
             Target::Role(role) => write!(f, "role:{}", role.name()),
             Target::Host(name) => write!(f, "host:{name}"),
             Target::Process(process, Some(host)) => write!(f, "process:{process}@{host}"),
@@ -177,6 +186,9 @@ impl FromStr for Target {
             "all" => Target::All,
             "leader" => Target::Leader,
             "non-leader" => Target::NonLeader,
+            "old-leader" => Target::OldLeader,
+            "voter" => Target::Voter,
+            "event-host" => Target::EventHost,
             _ => match s.split_once(':') {
                 Some(("role", role)) => Target::Role(role.parse()?),
                 Some(("host", name)) => Target::Host(name.parse().map_err(|e| format!("target '{s}': {e}"))?),
@@ -238,6 +250,9 @@ mod tests {
             "all",
             "leader",
             "non-leader",
+            "old-leader",
+            "voter",
+            "event-host",
             "role:server",
             "host:n1",
             "process:patroni@n1",

@@ -13,6 +13,7 @@
 //!   [`availability`] determines when a leader was available.
 //! - [`plan`], [`environment`], [`system`] and [`promise`] describe the experiment, its hosts, their processes, and
 //!   the guarantees of the system.
+//! - [`script`] describes single faults of a plan, and the events that can start them.
 //! - [`verdict`] defines the results of checkers, with their evidence.
 //! - [`world`] and [`generator`] define how the runner calls the environment, the workload and the nemesis.
 //! - [`seed`] creates independent random number generators from one seed.
@@ -47,6 +48,7 @@ pub mod op;
 pub mod plan;
 pub mod promise;
 pub mod replicas;
+pub mod script;
 pub mod secrets;
 pub mod seed;
 pub mod system;

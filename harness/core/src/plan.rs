@@ -23,11 +23,11 @@
 //! [options]          # options of the system, see `splitbrain list systems --verbose`
 //! ttl = "5s"
 //! ```
-use crate::action::{Disk, Skew, TrafficShape, UnsyncedWrites};
 use crate::deploy::Deploy;
 use crate::environment::{Docker, Environment, HostSettings, Ssh, Vagrant};
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::named::named_enum;
+use crate::script::{ScheduledFault, Trigger};
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +73,7 @@ pub struct Plan {
     /// Settings for the random faults of the run.
     #[serde(default)]
     pub faults: Faults,
-    /// Faults at fixed times.
+    /// Faults at fixed times, or after events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub script: Vec<ScheduledFault>,
     /// Options that are specific to the system.
@@ -145,6 +145,13 @@ impl Plan {
     pub fn named_targets(&self) -> impl Iterator<Item = Target> {
         let scripted = self.script.iter().filter_map(|fault| fault.target);
         self.faults.targets.iter().copied().chain(scripted)
+    }
+
+    /// Returns the events that the faults of the plan depend on.
+    pub fn triggers(&self) -> BTreeSet<Trigger> {
+        let votes = self.named_targets().any(|target| target == Target::Voter);
+        let scripted = self.script.iter().filter_map(|fault| fault.when);
+        scripted.chain(votes.then_some(Trigger::Vote)).collect()
     }
 }
 
@@ -249,36 +256,4 @@ impl Default for Faults {
             targets: Vec::new(),
         }
     }
-}
-
-/// A fault at a fixed time.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct ScheduledFault {
-    /// Time from the start of the faults phase to the injection.
-    #[serde(with = "time::text")]
-    pub at: Nanos,
-    /// Time from the injection to the healing.
-    #[serde(with = "time::text")]
-    pub lasting: Nanos,
-    /// Kind of the fault.
-    pub fault: FaultKind,
-    /// Shape of a partition. The default shape is `isolate-one`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub shape: Option<Grudge>,
-    /// Target of the fault. The default target is `one`, except for partition shapes that need a different target.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target: Option<Target>,
-    /// Delay, loss and other disturbances of packets during a packet fault (default: random).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub packets: Option<TrafficShape>,
-    /// Clock skew of a clock fault (default: random).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub clock: Option<Skew>,
-    /// Disk behaviour during a disk fault (default: random).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk: Option<Disk>,
-    /// Turns a disk fault into a power cut. Unsynced writes are then deleted completely (`lost`) or partly (`torn`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unsynced: Option<UnsyncedWrites>,
 }

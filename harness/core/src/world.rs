@@ -42,6 +42,13 @@ pub enum UnsolicitedEvent {
         /// Short reason for the end of the reign.
         why: String,
     },
+    /// A member granted its vote.
+    Voted {
+        /// Host that received the vote.
+        candidate: Name,
+        /// Epoch of the election.
+        epoch: Epoch,
+    },
     /// A member applied a committed log entry.
     Applied {
         /// Index of the entry in the log, counted from 1.

@@ -297,6 +297,7 @@ pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
         UnsolicitedEvent::Renewed { ttl_ms } => Body::Renewed { host, ttl_ms },
         UnsolicitedEvent::Expired { age_ms } => Body::Expired { host, age_ms },
         UnsolicitedEvent::KeyMissing { epoch } => Body::KeyMissing { host, epoch },
+        UnsolicitedEvent::Voted { candidate, epoch } => Body::Voted { host, candidate, epoch },
         UnsolicitedEvent::Rows { values } => Body::Rows { host, values },
         UnsolicitedEvent::FenceRequest { target } => Body::FenceRequest { host, target },
         UnsolicitedEvent::Replica {

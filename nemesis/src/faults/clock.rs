@@ -8,7 +8,7 @@ use crate::ledger::OpenEffect;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, HostRole, Nanos, Offset, Skew, SkewedClocks, UnsyncedWrites};
 
@@ -53,6 +53,10 @@ impl Fault for Clock {
         }
         self.0 = skew;
         Ok(())
+    }
+
+    fn write_keys(&self, script: &mut ScheduledFault) {
+        script.clock = Some(self.0);
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {

@@ -9,7 +9,7 @@ use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
 use splitbrain_core::fault::{FaultKind, Grudge};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, HostRole, Nanos, UnsyncedWrites};
 
@@ -73,6 +73,13 @@ impl Fault for Disk {
             }
         };
         Ok(())
+    }
+
+    fn write_keys(&self, script: &mut ScheduledFault) {
+        match *self {
+            Disk::Unhealthy(disk) => script.disk = Some(disk),
+            Disk::PowerCut(unsynced) => script.unsynced = Some(unsynced),
+        }
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {

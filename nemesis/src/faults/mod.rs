@@ -16,7 +16,7 @@ use crate::topology::Topology;
 use rand::RngExt;
 use splitbrain_core::Name;
 use splitbrain_core::fault::{FaultKind, Grudge};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::{self, Rng};
 use std::collections::BTreeMap;
 
@@ -41,6 +41,9 @@ pub(crate) trait Fault {
     fn configure(&mut self, _: &ScheduledFault) -> Result<(), String> {
         Ok(())
     }
+
+    /// Writes the parameters of the fault to a script entry. This is the inverse of [`Fault::configure`].
+    fn write_keys(&self, _: &mut ScheduledFault) {}
 
     /// Creates the actions that inject and heal the fault on the selected targets. Returns `None` if the fault would
     /// have no effect.

@@ -5,7 +5,7 @@ use crate::grudges;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Action, Link, LinkSet, Nanos, TrafficShape};
 
@@ -40,6 +40,10 @@ impl Fault for Packet {
             self.0 = shape;
         }
         Ok(())
+    }
+
+    fn write_keys(&self, script: &mut ScheduledFault) {
+        script.packets = Some(self.0);
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {

@@ -6,7 +6,7 @@ use crate::ledger::OpenEffect;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, HostRole, LinkSet, Name};
 
 pub(super) struct Partition;

@@ -1,6 +1,6 @@
 //! Helpers for tests that create hosts and scripted faults.
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::ScheduledFault;
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{HostRole, HostSpec, Name, Nanos};
 
 pub fn name(s: &str) -> Name {
@@ -33,14 +33,8 @@ pub fn clients(servers: usize, candidates: usize) -> Vec<HostSpec> {
 /// Creates a fault that starts `at` seconds after the start of the faults phase and lasts two seconds.
 pub fn scripted(at: u64, fault: FaultKind, shape: Option<Grudge>, target: Option<Target>) -> ScheduledFault {
     ScheduledFault {
-        at: Nanos::secs(at),
-        lasting: Nanos::secs(2),
-        fault,
         shape,
         target,
-        packets: None,
-        clock: None,
-        disk: None,
-        unsynced: None,
+        ..ScheduledFault::new(fault, Nanos::secs(at), Nanos::secs(2))
     }
 }

@@ -4,9 +4,10 @@
 //! properties that are computed from the plan.
 use super::processes::STORAGE_PORT;
 use super::{Helper, RequiredProgram};
-use splitbrain_core::plan::Storage;
+use splitbrain_core::plan::{Storage, Workload};
+use splitbrain_core::script::Trigger;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
+use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
 use splitbrain_node::protocols::MutantInfo;
 
 /// Properties of a system that do not depend on the plan.
@@ -38,6 +39,8 @@ pub struct Manifest {
     pub supports_disk_faults: bool,
     /// Whether the flag `--servers` selects the servers of the system.
     pub has_selectable_servers: bool,
+    /// Whether the hosts can report their votes.
+    pub reports_votes: bool,
     /// Mutants of the system. A mutant is a variant of the system with one planted bug.
     pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
@@ -59,6 +62,7 @@ impl Manifest {
         options: &[],
         supports_disk_faults: false,
         has_selectable_servers: false,
+        reports_votes: false,
         mutants: &[],
         helpers: &[],
     };
@@ -146,6 +150,26 @@ pub trait System {
             ..
         } = self.manifest();
         cluster_requirements(plan, &self.hosts(plan), required_programs, ports.peer, ports.client)
+    }
+
+    /// Returns the events that can start a fault in a run of `plan`, each with its source.
+    fn triggers(&self, plan: &Plan) -> Vec<(Trigger, &'static str)> {
+        let manifest = self.manifest();
+        let has_storage = self.hosts(plan).iter().any(|host| host.role == HostRole::Storage);
+        let has_leases = (self.promises(plan).iter()).any(|promise| promise.guarantee == Guarantee::LeaseDuration);
+        let source = |trigger| match trigger {
+            Trigger::Elected | Trigger::Deposed => Some(manifest.belief_source),
+            Trigger::Vote => manifest
+                .reports_votes
+                .then_some("the protocol message that grants the vote"),
+            Trigger::Renewed => has_leases.then_some("an event of the candidate"),
+            Trigger::Stored => {
+                (has_storage && plan.workload != Workload::Register).then_some("an event of the storage")
+            }
+            Trigger::Resumed | Trigger::Restarted | Trigger::Reconnected => Some("the confirmation of the environment"),
+        };
+        let known = Trigger::ALL.map(|trigger| Some((trigger, source(trigger)?)));
+        known.into_iter().flatten().collect()
     }
 
     /// Returns the specifications of all processes in a run. The harness starts the hosts in the order of this list.

@@ -33,6 +33,7 @@ pub mod register;
 pub mod registry;
 pub mod ring;
 pub mod storage;
+pub mod votes;
 
 pub use codec::Encoded;
 pub use mutants::MutantInfo;
@@ -161,6 +162,8 @@ pub struct ProtocolDefinition {
     pub promises: fn(&BTreeMap<String, String>, usize) -> Vec<Promise>,
     /// Expected numbers of messages per election. `None` if the protocol sends only periodic messages.
     pub complexity: Option<complexity::Complexity>,
+    /// Recognizes the messages that grant a vote. `None` if the protocol has no votes.
+    pub granted_vote: Option<votes::VoteDecoder>,
     /// Formats an encoded message or record for golden scripts. Returns `None` if the bytes are invalid.
     pub describe: fn(&[u8]) -> Option<String>,
     /// Function that creates the state machine of a node.

@@ -2,6 +2,7 @@
 //!
 //! To add a protocol, add one line to this list.
 use crate::complexity::COUNT_OPTION;
+use crate::votes::{VOTES_OPTION, VoteReporter};
 use crate::{NodeSpec, Protocol, ProtocolDefinition};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::seed::Rng;
@@ -58,7 +59,11 @@ pub fn find_protocol(name: &str) -> Option<ProtocolKind> {
 pub fn build_node(spec: &NodeSpec, records: Vec<Vec<u8>>, rng: Rng) -> Result<Box<dyn Protocol>, String> {
     let definition = spec.protocol.definition();
     let name = spec.protocol.name();
-    for option in spec.options.keys().filter(|key| *key != COUNT_OPTION) {
+    for option in spec
+        .options
+        .keys()
+        .filter(|key| *key != COUNT_OPTION && *key != VOTES_OPTION)
+    {
         find_by_name(name, "option", option, definition.options, |option| option.0)?;
     }
     if let Some(mutant) = &spec.mutant {
@@ -69,7 +74,10 @@ pub fn build_node(spec: &NodeSpec, records: Vec<Vec<u8>>, rng: Rng) -> Result<Bo
             }
         }
     }
-    let node = (definition.build)(spec, records, rng)?;
+    let mut node = (definition.build)(spec, records, rng)?;
+    if let Some((decode, _)) = definition.granted_vote.zip(spec.options.get(VOTES_OPTION)) {
+        node = Box::new(VoteReporter { inner: node, decode });
+    }
     match definition.complexity.zip(spec.options.get(COUNT_OPTION)) {
         Some((complexity, condition)) => complexity.count(node, spec, condition),
         None => Ok(node),

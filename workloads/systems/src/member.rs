@@ -2,6 +2,7 @@
 //!
 //! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
 use crate::{Manifest, ParticipantKind, System};
+use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
 use splitbrain_frame::Ports;
 use splitbrain_frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
@@ -9,6 +10,7 @@ use splitbrain_frame::promises::storage_promises;
 use splitbrain_node::driver::NodeConfig;
 use splitbrain_node::protocols::NodeSpec;
 use splitbrain_node::protocols::registry::{self, ProtocolKind};
+use splitbrain_node::protocols::votes::VOTES_OPTION;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -27,13 +29,17 @@ impl MemberSystem {
             .into_iter()
             .filter(|host| host.role != HostRole::Storage);
         let peers: BTreeMap<Name, HostRole> = hosts.map(|host| (host.name, host.role)).collect();
+        let mut options = plan.options.clone();
+        if plan.triggers().contains(&Trigger::Vote) {
+            options.insert(VOTES_OPTION.to_string(), "true".to_string());
+        }
         let node = |(&name, &role)| {
             let spec = NodeSpec {
                 protocol: self.0,
                 role,
                 name,
                 peers: peers.clone(),
-                options: plan.options.clone(),
+                options: options.clone(),
                 mutant: plan.mutant.clone(),
             };
             (name, spec)
@@ -54,6 +60,7 @@ impl System for MemberSystem {
             operations: definition.operations,
             options: definition.options,
             supports_disk_faults: definition.writes_to_disk,
+            reports_votes: definition.granted_vote.is_some(),
             mutants: definition.mutants,
             ports: Ports {
                 peer: &[NODE_PORT],

@@ -8,6 +8,7 @@ use crate::plan_check::find_system;
 use serde_json::{Value, json};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::promise::Holds;
+use splitbrain_core::script::Trigger;
 use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan, Promise};
@@ -259,6 +260,9 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(row),
     );
+    let triggers = system.triggers(&Plan::new(manifest.name, Environment::Local));
+    let row = |(trigger, source): (Trigger, &str)| vec![trigger.name().to_string(), source.to_string()];
+    text += &table(&["trigger", "source"], triggers.into_iter().map(row));
     if !manifest.options.is_empty() {
         let row = |(name, what): &(&str, &str)| vec![name.to_string(), what.to_string()];
         text += &table(&["option", "description"], manifest.options.iter().map(row));

@@ -161,6 +161,15 @@ pub enum Body {
         /// Short reason for the end of the reign.
         why: String,
     },
+    /// A member granted its vote. Members report votes only if a fault of the plan depends on them.
+    Voted {
+        /// Host of the member.
+        host: Name,
+        /// Host that received the vote.
+        candidate: Name,
+        /// Epoch of the election.
+        epoch: Epoch,
+    },
     /// A member applied a committed log entry.
     Applied {
         /// Host of the member.
@@ -350,6 +359,7 @@ impl Body {
             | Body::Replica { host, .. }
             | Body::Elected { host, .. }
             | Body::Deposed { host, .. }
+            | Body::Voted { host, .. }
             | Body::Applied { host, .. }
             | Body::Started { host, .. }
             | Body::Ready { host }

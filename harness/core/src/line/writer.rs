@@ -347,6 +347,7 @@ impl Event {
                 | Body::Fenced { .. }
                 | Body::Rows { .. }
                 | Body::FenceRequest { .. }
+                | Body::Voted { .. }
                 | Body::Renewed { .. }
                 | Body::Expired { .. }
                 | Body::KeyMissing { .. }

@@ -39,6 +39,10 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
             )
         },
     }),
+    granted_vote: Some(|bytes| match codec::decode(bytes) {
+        Ok(Message::Vote { epoch, granted: true }) => Some(epoch),
+        _ => None,
+    }),
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         Ok(election::into_protocol(

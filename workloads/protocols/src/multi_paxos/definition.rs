@@ -50,6 +50,10 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
             )
         },
     }),
+    granted_vote: Some(|bytes| match codec::decode(bytes) {
+        Ok(Message::Promise { ballot, .. }) => Some(ballot),
+        _ => None,
+    }),
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         Ok(election::into_protocol(

@@ -36,6 +36,10 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         .concat()
     },
     complexity: Some(COMPLEXITY),
+    granted_vote: Some(|bytes| {
+        let message = codec::decode::<Message>(bytes).ok()?;
+        (message.body == Body::VoteReply { granted: true }).then_some(message.term)
+    }),
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         let member = Member::new(Config::new(spec)?, records, rng)?;

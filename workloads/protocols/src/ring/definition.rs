@@ -41,6 +41,7 @@ pub(super) const fn definition(
             start_conditions,
             is_election_message: |_| true,
         }),
+        granted_vote: None,
         describe: codec::describe::<Message>,
         build,
     }

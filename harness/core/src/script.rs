@@ -1,0 +1,224 @@
+//! Entries of a plan's `[[script]]`. Each entry describes one fault.
+//!
+//! A fault starts at a fixed time, or after an event (a *trigger*):
+//!
+//! ```toml
+//! [[script]]         # from 5 s on, waits for the second vote of n3, and kills n3 2 ms later
+//! at = "5s"
+//! when = "vote"
+//! of = "host:n3"
+//! nth = 2
+//! delay = "2ms"
+//! fault = "kill"
+//! target = "event-host"
+//! lasting = "50ms"
+//! ```
+//!
+//! Each run also writes its random faults in this form (`schedule.toml`).
+use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWrites};
+use crate::event::{Body, Event, Kind};
+use crate::fault::{FaultKind, Grudge, Target};
+use crate::name::Name;
+use crate::named::named_enum;
+use crate::time::{self, Nanos, format_exact};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::num::NonZeroU32;
+
+/// One fault of a script.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct ScheduledFault {
+    /// Time from the start of the faults phase to the injection. With `when`, earlier events are ignored.
+    #[serde(with = "time::text", default)]
+    pub at: Nanos,
+    /// Event that starts the fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<Trigger>,
+    /// Hosts whose events count (default: all hosts).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of: Option<Target>,
+    /// Number of events after which the fault starts (default: 1).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nth: Option<NonZeroU32>,
+    /// Time from the event to the injection.
+    #[serde(with = "time::text", default, skip_serializing_if = "is_default")]
+    pub delay: Nanos,
+    /// Time from the injection to the healing.
+    #[serde(with = "time::text")]
+    pub lasting: Nanos,
+    /// Kind of the fault.
+    pub fault: FaultKind,
+    /// Shape of a partition. The default shape is `isolate-one`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Grudge>,
+    /// Target of the fault. The default target is `one`, except for partition shapes that need a different target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<Target>,
+    /// Hosts that replace the random selection of the targets `one`, `minority` and `majority`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<Name>,
+    /// Whether the target `leader` selects a random host if no host leads. Otherwise, the fault waits for a leader.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub or_any_host: bool,
+    /// Seed of the fault's random choices, such as the sides of a partition. The choices also depend on the seed of
+    /// the run. The default is the position of the fault in the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seed: Option<u32>,
+    /// Delay, loss and other disturbances of packets during a packet fault (default: random).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packets: Option<TrafficShape>,
+    /// Clock skew of a clock fault (default: random).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Skew>,
+    /// Disk behaviour during a disk fault (default: random).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<Disk>,
+    /// Turns a disk fault into a power cut. Unsynced writes are then deleted completely (`lost`) or partly (`torn`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsynced: Option<UnsyncedWrites>,
+    /// Effect of the fault in the run that wrote this entry. A new run ignores this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub injected: Option<Injection>,
+}
+
+/// Effect of a scheduled fault in one run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Injection {
+    /// Id of the fault in the history.
+    pub id: u32,
+    /// Time from the start of the faults phase to the confirmation of the injection.
+    #[serde(with = "time::text")]
+    pub at: Nanos,
+    /// Hosts that the fault affected.
+    pub hosts: Vec<Name>,
+    /// Description of the fault, as in the history.
+    pub description: String,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+impl ScheduledFault {
+    /// Creates a fault at a fixed time, with the default target and random parameters.
+    pub fn new(fault: FaultKind, at: Nanos, lasting: Nanos) -> ScheduledFault {
+        ScheduledFault {
+            at,
+            when: None,
+            of: None,
+            nth: None,
+            delay: Nanos::ZERO,
+            lasting,
+            fault,
+            shape: None,
+            target: None,
+            hosts: Vec::new(),
+            or_any_host: false,
+            seed: None,
+            packets: None,
+            clock: None,
+            disk: None,
+            unsynced: None,
+            injected: None,
+        }
+    }
+
+    /// Returns this fault at the fixed time `at`, without a trigger.
+    pub fn at_time(self, at: Nanos) -> ScheduledFault {
+        ScheduledFault {
+            at,
+            when: None,
+            of: None,
+            nth: None,
+            delay: Nanos::ZERO,
+            ..self
+        }
+    }
+
+    /// Returns this fault with another target.
+    pub fn with_target(self, target: Target) -> ScheduledFault {
+        ScheduledFault {
+            target: Some(target),
+            hosts: Vec::new(),
+            or_any_host: self.or_any_host && target == Target::Leader,
+            ..self
+        }
+    }
+}
+
+/// Formats a fault in one line, for example `after vote (from 5s): kill voter for 50ms`.
+impl fmt::Display for ScheduledFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let at = format_exact(self.at);
+        match self.when {
+            None => write!(f, "at {at}: ")?,
+            Some(trigger) => {
+                if self.delay > Nanos::ZERO {
+                    write!(f, "{} ", format_exact(self.delay))?;
+                }
+                write!(f, "after {}", trigger.name())?;
+                self.nth.map_or(Ok(()), |nth| write!(f, " number {nth}"))?;
+                self.of.map_or(Ok(()), |of| write!(f, " of {of}"))?;
+                write!(f, " (from {at}): ")?;
+            }
+        }
+        f.write_str(self.shape.map_or(self.fault.display_name(), Grudge::name))?;
+        match self.hosts.as_slice() {
+            [] => self.target.map_or(Ok(()), |target| write!(f, " {target}"))?,
+            hosts => hosts.iter().try_for_each(|host| write!(f, " {host}"))?,
+        }
+        write!(f, " for {}", format_exact(self.lasting))
+    }
+}
+
+named_enum! {
+    /// Event that can start a fault.
+    pub enum Trigger: "trigger" {
+        /// A host was elected.
+        Elected = "elected",
+        /// A host stopped leading.
+        Deposed = "deposed",
+        /// A host granted its vote to another host.
+        Vote = "vote",
+        /// The lease or session of a host was renewed.
+        Renewed = "renewed",
+        /// The storage accepted a write of a host.
+        Stored = "stored",
+        /// A paused host continued.
+        Resumed = "resumed",
+        /// The processes of a host started again.
+        Restarted = "restarted",
+        /// A partition of a host was healed.
+        Reconnected = "reconnected",
+    }
+}
+
+impl Trigger {
+    /// Returns the trigger that `event` causes, and the hosts of the event.
+    pub fn of_event(event: &Event) -> Option<(Trigger, &[Name])> {
+        let (trigger, host) = match &event.body {
+            Body::Elected { host, .. } => (Trigger::Elected, host),
+            Body::Deposed { host, .. } => (Trigger::Deposed, host),
+            Body::Voted { host, .. } => (Trigger::Vote, host),
+            Body::Renewed { host, .. } => (Trigger::Renewed, host),
+            Body::Stored { by, .. } => (Trigger::Stored, by),
+            Body::Started { host, incarnation: 2.. } => (Trigger::Restarted, host),
+            Body::Heal(step) if event.kind == Kind::Ok => {
+                let trigger = match step.action {
+                    Action::Resume { .. } => Trigger::Resumed,
+                    Action::Signal {
+                        signal: ProcessSignal::Continue,
+                        ..
+                    } => Trigger::Resumed,
+                    Action::Unblock { .. } => Trigger::Reconnected,
+                    _ => return None,
+                };
+                return Some((trigger, &step.targets));
+            }
+            _ => return None,
+        };
+        Some((trigger, std::slice::from_ref(host)))
+    }
+}

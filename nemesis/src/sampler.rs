@@ -1,0 +1,46 @@
+//! Creates single random faults as script entries, for a search over schedules.
+use crate::catalog::Catalog;
+use crate::faults::{self, Streams};
+use crate::schedule::PlannedFault;
+use crate::topology::Topology;
+use splitbrain_core::fault::{FaultKind, Target};
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::{HostSpec, Nanos, Plan};
+
+/// Source of faults with the kinds, partition shapes and targets of a plan's random faults.
+pub struct FaultSampler {
+    topology: Topology,
+    catalog: Catalog,
+    streams: Streams,
+    named_targets: Vec<Target>,
+}
+
+impl FaultSampler {
+    /// Creates a sampler. Returns an error if a random fault of `plan` is not possible on `hosts`.
+    pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
+        let topology = Topology::new(hosts);
+        Ok(FaultSampler {
+            catalog: Catalog::new(&plan.faults, &topology)?,
+            topology,
+            streams: Streams::new(seed),
+            named_targets: plan.faults.targets.clone(),
+        })
+    }
+
+    /// Returns a fault with a random shape, target and parameters. The caller must set its times. Panics if the plan
+    /// has no random faults of this kind.
+    pub fn draw(&mut self, kind: FaultKind) -> ScheduledFault {
+        let (scope, target) = self.catalog.draw(kind, &[], self.streams.get(Streams::SCHEDULE));
+        let mut entry = ScheduledFault::new(kind, Nanos::ZERO, Nanos::ZERO).with_target(target);
+        entry.shape = scope.shape;
+        faults::draw(kind, &mut self.streams).write_keys(&mut entry);
+        entry
+    }
+
+    /// Returns `true` if `entry` is possible on the hosts, and the plan allows its target.
+    pub fn allows(&mut self, entry: &ScheduledFault) -> bool {
+        let is_named = entry.target.is_some_and(|target| self.named_targets.contains(&target));
+        (is_named || self.named_targets.is_empty())
+            && PlannedFault::from_entry(entry, &self.topology, &mut self.streams).is_ok()
+    }
+}

@@ -1,0 +1,110 @@
+//! Starts faults after events, and finds the hosts of the targets `old-leader` and `voter`.
+//!
+//! A trigger uses only the events of the history, so it works the same in all environments. On real hosts, the
+//! injection takes some milliseconds after the event.
+use crate::schedule::PlannedFault;
+use crate::topology::Topology;
+use splitbrain_core::fault::Target;
+use splitbrain_core::script::Trigger;
+use splitbrain_core::{Body, Event, Name, Nanos};
+
+/// Hosts that most recently had a role in the election.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RecentRoles {
+    leader: Option<Name>,
+    pub(crate) old_leader: Option<Name>,
+    pub(crate) voter: Option<Name>,
+}
+
+impl RecentRoles {
+    fn apply_event(&mut self, event: &Event) {
+        match event.body {
+            Body::Elected { host, .. } => {
+                let previous = self.leader.replace(host);
+                self.old_leader = previous.or(self.old_leader).filter(|old| *old != host);
+            }
+            Body::Deposed { host, .. } => {
+                self.old_leader = Some(host);
+                self.leader.take_if(|leader| *leader == host);
+            }
+            Body::Voted { host, .. } => self.voter = Some(host),
+            _ => {
+                let dead = self.leader.take_if(|leader| event.dead_hosts().contains(leader));
+                self.old_leader = dead.or(self.old_leader);
+            }
+        }
+    }
+}
+
+/// Faults that wait for an event, or for their delay after the event.
+pub(crate) struct Triggers {
+    /// Faults in order of `at`, each with the number of missing events.
+    waiting: Vec<(PlannedFault, u32)>,
+    /// Faults whose event has occurred, each with the time of its injection.
+    fired: Vec<(PlannedFault, Nanos)>,
+    pub(crate) roles: RecentRoles,
+}
+
+impl Triggers {
+    pub(crate) fn new(faults: Vec<PlannedFault>) -> Triggers {
+        let counted = |planned: PlannedFault| {
+            let count = planned.entry.nth.map_or(1, u32::from);
+            (planned, count)
+        };
+        Triggers {
+            waiting: faults.into_iter().map(counted).collect(),
+            fired: Vec::new(),
+            roles: RecentRoles::default(),
+        }
+    }
+
+    /// `elapsed` is the time since the start of the faults phase, or `None` in other phases.
+    pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology) {
+        let before = self.roles;
+        self.roles.apply_event(event);
+        let (Some(elapsed), Some((trigger, hosts))) = (elapsed, Trigger::of_event(event)) else {
+            return;
+        };
+        let leads = |host| before.leader == Some(host) || trigger == Trigger::Elected;
+        let is_selected = |of, host| match of {
+            None => true,
+            Some(Target::Leader) => leads(host),
+            Some(Target::NonLeader) => !leads(host),
+            Some(Target::OldLeader) => before.old_leader == Some(host),
+            Some(Target::Role(role)) => topology.role(host) == Some(role),
+            Some(Target::Host(name)) => name == host,
+            Some(_) => unreachable!("the schedule accepts no other value of `of`"),
+        };
+        let mut at = 0;
+        while let Some((planned, missing)) = self.waiting.get_mut(at).filter(|(next, _)| next.entry.at <= elapsed) {
+            let host = hosts.iter().find(|host| is_selected(planned.entry.of, **host));
+            if planned.entry.when == Some(trigger) && host.is_some() {
+                planned.event_host = host.copied();
+                *missing -= 1;
+            }
+            if *missing > 0 {
+                at += 1;
+                continue;
+            }
+            let due = event.time + planned.entry.delay;
+            self.fired.push((self.waiting.remove(at).0, due));
+        }
+    }
+
+    /// Returns the time of the next injection.
+    pub(crate) fn next_due(&self) -> Nanos {
+        self.fired.iter().map(|(_, due)| *due).min().unwrap_or(Nanos::MAX)
+    }
+
+    /// Removes a fault that must be injected now.
+    pub(crate) fn pop_due(&mut self, now: Nanos) -> Option<PlannedFault> {
+        let at = self.fired.iter().position(|(_, due)| *due <= now)?;
+        Some(self.fired.remove(at).0)
+    }
+
+    /// Removes a fault that has not started.
+    pub(crate) fn pop_unused(&mut self) -> Option<PlannedFault> {
+        let waiting = self.waiting.pop().map(|(planned, _)| planned);
+        waiting.or_else(|| self.fired.pop().map(|(planned, _)| planned))
+    }
+}
