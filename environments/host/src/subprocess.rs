@@ -92,10 +92,24 @@ pub struct Subprocess {
 impl Subprocess {
     /// Starts this program with `args` in the working directory `dir`.
     pub fn start(args: &[String], dir: &Path, streams: Streams) -> Result<Subprocess> {
+        Subprocess::start_with_variables(args, &[], dir, streams)
+    }
+
+    /// As [`Subprocess::start`], with additional environment variables.
+    pub fn start_with_variables(
+        args: &[String],
+        variables: &[(String, String)],
+        dir: &Path,
+        streams: Streams,
+    ) -> Result<Subprocess> {
         let program = std::env::current_exe().context("failed to find this program")?;
         let parent = Pid::this();
         let mut command = Command::new(&program);
-        command.args(args).current_dir(dir).process_group(0);
+        command
+            .args(args)
+            .envs(variables.iter().cloned())
+            .current_dir(dir)
+            .process_group(0);
         command.stdin(streams.lock_file).stdout(streams.out).stderr(streams.err);
         let die_with_parent = move || {
             prctl::set_pdeathsig(Signal::SIGTERM)?;

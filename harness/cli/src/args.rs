@@ -1,12 +1,13 @@
 //! Defines the command line: commands, flags and their help texts.
 mod help;
+pub mod search;
 pub mod study;
 
 use crate::backends::EnvironmentArgs;
 use crate::exit::FailOn;
 use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, RUN_HELP};
+use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, MUTANTS_HELP, RUN_HELP, SEARCH_HELP, SHRINK_HELP};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{FencingDevice, Storage, Workload};
 use splitbrain_core::{Environment, Nanos};
@@ -36,7 +37,26 @@ pub struct Args {
 pub enum Command {
     /// Run one experiment: deploy a system, inject faults, record a history, check the history and write a report
     #[command(after_help = format!("{RUN_HELP}\n\n{ISOLATION_HELP}"))]
-    Run(Box<RunArgs>),
+    Run {
+        #[command(flatten)]
+        flags: Box<RunArgs>,
+        #[command(flatten)]
+        repeat: search::RepeatArgs,
+    },
+    /// Search for fault schedules that cause violations or hazards, and shrink these schedules
+    #[command(after_help = SEARCH_HELP)]
+    Search {
+        #[command(flatten)]
+        flags: Box<RunArgs>,
+        #[command(flatten)]
+        search: search::SearchArgs,
+    },
+    /// Reduce the faults of a run while its anomaly still occurs, and write minimal.toml
+    #[command(after_help = SHRINK_HELP)]
+    Shrink(search::ShrinkArgs),
+    /// Measure how many simulated runs catch each planted bug, with the search and with random faults
+    #[command(after_help = MUTANTS_HELP)]
+    Mutants(search::MutantsArgs),
     /// Test whether a program implements the candidate protocol
     #[command(after_help = CONFORM_HELP)]
     Conform(ConformArgs),
@@ -119,9 +139,9 @@ pub struct RunArgs {
     /// that are possible with the system's hosts]
     #[arg(long, value_delimiter = ',')]
     pub shapes: Option<Vec<Grudge>>,
-    /// Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, role:ROLE,
-    /// host:NAME; kill and pause also accept one process, as process:NAME@HOST or process:NAME@leader [default: all
-    /// targets that are possible for the kind of fault]
+    /// Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, old-leader, voter,
+    /// role:ROLE, host:NAME; kill and pause also accept one process, as process:NAME@HOST or process:NAME@leader
+    /// [default: all targets that are possible for the kind of fault]
     #[arg(long, value_delimiter = ',')]
     pub targets: Option<Vec<Target>>,
     /// Time during which the run sends operations and injects faults; in the environment sim, this is simulated time

@@ -4,6 +4,7 @@
 //! - [`plan_file`] and [`plan_keys`] convert the flags to a plan. [`plan_check`] checks the plan.
 //! - [`backends`] contains the list of environments. [`uploads`] copies the user's files to the hosts.
 //! - [`run`] executes one experiment, and [`matrix`] executes many experiments.
+//! - [`search`] searches for schedules with anomalies, shrinks them, and repeats runs.
 //! - [`study`] compares protocols, and protections of the storage.
 //! - [`judge`] checks stored histories of Splitbrain, and [`foreign`] checks histories of other tools.
 //! - [`conform`] tests whether a user's program implements the candidate protocol.
@@ -14,6 +15,7 @@
 
 mod args;
 mod backends;
+mod cancellation;
 mod conform;
 mod exit;
 mod follow;
@@ -30,6 +32,7 @@ mod plan_file;
 mod plan_keys;
 mod progress;
 mod run;
+mod search;
 mod study;
 mod uploads;
 
@@ -44,7 +47,13 @@ fn main() -> ExitCode {
         return code;
     }
     let result = match Args::parse().command {
-        Command::Run(args) => run::run(&args),
+        Command::Run { flags, repeat } => match repeat.repeat.or(repeat.until_fail) {
+            Some(_) => search::repeat(&flags, &repeat),
+            None => run::run(&flags),
+        },
+        Command::Search { flags, search } => search::search(&flags, &search),
+        Command::Shrink(args) => search::shrink_run(&args),
+        Command::Mutants(args) => search::test_mutants(&args),
         Command::Conform(args) => conform::test_conformance(&args),
         Command::Matrix(args) => matrix::run_matrix(&args),
         Command::Study(args) => study::run_study(&args),

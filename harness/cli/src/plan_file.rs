@@ -53,7 +53,18 @@ pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
     };
     apply(&mut plan, args)?;
     args.hosts.apply_to_plan(&mut plan).map_err(Failure::usage_error)?;
+    complete(plan)
+}
+
+/// Reads and checks a plan file.
+pub fn plan_from_file(path: &Path) -> Result<Plan, Failure> {
+    complete(read(path)?)
+}
+
+/// Adds the name and the secrets to a plan, and checks it.
+fn complete(mut plan: Plan) -> Result<Plan, Failure> {
     resolve_program_paths(&mut plan, Path::new("."));
+    plan.script.iter_mut().for_each(|fault| fault.injected = None);
     if plan.name.is_empty() {
         plan.name.clone_from(&plan.system);
     }
@@ -309,7 +320,7 @@ mod tests {
     use clap::Parser;
 
     fn from_line(line: &str) -> Plan {
-        let Command::Run(args) = Args::parse_from(line.split_whitespace()).command else {
+        let Command::Run { flags: args, .. } = Args::parse_from(line.split_whitespace()).command else {
             panic!("not a run")
         };
         plan_from_args(&args).unwrap()

@@ -1,7 +1,7 @@
 //! Implements `splitbrain run`, which executes one experiment and writes its report.
 use crate::args::{RunArgs, StopOn};
 use crate::backends::{RunStartInput, backend};
-use crate::exit::{self, Failure};
+use crate::exit::{self, FailOn, Failure};
 use crate::follow::format_violation;
 use crate::judge::{self, Outcome};
 use crate::output::{print, print_styled};
@@ -11,11 +11,12 @@ use crate::{interrupts, plan_check, plan_file};
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
-use splitbrain_core::history::{Header, SCHEMA};
+use splitbrain_core::history::{Header, History, SCHEMA};
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Validity, World, verdict};
 use splitbrain_elections::Judge;
 use splitbrain_host::isolation::is_machine_root;
-use splitbrain_nemesis::Platform;
+use splitbrain_nemesis::{Nemesis, Platform};
 use splitbrain_runner::run_store::{self, RunDir};
 use splitbrain_runner::{EventLoopInputs, Limits, Recorder, RunOutcome, execute_run};
 use splitbrain_systems::System;
@@ -37,6 +38,8 @@ const ACCESS_ERRORS: [&str; 8] = [
     "not permitted",
     "Read-only",
 ];
+/// File that contains all faults of a run as a script.
+pub const SCHEDULE_FILE: &str = "schedule.toml";
 /// Time limit of the recovery phase if the system promises no recovery time.
 const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);
 
@@ -48,7 +51,7 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     let seed = plan.seed.unwrap_or_else(random_seed);
     plan.seed = Some(seed);
     let header = header(&plan, seed, system.as_ref());
-    let nemesis = splitbrain_nemesis::Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
+    let mut nemesis = Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
 
     let new_folders = run_store::missing_folders(&args.store.join(&plan.name));
     let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::usage_error)?;
@@ -76,7 +79,11 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
             dir = dir.path.display()
         ))?;
     }
-    let ended = record(args, &launch, world, nemesis, recorder, &interrupted);
+    let ended = record(args, &launch, world, &mut nemesis, recorder, &interrupted);
+    let ended = match (ended, write_schedule(&dir, &header, nemesis.into_script())) {
+        (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
+        (ended, Ok(())) => ended,
+    };
     conclude(args, &dir, ended)
 }
 
@@ -109,6 +116,43 @@ fn write_plan(dir: &RunDir, header: &Header) -> Result<(), String> {
     dir.write("plan.toml", &(comment + &plan_file::to_toml(&header.plan)))
 }
 
+/// Writes `schedule.toml`: the plan with the faults of this run instead of random faults.
+fn write_schedule(dir: &RunDir, header: &Header, script: Vec<ScheduledFault>) -> Result<(), String> {
+    let plan = Plan {
+        script,
+        faults: Default::default(),
+        ..header.plan.clone()
+    };
+    let comment = "# All faults of one run. `splitbrain run schedule.toml` repeats them.\n";
+    dir.write(SCHEDULE_FILE, &(comment.to_string() + &plan_file::to_toml(&plan)))
+}
+
+/// Writes the files of a moved run again, because they contain its path.
+pub fn update_paths(dir: &RunDir, fail_on: &FailOn) -> Result<(), Failure> {
+    let history = judge::load_history(&dir.path)?;
+    let verdicts = judge::judge(&history);
+    let mut outcome = Outcome::new(&history, &verdicts, Some(&dir.path));
+    outcome.failure_reason = history.events.iter().find_map(|event| match &event.body {
+        Body::Aborted { why } => Some(why.clone()),
+        _ => None,
+    });
+    let mut results = write_reports(dir, &history, &outcome, fail_on).to_vec();
+    results.extend([write_plan(dir, &history.header), dir.update_latest_link()]);
+    results
+        .into_iter()
+        .collect::<Result<(), _>>()
+        .map_err(Failure::harness_error)
+}
+
+fn write_reports(dir: &RunDir, history: &History, outcome: &Outcome, fail_on: &FailOn) -> [Result<(), String>; 3] {
+    let (verdicts, run) = (outcome.verdicts, Some(dir.path.as_path()));
+    [
+        dir.write("verdicts.json", &outcome.to_json()),
+        dir.write("report.html", &judge::html_report(history, verdicts, run)),
+        dir.write("junit.xml", &judge::junit(history, verdicts, run, fail_on)),
+    ]
+}
+
 /// Returns a random seed with at most 10 digits.
 pub fn random_seed() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish() & 0xffff_ffff
@@ -131,13 +175,12 @@ fn record(
     args: &RunArgs,
     launch: &RunStartInput,
     mut world: Box<dyn World>,
-    mut nemesis: splitbrain_nemesis::Nemesis,
+    nemesis: &mut Nemesis,
     mut recorder: Recorder,
     interrupted: &AtomicU32,
 ) -> RunOutcome {
     let RunStartInput { plan, header, .. } = *launch;
     let operations = launch.system.manifest().operations;
-    let mut workload = splitbrain_workloads::Workload::new(plan, header.seed, &header.hosts, operations);
     let mut progress = Progress::new(plan.time_limit, args.json);
     let has_real_hosts = backend(plan.environment).platform != Platform::Simulator;
     let mut judge = args.stop_on.map(|StopOn::Violation| Judge::new(header));
@@ -159,27 +202,40 @@ fn record(
             Ok(())
         }
     };
-    let ended = execute_run(EventLoopInputs {
-        world: world.as_mut(),
-        belief_source: &header.belief_source,
-        hosts: &header.hosts,
-        nemesis: &mut nemesis,
-        workload: &mut workload,
-        limits: limits(header),
-        fencing_device: plan.stonith,
-        accepts_fence_requests: operations.contains(&"fenced"),
-        record_event: &mut sink,
-        stop_reason: &|| match interrupted.load(Ordering::Relaxed) {
-            0 => violated.borrow().clone(),
-            _ => Some("interrupted".to_string()),
-        },
-    });
+    let stop_reason = || match interrupted.load(Ordering::Relaxed) {
+        0 => violated.borrow().clone(),
+        _ => Some("interrupted".to_string()),
+    };
+    let ended = execute(header, operations, world.as_mut(), nemesis, &mut sink, &stop_reason);
     drop(world);
     progress.clear();
     match (ended, recorder.close()) {
         (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
         (ended, Ok(())) => ended,
     }
+}
+
+/// Executes the event loop with the workload of the plan. `operations` are the operations that the system supports.
+pub fn execute(
+    header: &Header,
+    operations: &[&'static str],
+    world: &mut dyn World,
+    nemesis: &mut Nemesis,
+    record_event: &mut dyn FnMut(&Event) -> Result<(), String>,
+    stop_reason: &dyn Fn() -> Option<String>,
+) -> RunOutcome {
+    execute_run(EventLoopInputs {
+        world,
+        belief_source: &header.belief_source,
+        hosts: &header.hosts,
+        nemesis,
+        workload: &mut splitbrain_workloads::Workload::new(&header.plan, header.seed, &header.hosts, operations),
+        limits: limits(header),
+        fencing_device: header.plan.stonith,
+        accepts_fence_requests: operations.contains(&"fenced"),
+        record_event,
+        stop_reason,
+    })
 }
 
 fn limits(header: &Header) -> Limits {
@@ -243,13 +299,13 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             }
         }
     }
-    let files = [
-        dir.write("verdicts.json", &outcome.to_json()),
-        dir.write("report.html", &judge::html_report(&history, &verdicts, run)),
-        dir.write("junit.xml", &judge::junit(&history, &verdicts, run, &args.fail_on)),
-        dir.compress_history(),
-    ];
-    failures.extend(files.into_iter().filter_map(Result::err));
+    let reports = write_reports(dir, &history, &outcome, &args.fail_on);
+    failures.extend(
+        reports
+            .into_iter()
+            .chain([dir.compress_history()])
+            .filter_map(Result::err),
+    );
     if args.json {
         print(&outcome.to_json())?;
     } else {

@@ -367,8 +367,28 @@ fn real_nodes_of_all_protocols_send_the_expected_messages() {
         .exits(0);
 }
 
+fn search_stores_only_the_run_of_a_finding() {
+    let bench = Bench::new();
+    let search = "search --env local --system lease-server --mutant grant-held --faults kill --time-limit 4s";
+    bench
+        .run(&format!("{search} --first --no-shrink --jobs 2 --seed 1"))
+        .exits(1);
+    let outcome = bench.verdicts("lease-server");
+    assert_eq!(outcome["validity"], "invalid");
+    assert_eq!(outcome["run"], bench.latest("lease-server").display().to_string());
+    let mut folders = Vec::from_iter(
+        std::fs::read_dir(bench.store())
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name()),
+    );
+    folders.sort();
+    assert_eq!(folders, ["corpus", "lease-server"]);
+    nothing_is_left(bench.dir.path());
+}
+
 fn main() {
     trials::run!(
+        search_stores_only_the_run_of_a_finding,
         real_nodes_of_all_protocols_send_the_expected_messages,
         stonith_stops_a_paused_leader,
         hosts_run_the_example_protocol,

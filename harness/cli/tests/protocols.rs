@@ -60,60 +60,47 @@ fn one_or_two_members_elect_a_leader() {
     }
 }
 
-/// Returns the first seed with which the named checker finds the mutant, and all checkers that fail with this seed.
-fn find_mutant(system: &str, mutant: &MutantInfo) -> (u64, BTreeSet<String>) {
-    let arguments = mutant.arguments.replace("nemesis/", &format!("{ROOT}/nemesis/"));
-    let failure = if arguments.contains("hazard") {
-        "valid with hazards"
-    } else {
-        "invalid"
-    };
-    let failed_checkers = |more: String| {
-        let outcome = simulate(&Bench::new(), &format!("{arguments} --system {system} {more}"));
-        let failed = outcome["verdicts"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .filter(|verdict| verdict["validity"] == failure);
-        BTreeSet::from_iter(failed.map(|verdict| verdict["checker"].as_str().unwrap().to_string()))
-    };
-    let mut runs = (1..=200).map(|seed| (seed, failed_checkers(format!("--mutant {} --seed {seed}", mutant.name))));
-    let found = runs.find(|(_, checkers)| checkers.contains(mutant.checker));
-    let (seed, checkers) = found.unwrap_or_else(|| panic!("{system}: {mutant:?} was not found"));
-    // A plan file contains its mutant, so it has no clean run.
-    assert!(
-        arguments.contains(".toml") || failed_checkers(format!("--seed {seed}")).is_empty(),
-        "{mutant:?}"
-    );
-    (seed, checkers)
-}
-
 fn mutant_table(kind: &ProtocolKind) -> String {
-    let mutants = kind.definition().mutants;
-    let found = Vec::from_iter(mutants.iter().map(|mutant| find_mutant(kind.name(), mutant)));
-    let columns = Vec::from_iter(BTreeSet::from_iter(mutants.iter().map(|mutant| mutant.checker)));
-    let mut table = format!(
-        "\n| mutant of `{}` | bug | arguments | {} |\n",
-        kind.name(),
-        columns.join(" | ")
-    );
-    table += &format!("|---|---|---|{}\n", ":-:|".repeat(columns.len()));
-    for (mutant, (seed, checkers)) in mutants.iter().zip(found) {
-        let marks = columns.iter().map(|column| match checkers.contains(*column) {
-            true if *column == mutant.checker => " ● |",
-            true => " ○ |",
-            false => " |",
-        });
-        let arguments = format!("{} --seed {seed}", mutant.arguments);
+    let ran = Bench::new().run(&format!("mutants {} --no-random --json", kind.name()));
+    let rows: Vec<serde_json::Value> = serde_json::from_str(&ran.exits(0).out).unwrap();
+    let mut table = format!("\n| mutant of `{}` | bug | checker | arguments | runs |\n", kind.name());
+    table += "|---|---|---|---|--:|\n";
+    for (mutant, row) in kind.definition().mutants.iter().zip(rows) {
+        let MutantInfo {
+            name,
+            bug,
+            checker,
+            arguments,
+        } = mutant;
+        let arguments = if arguments.is_empty() {
+            String::new()
+        } else {
+            format!("`{arguments}` ")
+        };
         table += &format!(
-            "| `{}` | {} | `{}` |{}\n",
-            mutant.name,
-            mutant.bug,
-            arguments.trim(),
-            String::from_iter(marks)
+            "| `{name}` | {bug} | {checker} | {arguments}| {} |\n",
+            row["search"]["runs"][0]
         );
     }
     table
+}
+
+#[test]
+fn search_finds_no_anomaly_of_a_mutant_without_the_mutant() {
+    for kind in listed_protocols() {
+        for arguments in BTreeSet::from_iter(kind.definition().mutants.iter().map(|mutant| mutant.arguments)) {
+            let search = format!("search --system {} --runs 30 --no-shrink --seed 1", kind.name());
+            // Correct protocols also have hazards, but none of stability.
+            let ran = Bench::new()
+                .run(&format!("{search} {}", arguments.replace(",hazard", "")))
+                .exits(0);
+            assert!(
+                !arguments.contains("hazard") || !ran.out.contains("stability"),
+                "{}",
+                ran.out
+            );
+        }
+    }
 }
 
 #[test]

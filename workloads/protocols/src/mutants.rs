@@ -9,8 +9,7 @@ pub struct MutantInfo {
     pub bug: &'static str,
     /// Name of the checker that finds the bug.
     pub checker: &'static str,
-    /// Additional arguments of `splitbrain run` with which the checker finds the bug. Paths are relative to the root
-    /// of the project.
+    /// Flags of `splitbrain search` without which the checker cannot find the bug, for example a workload.
     pub arguments: &'static str,
 }
 

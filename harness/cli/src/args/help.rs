@@ -31,6 +31,45 @@ Examples:
   splitbrain matrix --systems raft --env sim --seeds 5 -- --mutant ignore-log --nodes 3
   splitbrain matrix --continue store/matrix/latest";
 
+pub(super) const SEARCH_HELP: &str = "Defaults that differ from `run`:
+  --env     sim for the protocols of this project, otherwise local
+  --faults  partition, kill, pause and packet; disk for protocols with a disk; clock in the simulator
+The guided search takes its times from the timers of the system, not from --every.
+It adds its faults to the script of the plan.
+
+Exit codes (if several codes apply, the first one in this list is used):
+  2    usage error, invalid plan, or the hosts cannot run the plan
+  1    a run violated a promise, or has a result that --fail-on lists
+  130  interrupted; all faults were healed, and the corpus was stored
+  4    the harness or a host failed in a run
+  3    all runs have an unknown verdict
+  0    no run violated a promise
+
+Examples:
+  splitbrain search --mutant forget-vote --first
+  splitbrain search --system etcd-election --unfenced --first=no-damage
+  splitbrain search plan.toml --time 1h --jobs 8";
+
+pub(super) const SHRINK_HELP: &str = "Exit codes:
+  0    minimal.toml was written
+  2    usage error, or the run shows no anomaly
+  4    the harness failed
+  130  interrupted; minimal.toml contains the smallest schedule so far
+
+Examples:
+  splitbrain shrink store/raft/latest
+  splitbrain shrink store/etcd-election/latest/schedule.toml --checker no-damage --min-rate 50";
+
+pub(super) const MUTANTS_HELP: &str = "Exit codes:
+  0    the search caught every mutant
+  1    the search missed a mutant
+  2    usage error
+  130  interrupted
+
+Examples:
+  splitbrain mutants raft
+  splitbrain mutants raft/forget-vote --repeats 20";
+
 pub(super) const CONFORM_HELP: &str = "Exit codes:
   0    the program conforms to the protocol
   1    the program does not conform

@@ -117,7 +117,11 @@ impl RunStartInput<'_> {
 
 /// Starts a simulation.
 pub fn start_sim(launch: &RunStartInput) -> Result<StartedRun, Failure> {
-    let RunStartInput { plan, header, .. } = *launch;
+    Ok(StartedRun::new(simulator(launch.plan, launch.header, launch.bypass)))
+}
+
+/// Creates the simulator for a checked plan.
+pub fn simulator(plan: &Plan, header: &Header, bypass: Option<FaultBypass>) -> SimWorld {
     let protocol =
         registry::find_protocol(&plan.system).expect("the plan check accepts only systems that can be simulated");
     let nodes = MemberSystem(protocol).nodes(plan);
@@ -125,12 +129,12 @@ pub fn start_sim(launch: &RunStartInput) -> Result<StartedRun, Failure> {
     let mut config = SimConfig::new(seed, header.hosts.clone());
     config.fenced = plan.storage == Storage::Fenced;
     config.ordered_links = plan.options.contains_key(COUNT_OPTION);
-    config.bypass = launch.bypass;
+    config.bypass = bypass;
     let build = move |name, records, incarnation| {
         let rng = splitbrain_core::seed::rng_for_label(seed, &format!("{name}/{incarnation}"));
         registry::build_node(&nodes[&name], records, rng)
     };
-    Ok(StartedRun::new(SimWorld::new(config, Box::new(build))))
+    SimWorld::new(config, Box::new(build))
 }
 
 /// Returns the command that starts the sandbox of a local run.

@@ -29,11 +29,12 @@ mod record;
 mod variants;
 
 use crate::args::MatrixArgs;
+use crate::cancellation::Cancellation;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, terminal_width};
 use crate::{interrupts, run};
 use plan::{MatrixPlan, PLAN_FILE};
-use pool::{Cancellation, Pool};
+use pool::Pool;
 use progress::Progress;
 use record::Records;
 use splitbrain_core::Validity;

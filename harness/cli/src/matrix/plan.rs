@@ -315,7 +315,10 @@ fn parse(words: &[String]) -> Result<RunArgs, Failure> {
         Failure::usage_error(first.join(" ").trim_start_matches("error: ").to_string())
     };
     match Args::try_parse_from(line).map_err(refused)?.command {
-        Command::Run(run) => Ok(*run),
+        Command::Run { repeat, .. } if repeat.repeat.or(repeat.until_fail).is_some() => Err(Failure::usage_error(
+            "a matrix does not support --repeat and --until-fail: use --seeds",
+        )),
+        Command::Run { flags, .. } => Ok(*flags),
         other => unreachable!("the arguments begin with run, but were parsed as {other:?}"),
     }
 }

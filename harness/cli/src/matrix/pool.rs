@@ -6,58 +6,17 @@
 use super::plan::{CpuDemand, MatrixPlan, PlannedCell};
 use super::progress::Progress;
 use super::record::{self, CellExit};
-use splitbrain_host::subprocess::{CancelToken, Streams, Subprocess, WaitResult};
+use crate::cancellation::Cancellation;
+use splitbrain_host::subprocess::{Streams, Subprocess};
 use splitbrain_report::matrix::Cell;
 use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{Scope, scope};
 use std::time::{Duration, Instant};
 
-/// An interrupted run is killed if it has not healed its faults after this time.
-const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between two updates of the progress line.
 const REDRAW: Duration = Duration::from_secs(1);
-
-/// Cancellation tokens that end the active runs of a matrix early.
-pub struct Cancellation {
-    /// If this token is cancelled, active runs heal their faults and exit.
-    heal: CancelToken,
-    /// If this token is cancelled, active runs are killed.
-    kill: CancelToken,
-}
-
-impl Cancellation {
-    pub fn new() -> anyhow::Result<Cancellation> {
-        Ok(Cancellation {
-            heal: CancelToken::new()?,
-            kill: CancelToken::new()?,
-        })
-    }
-
-    /// Handles an interrupt. After the first interrupt, active runs heal their faults and exit. After the second
-    /// interrupt, active runs are killed.
-    pub fn interrupt(&self, count: u32) {
-        match count {
-            1 => {
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "\ninterrupted: active runs heal their faults (interrupt again to kill them)"
-                );
-                self.heal.cancel();
-            }
-            _ => {
-                self.kill.cancel();
-            }
-        }
-    }
-
-    /// Returns whether the matrix was interrupted.
-    pub fn was_interrupted(&self) -> bool {
-        self.heal.is_cancelled()
-    }
-}
 
 /// Executes the runs of a matrix concurrently.
 pub struct Pool<'a> {
@@ -109,7 +68,7 @@ impl Pool<'_> {
                         // The result of a run is stored on disk before it is printed.
                         if let Some(Err(why)) = cell.as_ref().map(&save) {
                             failed = Some(why);
-                            self.cancellation.heal.cancel();
+                            self.cancellation.stop();
                         }
                         progress.cell_ended(planned, cell.as_ref());
                     }
@@ -169,28 +128,12 @@ impl Pool<'_> {
             out: File::create(record::stdout_path(self.dir, cell))?,
             err: File::create(record::stderr_path(self.dir, cell))?,
         };
-        let mut own = Subprocess::start(&args, &self.plan.working_dir, streams)?;
+        let run = Subprocess::start(&args, &self.plan.working_dir, streams)?;
         let limit = Duration::from_secs(cell.time_limit_secs);
-        match own.wait(Some(&self.cancellation.heal), limit)? {
-            WaitResult::Exited(status) => Ok(CellExit::Ended(status)),
-            WaitResult::Cancelled => {
-                own.interrupt();
-                self.wait_healed(&mut own).map(CellExit::Ended)
-            }
-            WaitResult::TimedOut => {
-                own.interrupt();
-                self.wait_healed(&mut own)?;
-                Ok(CellExit::Hung(limit))
-            }
-        }
-    }
-
-    /// Waits until an interrupted run exits. After a timeout or a second interrupt, the run is killed.
-    fn wait_healed(&self, own: &mut Subprocess) -> anyhow::Result<std::process::ExitStatus> {
-        match own.wait(Some(&self.cancellation.kill), HEAL_TIMEOUT)? {
-            WaitResult::Exited(status) => Ok(status),
-            WaitResult::Cancelled | WaitResult::TimedOut => own.kill(),
-        }
+        Ok(self
+            .cancellation
+            .wait(run, limit)?
+            .map_or(CellExit::Hung(limit), CellExit::Ended))
     }
 }
 

@@ -72,11 +72,20 @@ fn words(line: &str) -> Vec<String> {
 
 /// Checks the flags before the first run. Adds a random seed if the plan has no seed.
 fn check_and_add_seed(mut flags: Vec<String>) -> Result<Vec<String>, Failure> {
-    let Command::Run(args) = Args::parse_from([words("splitbrain run"), flags.clone()].concat()).command else {
+    let Command::Run { flags: args, .. } = Args::parse_from([words("splitbrain run"), flags.clone()].concat()).command
+    else {
         unreachable!("the command is `run`");
     };
     let mut plan = plan_file::plan_from_args(&args)?;
-    let reserved = ["--unfenced", "--storage", "--name", "--store", "--fail-on"];
+    let reserved = [
+        "--unfenced",
+        "--storage",
+        "--name",
+        "--store",
+        "--fail-on",
+        "--repeat",
+        "--until-fail",
+    ];
     let is_reserved = |flag: &String| flag.split('=').next().is_some_and(|name| reserved.contains(&name));
     if plan.stonith.is_some() || flags.iter().any(is_reserved) {
         return Err(Failure::usage_error(format!(

@@ -28,7 +28,7 @@ mutants! {
     NoTakeover = "no-takeover", "highest-leads", "", "a member accepts COORDINATOR from a lower id";
     NoStepDown = "no-step-down", "final-agreement", "", "a leader ignores COORDINATOR from a higher id";
     NoReelection = "no-reelection", "progress", "", "a follower never suspects its leader";
-    WaitForever = "wait-forever", "progress", "--faults kill --every 1s --lasting 8s --targets leader,one",
+    WaitForever = "wait-forever", "progress", "",
         "after an OK, a member waits for COORDINATOR without a timeout";
     StaleCoordinator = "stale-coordinator", "epochs-per-observer", "-o variant=invitation",
         "a member accepts COORDINATOR with an old epoch";

@@ -25,7 +25,7 @@ mutants! {
     VolatileVotes = "volatile-votes", "leader-per-epoch", "", "votes and epochs are not written to disk";
     DoubleVote = "double-vote", "leader-per-epoch", "", "a member votes for several candidates in one epoch";
     SmallQuorum = "small-quorum", "leader-per-epoch", "", "the quorum is one member too small";
-    LargeQuorum = "large-quorum", "progress", "--nodes 3 --lasting 8s", "the quorum is one member too large";
+    LargeQuorum = "large-quorum", "progress", "--nodes 3", "the quorum is one member too large";
     KeepOldVotes = "keep-old-votes", "leader-per-epoch", "", "a candidate also counts its votes from earlier epochs";
     KeepOldAnswers = "keep-old-answers", "step-down", "", "a leader also counts the answers from earlier rounds";
     StaleHeartbeat = "stale-heartbeat", "epochs-per-observer", "", "a member follows a leader with an old epoch";

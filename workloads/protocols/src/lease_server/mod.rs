@@ -29,7 +29,7 @@ mutants! {
     ForgetToken = "forget-token", "token-per-reign", "", "a restarted server counts its tokens from 1";
     ForgetLease = "forget-lease", "exclusion", "", "a restarted server ignores the lease on its disk";
     HoldForever = "hold-forever", "step-down", "", "a holder leads until the server denies a renewal";
-    CountFromReply = "count-from-reply", "exclusion", "--faults pause,packet,partition --every 1s",
+    CountFromReply = "count-from-reply", "exclusion", "",
         "a holder counts the duration from the arrival of the reply";
 }
 

@@ -105,7 +105,7 @@ impl Tuning {
 }
 
 mutants! {
-    ForgetVote = "forget-vote", "leader-per-epoch", "nemesis/plans/forget-vote.toml",
+    ForgetVote = "forget-vote", "leader-per-epoch", "",
         "a restarted member forgets its vote and can vote twice in one term";
     IgnoreLog = "ignore-log", "applied-agreement", "", "members vote for candidates whose log lacks committed entries";
     StaleLeader = "stale-leader", "step-down", "",
@@ -115,6 +115,33 @@ mutants! {
     SkipWrites = "skip-writes", "replica-agreement", "", "followers do not apply writes to their register";
     FailRestart = "fail-restart", "restart", "", "a member fails to start if its disk contains data";
     NoFailover = "no-failover", "progress", "", "members start no election after the first leader has failed";
-    EarlyStepDown = "early-step-down", "stability", "--faults none --fail-on violation,hazard",
+    EarlyStepDown = "early-step-down", "stability", "--fail-on violation,hazard",
         "a leader steps down after 40 heartbeats";
+    DoubleVote = "double-vote", "leader-per-epoch", "", "a member votes for several candidates in one term";
+    KeepVote = "keep-vote", "progress", "", "a member keeps its vote when it adopts a higher term";
+    OldVotes = "old-votes", "leader-per-epoch", "", "a candidate also counts votes from earlier terms";
+    SmallQuorum = "small-quorum", "leader-per-epoch", "", "a candidate needs one vote less than a majority";
+    CompareIndex = "compare-index", "applied-agreement", "", "a voter compares only the lengths of the logs";
+    CompareTerm = "compare-term", "applied-agreement", "", "a voter compares only the last terms of the logs";
+    LogOffByOne = "log-off-by-one", "applied-agreement", "", "a voter accepts a log that is one entry too short";
+    MinorityCommit = "minority-commit", "applied-agreement", "", "a leader commits with one copy less than a majority";
+    CommitOldTerm = "commit-old-term", "applied-agreement", "--nodes 3",
+        "a new leader appends no entry, and commits entries of earlier terms by counting their copies";
+    IgnorePrevTerm = "ignore-prev-term", "applied-agreement", "",
+        "a follower does not compare the term of the entry before the new entries";
+    CommitUnchecked = "commit-unchecked", "applied-agreement", "",
+        "a follower adopts the commit index although its log conflicts with the leader's log";
+    AlwaysTruncate = "always-truncate", "applied-agreement", "",
+        "a follower removes all entries after those of a delayed message";
+    StaleAppend = "stale-append", "applied-agreement", "", "a follower accepts entries from an earlier term";
+    ForgetLog = "forget-log", "applied-agreement", "", "a restarted member has lost the last entry of its log";
+    SnapshotWithoutTerm = "snapshot-without-term", "restart", "", "a compaction removes the current term from the disk";
+    SnapshotNotLoaded = "snapshot-not-loaded", "applied-agreement", "",
+        "a follower stores a snapshot, but does not load it into its state machine";
+    LocalRead = "local-read", "linearizable", "--workload register -o check-quorum=false",
+        "a leader answers reads without a quorum";
+    EarlyRead = "early-read", "linearizable", "--workload register",
+        "a new leader answers reads before it has committed an entry of its term";
+    EarlyReply = "early-reply", "linearizable", "--workload register", "a leader confirms a write before its commit";
+    NoCheckQuorum = "no-check-quorum", "step-down", "", "a leader never checks whether a quorum still responds";
 }

@@ -106,7 +106,10 @@ pub struct Raft {
 impl Raft {
     /// Creates a member. `durable` is the state on disk.
     pub fn new(config: Config, durable: PersistentState, rng: Rng) -> Raft {
-        let PersistentState { term, vote, log } = durable;
+        let PersistentState { term, vote, mut log } = durable;
+        if config.mutant == Some(Mutant::ForgetLog) {
+            log.replace_after(log.last_index().saturating_sub(1).max(log.snapshot().index), &[]);
+        }
         let forgets = config.mutant == Some(Mutant::ForgetVote);
         let mut peers = config.members;
         peers.retain(|peer| *peer != config.name);
@@ -135,9 +138,7 @@ impl Raft {
     /// Handles one event. Returns a list of effects that the caller must execute in the given order.
     pub fn step(&mut self, now: Nanos, event: Event) -> Vec<Effect> {
         match event {
-            Event::Start if self.mutant == Some(Mutant::ResumeTerm) && self.vote == Some(self.name) => {
-                self.become_leader(now)
-            }
+            Event::Start if self.is(Mutant::ResumeTerm) && self.vote == Some(self.name) => self.become_leader(now),
             Event::Start => self.reset_election_timer(now),
             Event::Tick => self.tick(now),
             Event::Message { from, message } => self.receive(now, from, message),
@@ -208,11 +209,11 @@ impl Raft {
 
     fn tick(&mut self, now: Nanos) {
         match &self.role {
-            Role::Leader(leader) if self.mutant == Some(Mutant::EarlyStepDown) && leader.heartbeat_round >= 40 => {
+            Role::Leader(leader) if self.is(Mutant::EarlyStepDown) && leader.heartbeat_round >= 40 => {
                 self.step_down(now, "planted bug")
             }
             Role::Leader(_) => self.tick_leader(now),
-            _ if self.mutant == Some(Mutant::NoFailover) && self.log.last_index() > 0 => self.reset_election_timer(now),
+            _ if self.is(Mutant::NoFailover) && self.log.last_index() > 0 => self.reset_election_timer(now),
             _ if self.election_at <= now => self.campaign(now),
             Role::PreCandidate(votes) | Role::Candidate(votes) if votes.vote_resend_time <= now => {
                 self.request_votes(now)
@@ -226,7 +227,7 @@ impl Raft {
             return;
         }
         let Message { term, body } = message;
-        if self.mutant == Some(Mutant::StaleLeader) && self.is_leader() {
+        if self.is(Mutant::StaleLeader) && self.is_leader() {
             self.count_as_support(now);
             if term > self.term {
                 return;
@@ -243,7 +244,12 @@ impl Raft {
                 _ => self.adopt_term(now, term),
             }
         }
-        if term < self.term {
+        let accepts_stale = match body {
+            Body::VoteReply { .. } => self.is(Mutant::OldVotes),
+            Body::AppendEntries { .. } => self.is(Mutant::StaleAppend),
+            _ => false,
+        };
+        if term < self.term && !accepts_stale {
             return self.reject_stale(from, &body);
         }
         match body {
@@ -279,7 +285,7 @@ impl Raft {
         assert!(term > self.term, "the term never decreases");
         self.step_down(now, "saw a higher term");
         self.term = term;
-        self.vote = None;
+        self.vote = self.vote.filter(|_| self.is(Mutant::KeepVote));
         self.is_vote_unsaved = true;
     }
 
@@ -329,12 +335,15 @@ impl Raft {
 
     /// Votes for `candidate` in the current term. A second vote for the same candidate has no effect.
     pub(super) fn set_vote(&mut self, candidate: Name) {
-        assert!(
-            self.vote.is_none_or(|vote| vote == candidate),
-            "a member has one vote per term"
-        );
+        let is_first = self.vote.is_none_or(|vote| vote == candidate);
+        self.invariant(is_first, "a member has one vote per term");
         self.is_vote_unsaved |= self.vote.is_none();
         self.vote = Some(candidate);
+    }
+
+    /// Returns whether this member has the planted bug `mutant`.
+    pub(super) fn is(&self, mutant: Mutant) -> bool {
+        self.mutant == Some(mutant)
     }
 
     pub(super) fn is_leader(&self) -> bool {
@@ -359,7 +368,7 @@ impl Raft {
             let index = self.state.index + 1;
             let entry = *self.log.get(index).expect("the log contains all committed entries");
             let matched = self.state.apply_entry(&entry);
-            if self.mutant == Some(Mutant::SkipWrites) && !self.is_leader() {
+            if self.is(Mutant::SkipWrites) && !self.is_leader() {
                 self.state.value = None;
             }
             let (term, digest) = (entry.term, self.state.digest);
@@ -388,6 +397,9 @@ impl Raft {
         let snapshot = *self.log.snapshot();
         let (term, vote) = (self.term, self.vote);
         let mut records = vec![Record::Snapshot(snapshot), Record::Vote { term, vote }];
+        if self.is(Mutant::SnapshotWithoutTerm) {
+            records.pop();
+        }
         let entries = self.log.entries_after(snapshot.index).to_vec();
         if !entries.is_empty() {
             records.push(Record::Append {

@@ -69,7 +69,7 @@ impl Raft {
     /// Counts the granted votes. After a successful pre-vote, starts the election. After a successful election, becomes
     /// the leader.
     fn count_votes(&mut self, now: Nanos) {
-        let quorum = self.quorum();
+        let quorum = self.quorum() - usize::from(self.is(Mutant::SmallQuorum));
         match &self.role {
             Role::PreCandidate(votes) if votes.granted.len() >= quorum => self.start_election(now, false),
             Role::Candidate(votes) if votes.granted.len() >= quorum => self.become_leader(now),
@@ -81,11 +81,18 @@ impl Raft {
     /// is the term and the index of the last entry in the candidate's log. An elected leader therefore has all
     /// committed entries.
     fn up_to_date(&self, last: (u64, u64)) -> bool {
-        last >= (self.log.last_term(), self.log.last_index()) || self.mutant == Some(Mutant::IgnoreLog)
+        let own = (self.log.last_term(), self.log.last_index());
+        match self.mutant {
+            Some(Mutant::IgnoreLog) => true,
+            Some(Mutant::CompareIndex) => last.1 >= own.1,
+            Some(Mutant::CompareTerm) => last.0 >= own.0,
+            Some(Mutant::LogOffByOne) => (last.0, last.1 + 1) >= own,
+            _ => last >= own,
+        }
     }
 
     fn can_vote_for(&self, candidate: Name) -> bool {
-        self.vote.is_none_or(|vote| vote == candidate)
+        self.vote.is_none_or(|vote| vote == candidate) || self.is(Mutant::DoubleVote)
     }
 
     pub(super) fn on_pre_vote(&mut self, now: Nanos, from: Name, term: u64, last: (u64, u64)) {

@@ -2,7 +2,8 @@
 //!
 //! This module checks two invariants: a term has at most one leader, and committed entries are never overwritten.
 //!
-//! In a cluster with a [`Mutant`](crate::raft::Mutant), followers may also delete committed entries.
+//! In a cluster with a [`Mutant`], followers may also delete committed entries.
+use crate::raft::Mutant;
 use crate::raft::core::Raft;
 use crate::raft::log::{AppliedState, Entry, Log};
 use crate::raft::message::{AppendResult, Body};
@@ -43,8 +44,11 @@ impl Raft {
             (prev, term) = (snapshot.index, at_snapshot.term);
             entries = &entries[behind as usize..];
         }
+        if self.is(Mutant::CommitUnchecked) && self.log.term(prev).is_some_and(|own| own != term) {
+            self.advance_commit_to(commit.min(prev));
+        }
         match self.log.term(prev) {
-            Some(own) if own == term => {}
+            Some(own) if own == term || self.is(Mutant::IgnorePrevTerm) => {}
             Some(_) => {
                 let hint = self.resolve_conflict(prev);
                 return AppendResult::Conflict { prev: prev_index, hint };
@@ -84,11 +88,10 @@ impl Raft {
             .zip(entries)
             .take_while(|(index, entry)| self.log.term(*index) == Some(entry.term))
             .count();
-        let fresh = &entries[known..];
-        if fresh.is_empty() {
+        let (prev, fresh) = (prev + known as u64, &entries[known..]);
+        if fresh.is_empty() && !(self.is(Mutant::AlwaysTruncate) && prev < self.log.last_index()) {
             return;
         }
-        let prev = prev + known as u64;
         if prev < self.commit {
             self.invariant(false, "no leader contradicts a committed entry");
             self.roll_back(prev);
@@ -113,7 +116,10 @@ impl Raft {
             }
         }
         self.log.install_snapshot(snapshot);
-        self.state = snapshot;
+        self.state = match self.is(Mutant::SnapshotNotLoaded) {
+            true => AppliedState { index, ..self.state },
+            false => snapshot,
+        };
         self.commit = index;
         self.save_all();
         AppendResult::Matched(index)

@@ -43,7 +43,9 @@ impl Raft {
             term: self.term,
             command: Command::Noop,
         };
-        self.store(last, &[noop]);
+        if !self.is(Mutant::CommitOldTerm) {
+            self.store(last, &[noop]);
+        }
         self.emit(Effect::Elected { term: self.term });
         self.heartbeat(now);
         self.advance_commit(now);
@@ -87,6 +89,9 @@ impl Raft {
         leader_state.proposals.insert(last + 1, id);
         let term = self.term;
         self.store(last, &[Entry { term, command }]);
+        if self.is(Mutant::EarlyReply) && matches!(command, Command::Set(_)) {
+            self.complete(id, Completion::Applied);
+        }
         for peer in self.peers.clone() {
             self.send_new_entries(peer);
         }
@@ -109,7 +114,8 @@ impl Raft {
 
     /// Starts a heartbeat round, which must confirm all new reads.
     fn start_reads(&mut self, now: Nanos) {
-        let (commit, knows) = (self.commit, self.log.term(self.commit) == Some(self.term));
+        let commit = self.commit;
+        let knows = self.log.term(commit) == Some(self.term) || self.is(Mutant::EarlyRead);
         let Some(leader_state) = self.leader_state() else {
             return;
         };
@@ -133,7 +139,7 @@ impl Raft {
 
     /// Answers the reads that a quorum has confirmed.
     fn finish_reads(&mut self) {
-        let quorum = self.quorum();
+        let quorum = if self.is(Mutant::LocalRead) { 1 } else { self.quorum() };
         let state = self.state;
         let Some(leader_state) = self.leader_state() else {
             return;
@@ -224,7 +230,7 @@ impl Raft {
         let Role::Leader(leader_state) = &self.role else {
             return Nanos::MAX;
         };
-        if !self.tuning.check_quorum || self.mutant == Some(Mutant::StaleLeader) {
+        if !self.tuning.check_quorum || self.is(Mutant::StaleLeader) || self.is(Mutant::NoCheckQuorum) {
             return Nanos::MAX;
         }
         let mut last_response: Vec<Nanos> = leader_state.followers.values().map(|p| p.last_response).collect();
@@ -349,14 +355,15 @@ impl Raft {
     /// If a quorum has stored an entry of the current term, commits this entry and all earlier entries. An older entry
     /// can still be lost after a quorum has stored it (thesis 3.6.2, figure 3.7; paper, figure 8).
     fn advance_commit(&mut self, now: Nanos) {
-        let (quorum, last) = (self.quorum(), self.log.last_index());
+        let quorum = (self.quorum() - usize::from(self.is(Mutant::MinorityCommit))).max(1);
+        let last = self.log.last_index();
         let Some(leader_state) = self.leader_state() else {
             return;
         };
         let mut matched: Vec<u64> = leader_state.followers.values().map(|p| p.match_index).collect();
         matched.push(last);
         let stored = nth_highest(matched, quorum);
-        if stored > self.commit && self.log.term(stored) == Some(self.term) {
+        if stored > self.commit && (self.log.term(stored) == Some(self.term) || self.is(Mutant::CommitOldTerm)) {
             self.commit = stored;
             self.apply();
             self.start_reads(now);

@@ -1,0 +1,109 @@
+//! Flags of the commands that execute one plan many times.
+use clap::{Args, ValueEnum};
+use splitbrain_core::Nanos;
+use std::path::PathBuf;
+
+fn jobs() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=256)
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Repetition")]
+pub struct RepeatArgs {
+    /// Execute N runs, and store the first run with each kind of anomaly; each run has its own seed, unless --seed or
+    /// the plan gives a seed for real hosts
+    #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
+    pub repeat: Option<u64>,
+    /// Execute up to N runs, and stop at the first violation; with --fail-on hazard, also stop at the first hazard
+    #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
+    pub until_fail: Option<u64>,
+    /// Maximum number of repeated runs that execute at the same time [default: depends on the number of processors]
+    #[arg(long, value_name = "N", requires = "repeated", value_parser = jobs())]
+    pub jobs: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Search")]
+pub struct SearchArgs {
+    /// Start no more runs after this time [default without --runs: 60s in the simulator, otherwise 10m]
+    #[arg(long, value_name = "TIME")]
+    pub time: Option<Nanos>,
+    /// Maximum number of runs
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub runs: Option<u64>,
+    /// Stop after the first anomaly that causes exit code 1; with a value, stop after the first anomaly of this checker
+    #[arg(long, value_name = "CHECKER", num_args = 0..=1, require_equals = true)]
+    pub first: Option<Option<String>>,
+    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    #[arg(long, value_name = "N", value_parser = jobs())]
+    pub jobs: Option<u32>,
+    /// Method that selects the faults
+    #[arg(long, default_value = "guided")]
+    pub strategy: StrategyChoice,
+    /// Do not shrink the schedules of the findings
+    #[arg(long)]
+    pub no_shrink: bool,
+    /// Neither read nor write the corpus of earlier searches
+    #[arg(long)]
+    pub no_corpus: bool,
+}
+
+/// Value of the flag `--strategy`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum StrategyChoice {
+    /// Faults follow the timers and events of the system; schedules that reach new states are mutated
+    Guided,
+    /// Random faults, as in `run`
+    Random,
+}
+
+#[derive(Debug, Args)]
+pub struct ShrinkArgs {
+    /// Folder of a run, or a plan file such as the schedule.toml of a run
+    #[arg(value_name = "RUN|SCHEDULE")]
+    pub path: PathBuf,
+    /// Checker whose anomaly must still occur [default: the first violation, otherwise the first hazard]
+    #[arg(long, value_name = "NAME")]
+    pub checker: Option<String>,
+    /// Maximum number of runs [default: 6000 in the simulator, otherwise 60]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(20..))]
+    pub runs: Option<u32>,
+    /// Reproduction rate that a smaller schedule must reach in a short test on real hosts; the final rate can be lower
+    #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_RATE)]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=65))]
+    pub min_rate: u8,
+    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    #[arg(long, value_name = "N", value_parser = jobs())]
+    pub jobs: Option<u32>,
+    /// Folder in which the run of the minimal schedule is stored
+    #[arg(long, value_name = "DIR", default_value = "store")]
+    pub store: PathBuf,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Default of the flag `--min-rate`.
+pub const DEFAULT_MIN_RATE: u8 = 20;
+
+#[derive(Debug, Args)]
+pub struct MutantsArgs {
+    /// Protocols or mutants to test, for example raft or raft/forget-vote [default: all]
+    #[arg(value_name = "PROTOCOL[/MUTANT]")]
+    pub names: Vec<String>,
+    /// Maximum number of runs in each search
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
+    pub runs: u64,
+    /// Number of searches for each mutant; the table shows medians; with 10 or more searches, it also shows a p-value
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    pub repeats: u32,
+    /// Seed from which the seeds of all searches are derived
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Skip the comparison with random faults
+    #[arg(long)]
+    pub no_random: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub json: bool,
+}

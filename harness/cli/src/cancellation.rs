@@ -1,0 +1,76 @@
+//! Ends child runs after an interrupt or a timeout. A run first gets the time to heal its faults.
+use splitbrain_host::subprocess::{CancelToken, Subprocess, WaitResult};
+use std::io::Write;
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// An interrupted run is killed if it has not healed its faults after this time.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Cancellation tokens that end the active runs early.
+pub struct Cancellation {
+    /// If this token is cancelled, active runs heal their faults and exit.
+    heal: CancelToken,
+    /// If this token is cancelled, active runs are killed.
+    kill: CancelToken,
+    /// Copy of the state of `heal`. Simulated runs read it after each event, so it must not need a lock.
+    is_stopped: AtomicBool,
+}
+
+impl Cancellation {
+    pub fn new() -> anyhow::Result<Cancellation> {
+        Ok(Cancellation {
+            heal: CancelToken::new()?,
+            kill: CancelToken::new()?,
+            is_stopped: AtomicBool::new(false),
+        })
+    }
+
+    /// Handles an interrupt. After the first interrupt, active runs heal their faults and exit. After the second
+    /// interrupt, active runs are killed.
+    pub fn interrupt(&self, count: u32) {
+        match count {
+            1 => {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "\ninterrupted: active runs heal their faults (interrupt again to kill them)"
+                );
+                self.stop();
+            }
+            _ => {
+                self.kill.cancel();
+            }
+        }
+    }
+
+    /// Makes the active runs heal their faults and exit.
+    pub fn stop(&self) {
+        self.is_stopped.store(true, Ordering::SeqCst);
+        self.heal.cancel();
+    }
+
+    /// Returns whether the runs were interrupted.
+    pub fn was_interrupted(&self) -> bool {
+        self.is_stopped.load(Ordering::SeqCst)
+    }
+
+    /// Waits until a run exits. Returns `None` if the run was stopped because it exceeded `limit`.
+    pub fn wait(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<Option<ExitStatus>> {
+        let result = run.wait(Some(&self.heal), limit)?;
+        if let WaitResult::Exited(status) = result {
+            return Ok(Some(status));
+        }
+        run.interrupt();
+        let status = self.wait_or_kill(run, HEAL_TIMEOUT)?;
+        Ok((result == WaitResult::Cancelled).then_some(status))
+    }
+
+    /// Waits until a run exits. After `limit` or the second interrupt, the run is killed.
+    pub fn wait_or_kill(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<ExitStatus> {
+        match run.wait(Some(&self.kill), limit)? {
+            WaitResult::Exited(status) => Ok(status),
+            WaitResult::Cancelled | WaitResult::TimedOut => run.kill(),
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Executes the runs of a search, several at the same time.
+//!
+//! A simulated run executes in a thread and writes no files. A run on hosts is a child process, which writes to a
+//! temporary folder in the store. The caller selects the runs that are moved to the store.
+use crate::backends::{backend, simulator};
+use crate::cancellation::Cancellation;
+use crate::exit::{self, FailOn, Failure};
+use crate::{interrupts, judge, plan_check, plan_file, run};
+use splitbrain_core::history::Header;
+use splitbrain_core::{Environment, Event, Plan, secrets};
+use splitbrain_elections::Judge;
+use splitbrain_host::subprocess::{Streams, Subprocess};
+use splitbrain_nemesis::{Nemesis, Platform};
+use splitbrain_runner::RunOutcome;
+use splitbrain_runner::run_store::RunDir;
+use splitbrain_search::{Observation, Observer};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// Result of one run.
+pub struct FinishedRun {
+    pub observation: Observation,
+    /// Temporary store that contains the run. A simulated run has no files.
+    pub folder: Option<TempDir>,
+}
+
+/// Executes plans concurrently.
+pub struct Runs {
+    pub jobs: usize,
+    pub store: PathBuf,
+    /// Time after which no run is started.
+    pub deadline: Option<Instant>,
+    /// Results that count as failures in the stored JUnit files.
+    pub fail_on: FailOn,
+    /// Whether a run on hosts has started. A later refusal is then a failure of one run, not an invalid plan.
+    has_started: AtomicBool,
+    cancellation: Arc<Cancellation>,
+}
+
+impl Runs {
+    /// Creates an executor for plans like `plan`, and starts to handle interrupts.
+    pub fn new(plan: &Plan, jobs: Option<u32>, store: &Path) -> Result<Runs, Failure> {
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let requirements = plan_check::find_system(&plan.system)?.requirements(plan);
+        let default = match backend(plan.environment).platform {
+            Platform::Machine if jobs.is_some_and(|jobs| jobs > 1) => {
+                return Err(Failure::usage_error(
+                    "--jobs must be 1, because all runs use the same machines",
+                ));
+            }
+            Platform::Machine => 1,
+            Platform::Simulator => processors,
+            _ if requirements.programs.iter().any(|(_, program)| program.name == "java") => processors,
+            // These runs mostly wait for timers.
+            Platform::Sandbox | Platform::Container => 2 * processors,
+        };
+        let cancellation = Arc::new(Cancellation::new()?);
+        let shared = Arc::clone(&cancellation);
+        interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
+        Ok(Runs {
+            jobs: jobs.map_or(default, |jobs| jobs as usize),
+            store: store.to_path_buf(),
+            deadline: None,
+            fail_on: FailOn::default(),
+            has_started: AtomicBool::new(false),
+            cancellation,
+        })
+    }
+
+    pub fn was_interrupted(&self) -> bool {
+        self.cancellation.was_interrupted()
+    }
+
+    /// Returns the results in the order of the plans. After an interrupt or the deadline, the last results are missing.
+    ///
+    /// # Errors
+    /// Returns an error if a run cannot start, for example because a program is not installed.
+    pub fn execute(&self, plans: &[Plan]) -> Result<Vec<FinishedRun>, Failure> {
+        let (next, results) = (
+            AtomicUsize::new(0),
+            Vec::from_iter(plans.iter().map(|_| OnceLock::new())),
+        );
+        let work = || {
+            while !self.was_interrupted() && self.deadline.is_none_or(|deadline| Instant::now() < deadline) {
+                let index = next.fetch_add(1, Ordering::Relaxed);
+                let Some(plan) = plans.get(index) else { break };
+                let result = match plan.environment {
+                    Environment::Sim => simulate(plan, &self.cancellation),
+                    _ => self.run_child(plan),
+                };
+                if let Some(result) = result.transpose() {
+                    results[index].get_or_init(|| result);
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..self.jobs.min(plans.len()) {
+                // If a thread cannot start, the other threads execute its runs.
+                let _ = std::thread::Builder::new().spawn_scoped(scope, work);
+            }
+            work();
+        });
+        results.into_iter().map_while(OnceLock::into_inner).collect()
+    }
+
+    /// Moves a run to the store. A simulated run is executed again for this purpose. Returns `None` if the run has no
+    /// history.
+    pub fn keep(&self, plan: &Plan, folder: Option<TempDir>) -> Result<Option<RunDir>, Failure> {
+        let folder = match folder {
+            None if plan.environment == Environment::Sim => self.start_child(plan)?.0,
+            None => return Ok(None),
+            Some(folder) => folder,
+        };
+        let Ok(source) = folder.path().join(&plan.name).join("latest").canonicalize() else {
+            return Ok(None);
+        };
+        let dir = RunDir::create(&self.store, &plan.name).map_err(Failure::harness_error)?;
+        let moved = std::fs::remove_dir(dir.file_path("logs")).and_then(|()| std::fs::rename(source, &dir.path));
+        moved.map_err(|e| Failure::harness_error(format!("failed to move a run to {}: {e}", dir.path.display())))?;
+        run::update_paths(&dir, &self.fail_on)?;
+        Ok(Some(dir))
+    }
+
+    /// Returns `None` if the run was interrupted.
+    fn run_child(&self, plan: &Plan) -> Result<Option<FinishedRun>, Failure> {
+        let (folder, code) = self.start_child(plan)?;
+        if self.was_interrupted() {
+            return Ok(None);
+        }
+        let errors = std::fs::read_to_string(folder.path().join("errors")).unwrap_or_default();
+        let errors = errors.trim().trim_start_matches("error: ");
+        let why = errors.split("\n  process logs").next().unwrap_or(errors);
+        if code == Some(exit::USAGE_ERROR) && !self.has_started.load(Ordering::Relaxed) {
+            return Err(Failure::usage_error(errors));
+        }
+        self.has_started.store(true, Ordering::Relaxed);
+        let failure = match code {
+            Some(0 | exit::PROMISE_VIOLATED | exit::UNKNOWN_VERDICT) => None,
+            Some(_) if !why.is_empty() => Some(why.to_string()),
+            _ => Some("the run was killed, or has exceeded its time limit".to_string()),
+        };
+        let observation = match observe_stored(&folder.path().join(&plan.name).join("latest")) {
+            Ok((_, mut observation)) => {
+                observation.failure = failure;
+                observation
+            }
+            Err(error) => Observation::failed(failure.unwrap_or_else(|| error.message().to_string())),
+        };
+        let folder = Some(folder);
+        Ok(Some(FinishedRun { observation, folder }))
+    }
+
+    /// Executes `splitbrain run` in a new temporary store. Returns the store and the exit code.
+    fn start_child(&self, plan: &Plan) -> Result<(TempDir, Option<u8>), Failure> {
+        let start = || -> anyhow::Result<_> {
+            std::fs::create_dir_all(&self.store)?;
+            // Logs can contain private data, so other users get no access.
+            let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+            let folder = tempfile::Builder::new()
+                .prefix(".run-")
+                .permissions(mode)
+                .tempdir_in(&self.store)?;
+            let file = folder.path().join("plan.toml");
+            std::fs::write(&file, plan_file::to_toml(&secrets::masked_plan(plan)))?;
+            let owned = |(name, value): (&String, &mut String)| (name.clone(), value.clone());
+            let variables = Vec::from_iter(secrets::secrets_mut(&mut plan.clone()).map(owned));
+            let streams = Streams {
+                lock_file: File::open(&file)?,
+                out: File::create(folder.path().join("result.json"))?,
+                err: File::create(folder.path().join("errors"))?,
+            };
+            let (file, store) = (file.display().to_string(), folder.path().display().to_string());
+            let arguments = ["run", &file, "--json", "--store", &store].map(String::from);
+            let limit = Duration::from_secs(600) + 2 * Duration::from(plan.time_limit);
+            let child = Subprocess::start_with_variables(&arguments, &variables, Path::new("."), streams)?;
+            // A simulated run is a child only if it must be stored, so only the second interrupt ends it.
+            let status = match plan.environment {
+                Environment::Sim => self.cancellation.wait_or_kill(child, limit).map(Some)?,
+                _ => self.cancellation.wait(child, limit)?,
+            };
+            Ok((folder, status.and_then(|status| u8::try_from(status.code()?).ok())))
+        };
+        let failed = |e| format!("failed to start a run in {}: {e:#}", self.store.display());
+        start().map_err(failed).map_err(Failure::usage_error)
+    }
+}
+
+/// Returns the header of a run of `plan`, or an error if a fault of the plan is impossible.
+pub fn checked_header(plan: &Plan) -> Result<(Header, Nemesis), Failure> {
+    let seed = plan.seed.unwrap_or(0);
+    let header = run::header(plan, seed, plan_check::find_system(&plan.system)?.as_ref());
+    let nemesis = Nemesis::new(plan, seed, &header.hosts).map_err(Failure::usage_error)?;
+    Ok((header, nemesis))
+}
+
+/// Judges a stored run. Also returns its header.
+pub fn observe_stored(run: &Path) -> Result<(Header, Observation), Failure> {
+    let history = judge::load_history(run)?;
+    let mut observer = Observer::new(&history.header);
+    history.events.iter().for_each(|event| observer.process_event(event));
+    let text = std::fs::read_to_string(run.join(run::SCHEDULE_FILE)).map_err(|e| e.to_string());
+    let schedule = text.and_then(|text| plan_file::parse(&text));
+    let failed = |e| Failure::usage_error(format!("failed to read {}/{}: {e}", run.display(), run::SCHEDULE_FILE));
+    let observation = observer.finish(&judge::judge(&history), schedule.map_err(failed)?.script, None);
+    Ok((history.header, observation))
+}
+
+/// Returns `None` if the run was interrupted.
+fn simulate(plan: &Plan, cancellation: &Cancellation) -> Result<Option<FinishedRun>, Failure> {
+    let (header, mut nemesis) = checked_header(plan)?;
+    let operations = plan_check::find_system(&plan.system)?.manifest().operations;
+    let execute = || {
+        let (mut judge, mut observer) = (Judge::new(&header), Observer::new(&header));
+        let mut record = |event: &Event| {
+            judge.process_event(event);
+            observer.process_event(event);
+            Ok(())
+        };
+        let world = &mut simulator(plan, &header, None);
+        let stop_reason = || cancellation.was_interrupted().then(|| "interrupted".to_string());
+        let failure = match run::execute(&header, operations, world, &mut nemesis, &mut record, &stop_reason) {
+            RunOutcome::Failed(why) => Some(why),
+            RunOutcome::Complete | RunOutcome::Interrupted => None,
+        };
+        observer.finish(&judge.finish(), nemesis.into_script(), failure)
+    };
+    // The panic hook has printed the message and its place.
+    let panicked = |_| Observation::failed("the simulated run has panicked".to_string());
+    let observation = std::panic::catch_unwind(std::panic::AssertUnwindSafe(execute)).unwrap_or_else(panicked);
+    let folder = None;
+    Ok((!cancellation.was_interrupted()).then_some(FinishedRun { observation, folder }))
+}

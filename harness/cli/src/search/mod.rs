@@ -1,0 +1,221 @@
+//! Implements `splitbrain search`, and `splitbrain run` with `--repeat` or `--until-fail`.
+//!
+//! Both commands execute many runs, and store the first run with each kind of anomaly. The crate `splitbrain-search`
+//! selects the plans. The corpus of a search is stored in `STORE/corpus/`, in one file for each plan.
+mod executor;
+mod mutants;
+mod progress;
+mod session;
+mod shrink;
+mod summary;
+
+pub use mutants::test_mutants;
+pub use shrink::shrink_run;
+
+use crate::args::RunArgs;
+use crate::args::search::{DEFAULT_MIN_RATE, RepeatArgs, SearchArgs, StrategyChoice};
+use crate::exit::{self, Failure};
+use crate::{plan_file, run};
+use executor::{FinishedRun, Runs};
+use progress::Progress;
+use session::{Budget, prepare_plan, start_search};
+use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, secrets, seed};
+use splitbrain_runner::run_store::RunDir;
+use splitbrain_search::{FindingKind, Observation, Search, Strategy};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use summary::{Outcome, StoredFinding};
+
+/// The corpus is written at this interval, so that a killed search loses little.
+const SAVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Runs `splitbrain search`.
+pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
+    let mut plan = prepare_plan(flags, true)?;
+    let checker = args.first.clone().flatten();
+    checker.as_deref().map_or(Ok(()), shrink::check_checker)?;
+    plan.seed.get_or_insert_with(run::random_seed);
+    let mut search = start_search(&plan, args.strategy)?;
+    let corpus = (!args.no_corpus && args.strategy == StrategyChoice::Guided).then(|| corpus_path(&flags.store, &plan));
+    if let Some(path) = corpus.as_ref().filter(|path| path.exists()) {
+        let invalid = |e| {
+            format!(
+                "invalid corpus {}: {e}; remove the file, or use --no-corpus",
+                path.display()
+            )
+        };
+        let text = std::fs::read_to_string(path).map_err(|e| e.to_string());
+        let read = text.and_then(|text| serde_json::from_str(&text).map_err(|e| e.to_string()));
+        search.corpus = read.map_err(invalid).map_err(Failure::usage_error)?;
+    }
+    let default_time = Nanos::secs(if plan.environment == Environment::Sim { 60 } else { 600 });
+    let is_goal = |kind: &FindingKind| match &checker {
+        Some(checker) => kind.checker == *checker,
+        None => kind.severity >= flags.fail_on.min_severity(),
+    };
+    let budget = Budget {
+        runs: args.runs.unwrap_or(u64::MAX),
+        time: args.time.or(args.runs.is_none().then_some(default_time)),
+        stops_at: &|kind| args.first.is_some() && is_goal(kind),
+    };
+    let mut runs = Runs::new(&plan, args.jobs, &flags.store)?;
+    runs.fail_on = flags.fail_on.clone();
+    let mut progress = Progress::new(flags.json);
+    let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
+    for (finding, (plan, observation)) in outcome.findings.iter_mut().zip(cases) {
+        let is_wanted = args.first.is_none() || is_goal(&finding.group.kind);
+        if is_wanted && !args.no_shrink && !runs.was_interrupted() {
+            let settings = shrink::settings(&plan, finding.group.kind.clone(), None, DEFAULT_MIN_RATE);
+            let original = finding.run.as_deref();
+            match shrink::minimize(&plan, observation, original, &settings, &runs, &mut progress) {
+                Ok(minimal) => finding.minimal = minimal,
+                Err(error) => _ = outcome.first_failure.get_or_insert((error.message().to_string(), None)),
+            }
+        }
+    }
+    progress.clear();
+    outcome.print(flags.json)?;
+    // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
+    let fails_on_unknown = flags.fail_on.exit_code(&[Validity::Unknown]) == exit::PROMISE_VIOLATED;
+    let (unknown, all) = (search.summary.unknown_runs, search.summary.runs);
+    let is_unknown = unknown == all || (unknown > 0 && fails_on_unknown);
+    Ok(exit_code(flags, &outcome, &runs, is_unknown))
+}
+
+/// Runs `splitbrain run` with `--repeat` or `--until-fail`.
+pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
+    let mut plan = prepare_plan(flags, false)?;
+    // In the simulator, the same seed would give the same run.
+    let strategy = match plan.seed {
+        Some(_) if plan.environment != Environment::Sim => Strategy::SameSeed,
+        _ => Strategy::Random,
+    };
+    plan.seed.get_or_insert_with(run::random_seed);
+    let mut search = Search::new(&plan, &executor::checked_header(&plan)?.0, strategy).map_err(Failure::usage_error)?;
+    let budget = Budget {
+        runs: args.repeat.or(args.until_fail).unwrap_or(1),
+        time: None,
+        stops_at: &|kind| args.until_fail.is_some() && kind.severity >= flags.fail_on.min_severity(),
+    };
+    let mut runs = Runs::new(&plan, args.jobs, &flags.store)?;
+    runs.fail_on = flags.fail_on.clone();
+    let mut progress = Progress::new(flags.json);
+    let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, None)?;
+    outcome.add_bound(flags.fail_on.min_severity());
+    progress.clear();
+    outcome.print(flags.json)?;
+    Ok(exit_code(flags, &outcome, &runs, search.summary.unknown_runs > 0))
+}
+
+/// Executes runs until the budget is spent. Also returns the first run of each finding.
+fn explore(
+    plan: &Plan,
+    search: &mut Search,
+    budget: &Budget,
+    runs: &mut Runs,
+    progress: &mut Progress,
+    corpus: Option<&Path>,
+) -> Result<(Outcome, Vec<(Plan, Observation)>), Failure> {
+    let (mut outcome, mut cases, mut folders) = (Outcome::new(plan), Vec::new(), Vec::new());
+    let (began, mut saved) = (Instant::now(), Instant::now());
+    let continued = match search.corpus.schedules() {
+        0 => String::new(),
+        n => format!(", continuing a corpus of {n} schedules"),
+    };
+    let (system, environment, jobs) = (&plan.system, plan.environment, runs.jobs);
+    progress.print(&format!(
+        "{system} in {environment}, seed {}, {jobs} runs at once{continued}",
+        outcome.seed
+    ));
+    budget.spend(search, runs, &mut |search, runs, plan, run, new| {
+        let FinishedRun { observation, folder } = run;
+        let failure = observation.failure.clone().filter(|_| outcome.first_failure.is_none());
+        if !new.is_empty() || failure.is_some() {
+            let dir = runs.keep(plan, folder)?.map(|dir| dir.path);
+            for finding in observation
+                .findings
+                .iter()
+                .filter(|finding| new.contains(&finding.kind))
+            {
+                progress.print(&format!(
+                    "run {}: {}: {}",
+                    search.summary.runs, finding.kind, finding.title
+                ));
+                cases.push((plan.clone(), observation.clone()));
+                folders.push(dir.clone());
+            }
+            outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
+        }
+        if let Some(path) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
+            save_corpus(path, search)?;
+            saved = Instant::now();
+        }
+        progress.update(|| {
+            let (runs, findings, states) = (
+                search.summary.runs,
+                search.summary.findings.len(),
+                search.corpus.states(),
+            );
+            let states = if states > 0 {
+                format!(", {states} states")
+            } else {
+                String::new()
+            };
+            format!(
+                "{} s: {runs} runs{states}, kinds of anomaly: {findings}",
+                began.elapsed().as_secs()
+            )
+        });
+        Ok(())
+    })?;
+    corpus.map_or(Ok(()), |path| save_corpus(path, search))?;
+    let stored = search.summary.findings.iter().cloned().zip(folders);
+    outcome.findings = Vec::from_iter(stored.map(|(group, run)| StoredFinding {
+        group,
+        run,
+        minimal: None,
+    }));
+    (outcome.summary, outcome.seconds) = (search.summary.clone(), began.elapsed().as_secs_f64());
+    Ok((outcome, cases))
+}
+
+fn exit_code(flags: &RunArgs, outcome: &Outcome, runs: &Runs, is_unknown: bool) -> ExitCode {
+    let results = outcome
+        .findings
+        .iter()
+        .map(|finding| match finding.group.kind.severity {
+            Severity::Violation => Validity::Invalid,
+            Severity::Hazard => Validity::ValidWithHazards,
+        });
+    let overall = if is_unknown { Validity::Unknown } else { Validity::Valid };
+    ExitCode::from(
+        match flags.fail_on.exit_code(&Vec::from_iter(results.chain([overall]))) {
+            exit::PROMISE_VIOLATED => exit::PROMISE_VIOLATED,
+            _ if runs.was_interrupted() => exit::INTERRUPTED,
+            _ if outcome.first_failure.is_some() => exit::HARNESS_ERROR,
+            code => code,
+        },
+    )
+}
+
+/// Returns the file of the corpus. Its name depends on all settings of the plan except the seed.
+fn corpus_path(store: &Path, plan: &Plan) -> PathBuf {
+    let settings = Plan {
+        seed: None,
+        ..secrets::masked_plan(plan)
+    };
+    let hash = seed::derive_seed(0, &plan_file::to_toml(&settings));
+    store.join("corpus").join(format!("{}-{hash:08x}.json", plan.name))
+}
+
+fn save_corpus(path: &Path, search: &Search) -> Result<(), Failure> {
+    let (folder, name) = (path.parent().zip(path.file_name())).expect("the corpus is in the store");
+    let failed = |e| Failure::harness_error(format!("failed to create {}: {e}", folder.display()));
+    std::fs::create_dir_all(folder).map_err(failed)?;
+    let text = serde_json::to_string(&search.corpus).expect("serialization to JSON cannot fail");
+    let folder = RunDir { path: folder.into() };
+    folder
+        .write(&name.to_string_lossy(), &text)
+        .map_err(Failure::harness_error)
+}

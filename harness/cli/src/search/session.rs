@@ -1,0 +1,102 @@
+//! Prepares a search, and executes its runs in batches.
+use super::executor::{FinishedRun, Runs, checked_header};
+use crate::args::RunArgs;
+use crate::args::search::StrategyChoice;
+use crate::exit::Failure;
+use crate::uploads::{self, Uploads};
+use crate::{plan_check, plan_file};
+use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
+use splitbrain_protocols::registry;
+use splitbrain_search::{FindingKind, Search, Strategy};
+use std::time::{Duration, Instant};
+
+/// Maximum number of simulated runs that are proposed before their results are known.
+const MAX_BATCH: u64 = 256;
+
+/// Creates and checks the plan. A search has other defaults than a run for the environment and the kinds of fault.
+pub fn prepare_plan(flags: &RunArgs, is_search: bool) -> Result<Plan, Failure> {
+    if flags.pcap || flags.stop_on.is_some() || flags.sabotage.is_some() {
+        return Err(Failure::usage_error(
+            "--pcap and --stop-on need a single run: use them when you replay a stored run",
+        ));
+    }
+    let mut plan = plan_file::plan_from_args(flags)?;
+    if is_search && flags.plan.is_none() && flags.env.is_none() && registry::find_protocol(&plan.system).is_some() {
+        plan.environment = Environment::Sim;
+    }
+    if is_search && flags.faults.is_none() && (flags.plan.is_none() || plan.faults.kinds.is_empty()) {
+        let has_disk = plan_check::find_system(&plan.system)?.manifest().supports_disk_faults;
+        let is_default = |kind: &FaultKind| match kind {
+            FaultKind::Clock => plan.environment == Environment::Sim,
+            FaultKind::Disk => has_disk,
+            _ => true,
+        };
+        plan.faults.kinds = FaultKind::ALL.into_iter().filter(is_default).collect();
+    }
+    check_plan(&mut plan)?;
+    Ok(plan)
+}
+
+/// Checks a plan, and makes its paths absolute, because each run reads the plan from another folder.
+pub fn check_plan(plan: &mut Plan) -> Result<(), Failure> {
+    plan_check::system_for_plan(plan)?;
+    Uploads::read(&mut plan.clone())?;
+    let folder = std::env::current_dir().map_err(|e| format!("failed to find the current folder: {e}"));
+    uploads::resolve_paths(&mut plan.deploy, &folder.map_err(Failure::harness_error)?);
+    Ok(())
+}
+
+/// Creates the search for a checked plan that has a seed.
+pub fn start_search(plan: &Plan, choice: StrategyChoice) -> Result<Search, Failure> {
+    let triggers = plan_check::find_system(&plan.system)?.triggers(plan);
+    let strategy = match choice {
+        StrategyChoice::Guided => Strategy::Guided(triggers.into_iter().map(|(trigger, _)| trigger).collect()),
+        StrategyChoice::Random => Strategy::Random,
+    };
+    Search::new(plan, &checked_header(plan)?.0, strategy).map_err(Failure::usage_error)
+}
+
+/// Function that receives each run, with the kinds of anomaly that no earlier run had.
+pub type OnRun<'a> = dyn FnMut(&Search, &Runs, &Plan, FinishedRun, Vec<FindingKind>) -> Result<(), Failure> + 'a;
+
+/// Limits of a search.
+pub struct Budget<'a> {
+    pub runs: u64,
+    pub time: Option<Nanos>,
+    /// Returns `true` for the anomalies that end the search.
+    pub stops_at: &'a dyn Fn(&FindingKind) -> bool,
+}
+
+impl Budget<'_> {
+    /// Executes runs until a limit is reached, or until the user interrupts the search.
+    pub fn spend(&self, search: &mut Search, runs: &mut Runs, on_run: &mut OnRun) -> Result<(), Failure> {
+        runs.deadline = self
+            .time
+            .and_then(|time| Instant::now().checked_add(Duration::from(time)));
+        let mut is_finished = false;
+        while !is_finished && search.summary.runs < self.runs {
+            let mut plans = vec![search.propose()];
+            // In the simulator, the size does not depend on `--jobs`, so a seed gives the same search on all machines.
+            let size = match plans[0].environment {
+                Environment::Sim => (search.summary.runs / 8 * 2).clamp(2, MAX_BATCH),
+                _ => runs.jobs as u64,
+            };
+            plans.extend((1..size.min(self.runs - search.summary.runs)).map(|_| search.propose()));
+            let results = runs.execute(&plans)?;
+            is_finished = results.len() < plans.len();
+            for (plan, run) in plans.iter().zip(results) {
+                let new = search.learn(plan, &run.observation);
+                // If the first runs all fail, the cause is not the schedule.
+                let is_broken = search.summary.failed_runs == search.summary.runs && search.summary.runs >= 4;
+                let is_last = is_broken || new.iter().any(self.stops_at);
+                on_run(search, runs, plan, run, new)?;
+                if is_last {
+                    is_finished = true;
+                    break;
+                }
+            }
+        }
+        runs.deadline = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,144 @@
+//! Result of a search or of repeated runs, as text and as JSON.
+use super::shrink::Shrunk;
+use crate::exit::Failure;
+use crate::output::{print, print_json, table};
+use crate::plan_file::shell_quote;
+use serde::Serialize;
+use splitbrain_core::{Plan, Severity};
+use splitbrain_search::statistics::failure_rate_bound;
+use splitbrain_search::{ElectionPhase, FindingGroup, Summary};
+use std::path::PathBuf;
+
+/// One kind of anomaly, with its files.
+#[derive(Serialize)]
+pub struct StoredFinding {
+    #[serde(flatten)]
+    pub group: FindingGroup,
+    /// Folder of the first run with this kind of anomaly.
+    pub run: Option<PathBuf>,
+    pub minimal: Option<Shrunk>,
+}
+
+/// Result of all runs. `--json` prints this struct.
+#[derive(Serialize)]
+pub struct Outcome {
+    pub system: String,
+    pub seed: u64,
+    /// Duration of the runs, without shrinking.
+    pub seconds: f64,
+    #[serde(flatten)]
+    pub summary: Summary,
+    pub findings: Vec<StoredFinding>,
+    /// Reason and folder of the first run in which the harness or a host has failed.
+    pub first_failure: Option<(String, Option<PathBuf>)>,
+    /// Upper bound of the failure rate, if repeated runs had no failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure_rate_below: Option<f64>,
+}
+
+impl Outcome {
+    pub fn new(plan: &Plan) -> Outcome {
+        Outcome {
+            system: plan.system.clone(),
+            seed: plan.seed.unwrap_or(0),
+            seconds: 0.0,
+            summary: Summary::default(),
+            findings: Vec::new(),
+            first_failure: None,
+            failure_rate_below: None,
+        }
+    }
+
+    /// Adds the bound of the failure rate, if no anomaly has the severity `failing`. The runs must be independent.
+    pub fn add_bound(&mut self, failing: Severity) {
+        let is_clean = self
+            .findings
+            .iter()
+            .all(|finding| finding.group.kind.severity < failing);
+        self.failure_rate_below = (is_clean && self.judged_runs() > 0).then(|| failure_rate_bound(self.judged_runs()));
+    }
+
+    fn judged_runs(&self) -> u64 {
+        self.summary.runs - self.summary.unknown_runs
+    }
+
+    pub fn print(&self, json: bool) -> Result<(), Failure> {
+        if json {
+            return print_json(self);
+        }
+        let head = Vec::from_iter(["faults"].into_iter().chain(ElectionPhase::NAMED.map(|(_, name)| name)));
+        let rows = self.summary.coverage.rows();
+        let rows =
+            Vec::from_iter(rows.map(|(kind, n)| [&[kind.name().into()], &n.map(|n| n.to_string())[..]].concat()));
+        let mut text = if rows.is_empty() {
+            String::new()
+        } else {
+            format!("\n{}", table(&head, rows))
+        };
+        for (margin, value) in &self.summary.margins {
+            text += &format!("smallest margin: {}\n", margin.describe(*value));
+        }
+        let mut findings = Vec::from_iter(&self.findings);
+        findings.sort_by_key(|finding| finding.group.kind.severity);
+        text.extend(findings.into_iter().map(|finding| self.format_finding(finding)));
+        if let Some((why, run)) = &self.first_failure {
+            text += &format!("\nfailed runs: {}; the first error: {why}\n", self.summary.failed_runs);
+            text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
+        }
+        print(&format!("{text}\n{}\n", self.conclusion()))
+    }
+
+    fn format_finding(&self, finding: &StoredFinding) -> String {
+        let FindingGroup {
+            kind,
+            title,
+            first_run,
+            runs,
+        } = &finding.group;
+        let all = self.summary.runs;
+        let head = format!("\n{kind} in {runs} of {all} runs, first in run {first_run}\n");
+        match (&finding.minimal, &finding.run) {
+            (Some(minimal), _) => head + &minimal.to_text(),
+            (None, Some(run)) => {
+                let (report, run) = (run.join("report.html"), shell_quote(&run.display().to_string()));
+                let command = format!("splitbrain shrink {run} --checker {}", kind.checker);
+                format!("{head}{title}\nreport: {}\nshrink: {command}\n", report.display())
+            }
+            (None, None) => format!("{head}{title}\n"),
+        }
+    }
+
+    fn conclusion(&self) -> String {
+        let count = |severity| {
+            self.findings
+                .iter()
+                .filter(|finding| finding.group.kind.severity == severity)
+                .count()
+        };
+        let kinds = |n, what| match n {
+            0 => format!("no {what}"),
+            1 => format!("1 kind of {what}"),
+            n => format!("{n} kinds of {what}"),
+        };
+        let (violations, hazards) = (count(Severity::Violation), count(Severity::Hazard));
+        let mut text = format!(
+            "{}: {} and {}",
+            self.system,
+            kinds(violations, "violation"),
+            kinds(hazards, "hazard")
+        );
+        text += &format!(
+            " in {} runs ({:.1} s, seed {})",
+            self.summary.runs, self.seconds, self.seed
+        );
+        if self.summary.unknown_runs > 0 {
+            text += &format!("; runs with the verdict unknown: {}", self.summary.unknown_runs);
+        }
+        if let Some(bound) = self.failure_rate_below {
+            let digits = (-bound.log10()).floor().max(1.0) as usize;
+            let (runs, percent) = (self.judged_runs(), bound * 100.0);
+            text += &format!("\n{runs} clean runs: failure rate below {percent:.digits$} % (95 % confidence)");
+        }
+        text
+    }
+}

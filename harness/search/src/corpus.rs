@@ -1,0 +1,95 @@
+//! Schedules whose runs have reached new features.
+use crate::observation::{Moment, Observation};
+use rand::seq::IndexedRandom;
+use serde::{Deserialize, Serialize};
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::seed::Rng;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MAX_ENTRIES: usize = 128;
+const MAX_MOMENTS: usize = 16;
+/// Features are stored modulo this number, so that the memory is bounded.
+const FEATURE_SLOTS: u64 = 1 << 18;
+/// A new margin counts as much as this number of new states, because margins are rare.
+const MARGIN_WEIGHT: usize = 50;
+
+/// Schedules that a search mutates, and all features that its runs have reached. The size is bounded.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Corpus {
+    entries: Vec<Entry>,
+    states: BTreeSet<u32>,
+    near_misses: BTreeSet<u32>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Entry {
+    pub(crate) seed: u32,
+    pub(crate) script: Vec<ScheduledFault>,
+    /// Moments at which the run has reached its new features.
+    pub(crate) moments: Vec<Moment>,
+    /// Weighted number of the new features.
+    reward: u32,
+    /// Number of mutations of this entry.
+    uses: u32,
+}
+
+impl Entry {
+    fn weight(&self) -> u64 {
+        1 + u64::from(self.reward) * 1000 / (u64::from(self.uses) + 1)
+    }
+}
+
+impl Corpus {
+    /// Returns the number of schedules.
+    pub fn schedules(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the number of different cluster states that the runs have reached.
+    pub fn states(&self) -> usize {
+        self.states.len()
+    }
+
+    /// Adds a schedule if its run has reached a new feature. If the corpus is full, the lowest weight is removed.
+    pub(crate) fn add(&mut self, seed: u32, script: &[ScheduledFault], observation: &Observation) {
+        let new = |known: &mut BTreeSet<u32>, features: &BTreeMap<u64, Moment>| -> Vec<Moment> {
+            let new = features
+                .iter()
+                .filter(|(hash, _)| known.insert((*hash % FEATURE_SLOTS) as u32));
+            new.map(|(_, moment)| *moment).collect()
+        };
+        let mut moments = new(&mut self.near_misses, &observation.near_misses);
+        let states = new(&mut self.states, &observation.states);
+        let reward = (moments.len() * MARGIN_WEIGHT + states.len()) as u32;
+        if reward == 0 {
+            return;
+        }
+        moments.extend(states);
+        moments.truncate(MAX_MOMENTS);
+        let (script, uses) = (script.to_vec(), 0);
+        self.entries.push(Entry {
+            seed,
+            script,
+            moments,
+            reward,
+            uses,
+        });
+        if self.entries.len() > MAX_ENTRIES {
+            self.entries.sort_by_key(|entry| std::cmp::Reverse(entry.weight()));
+            self.entries.truncate(MAX_ENTRIES);
+        }
+    }
+
+    /// Selects a schedule. The probability grows with its reward, and decreases with each use.
+    pub(crate) fn select(&mut self, rng: &mut Rng) -> Option<Entry> {
+        let indices = Vec::from_iter(0..self.entries.len());
+        let index = *indices
+            .choose_weighted(rng, |index| self.entries[*index].weight())
+            .ok()?;
+        let entry = &mut self.entries[index];
+        entry.uses = entry.uses.saturating_add(1);
+        Some(entry.clone())
+    }
+}

@@ -1,0 +1,123 @@
+//! Changes a schedule near a moment at which its run reached a new state or a new margin.
+use crate::generator::Generator;
+use crate::observation::Moment;
+use crate::timers::scale;
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use splitbrain_core::Nanos;
+use splitbrain_core::fault::Target;
+use splitbrain_core::script::ScheduledFault;
+
+const TARGETS: [Target; 8] = [
+    Target::Leader,
+    Target::NonLeader,
+    Target::OldLeader,
+    Target::Voter,
+    Target::EventHost,
+    Target::One,
+    Target::Minority,
+    Target::Majority,
+];
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Mutation {
+    /// Changes the start of a fault.
+    Move,
+    /// Changes the duration of a fault.
+    Stretch,
+    /// Heals a fault for a short time.
+    Split,
+    Add,
+    Drop,
+    Retarget,
+    /// Starts a fault at the event of the moment.
+    Snap,
+    /// Replaces the faults after the moment with those of another schedule.
+    Splice,
+    /// Repeats the faults that preceded the moment until the end of the run.
+    Repeat,
+}
+
+impl Mutation {
+    pub(crate) const ALL: [Mutation; 9] = {
+        use Mutation::*;
+        [Move, Stretch, Split, Add, Drop, Retarget, Snap, Splice, Repeat]
+    };
+}
+
+impl Generator {
+    /// Applies one mutation to a script that is sorted by time. `other` is the second schedule of a splice.
+    pub(crate) fn mutate(
+        &mut self,
+        mutation: Mutation,
+        mut script: Vec<ScheduledFault>,
+        moment: Moment,
+        other: &[ScheduledFault],
+    ) -> Vec<ScheduledFault> {
+        if script.is_empty() {
+            return other.to_vec();
+        }
+        let before = script.partition_point(|fault| fault.at <= moment.at);
+        let index = before.saturating_sub(self.rng.random_range(1..=4));
+        let (short, any) = (self.timers.short(&mut self.rng), self.timers.any(&mut self.rng));
+        let fault = &mut script[index];
+        match mutation {
+            Mutation::Move if self.rng.random_bool(0.5) => fault.at = fault.at - short,
+            Mutation::Move if fault.when.is_some() => fault.delay += short,
+            Mutation::Move => fault.at += short,
+            Mutation::Stretch => {
+                let choices = [any, scale(fault.lasting, 0.5), fault.lasting * 2];
+                fault.lasting = *choices.choose(&mut self.rng).expect("the array is not empty");
+            }
+            Mutation::Split => {
+                fault.lasting = scale(fault.lasting, 0.5);
+                let mut second = fault.clone();
+                second.at += second.lasting + short;
+                script.push(second);
+            }
+            Mutation::Add => {
+                let added = self.draw(&[], &[], moment.at, any);
+                script.push(self.snap(added, moment));
+            }
+            Mutation::Drop => drop(script.remove(index)),
+            Mutation::Retarget => *fault = self.retarget(fault.clone(), &TARGETS),
+            Mutation::Snap => *fault = self.snap(fault.clone(), moment),
+            Mutation::Splice => {
+                script.truncate(before);
+                script.extend(other.iter().filter(|fault| fault.at > moment.at).cloned());
+            }
+            Mutation::Repeat => script = self.repeat(script, moment.at),
+        }
+        self.sanitize(script)
+    }
+
+    fn snap(&mut self, fault: ScheduledFault, moment: Moment) -> ScheduledFault {
+        let mut fault = fault.at_time(moment.at);
+        fault.when = moment.trigger.filter(|trigger| self.triggers.contains(trigger));
+        let target = if fault.when.is_some() {
+            Target::EventHost
+        } else {
+            Target::Leader
+        };
+        self.retarget(fault, &[target])
+    }
+
+    fn repeat(&mut self, mut script: Vec<ScheduledFault>, moment: Nanos) -> Vec<ScheduledFault> {
+        let start = moment - self.timers.between(2.5, 6.0, &mut self.rng);
+        let end = moment + self.timers.between(1.1, 2.5, &mut self.rng);
+        script.retain(|fault| fault.at < end && fault.at + fault.lasting > start);
+        for fault in &mut script {
+            let lasting = (fault.at + fault.lasting).min(end) - fault.at.max(start);
+            (fault.at, fault.lasting) = (fault.at - start, scale(lasting, 1.0));
+        }
+        let period = end - start + self.timers.short(&mut self.rng);
+        let rounds = (self.time_limit.0 / period.0 + 1).min(1000);
+        let shifted = |round| {
+            script.iter().map(move |fault| ScheduledFault {
+                at: fault.at + period * round,
+                ..fault.clone()
+            })
+        };
+        (0..rounds).flat_map(shifted).collect()
+    }
+}

@@ -1,0 +1,370 @@
+//! Reduces the history of a run to the data that guides a search.
+//!
+//! A *feature* is the hash of a cluster state, or of the order of magnitude of a margin. The state of a host consists
+//! of its role, the distance of its epoch and of its applied index from the highest ones, and its faults. The state of
+//! the cluster is the multiset of these states, so the names of the hosts do not matter.
+use crate::grid::{CoverageGrid, ElectionPhase};
+use crate::timers::{Timers, scale};
+use serde::{Deserialize, Serialize};
+use splitbrain_core::event::{FaultStep, RunPhase};
+use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::{Action, Body, Event, Guarantee, Header, Kind, Name, Nanos, Role, Severity, Validity, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// Anomalies are of the same kind if the same checker reports them with the same severity.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct FindingKind {
+    /// Severity of the anomalies.
+    pub severity: Severity,
+    /// Name of the checker.
+    pub checker: String,
+}
+
+/// Formats a kind, for example `leader-per-epoch violation`.
+impl fmt::Display for FindingKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.severity {
+            Severity::Violation => write!(f, "{} violation", self.checker),
+            Severity::Hazard => write!(f, "{} hazard", self.checker),
+        }
+    }
+}
+
+/// The first anomaly of one kind in a run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finding {
+    /// Checker and severity.
+    pub kind: FindingKind,
+    /// Title of the anomaly.
+    pub title: String,
+    /// Hosts that are involved in the anomaly.
+    pub hosts: Vec<Name>,
+    /// Time from the start of the faults phase to the start of the anomaly.
+    pub from: Nanos,
+    /// Time from the start of the faults phase to the end of the anomaly.
+    pub to: Nanos,
+}
+
+/// Distance of a run from a violation. A smaller value is closer to the violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Margin {
+    /// Milliseconds between the accepted writes of two different hosts.
+    WriteGap,
+    /// Milliseconds from the end of a reign to the election of another host. An overlap is negative.
+    ReignGap,
+    /// Milliseconds from the slowest step-down to the promised bound.
+    StepDown,
+    /// Difference between a rejected token and the highest token.
+    TokenGap,
+    /// Votes that the second candidate of an epoch lacked for a majority.
+    MissingVotes,
+}
+
+impl Margin {
+    /// Describes a value of this margin.
+    pub fn describe(self, value: i64) -> String {
+        match self {
+            Margin::WriteGap => format!("{value} ms between the writes of two leaders"),
+            Margin::ReignGap if value < 0 => format!("two reigns overlapped for up to {} ms", -value),
+            Margin::ReignGap => format!("{value} ms between two reigns"),
+            Margin::StepDown => format!("{value} ms from the slowest step-down to its bound"),
+            Margin::TokenGap => format!("a rejected token was {value} below the highest token"),
+            Margin::MissingVotes => format!("votes that a second candidate lacked in one epoch: {value}"),
+        }
+    }
+}
+
+/// An event to which a mutation can move a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Moment {
+    /// Time since the start of the faults phase.
+    pub(crate) at: Nanos,
+    pub(crate) trigger: Option<Trigger>,
+}
+
+/// Result of one run.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// Faults of the run. With the same seed, this script repeats a simulated run exactly.
+    pub script: Vec<ScheduledFault>,
+    /// Anomalies, one of each kind. Violations are first.
+    pub findings: Vec<Finding>,
+    /// Worst result of all checkers.
+    pub validity: Validity,
+    /// Reason why the harness or a host has failed.
+    pub failure: Option<String>,
+    /// Number of events in the history.
+    pub events: u64,
+    /// Smallest value of each margin.
+    pub margins: BTreeMap<Margin, i64>,
+    /// Election phases of the injected faults.
+    pub grid: CoverageGrid,
+    /// Features of the cluster states, each with its first occurrence.
+    pub(crate) states: BTreeMap<u64, Moment>,
+    /// Features of the margins, each with its first occurrence.
+    pub(crate) near_misses: BTreeMap<u64, Moment>,
+    /// Ids of the faults whose only host was a leader.
+    pub(crate) leader_faults: BTreeSet<u32>,
+}
+
+impl Observation {
+    /// Creates the result of a run that has left no history.
+    pub fn failed(why: String) -> Observation {
+        Observation {
+            validity: Validity::Unknown,
+            failure: Some(why),
+            ..Observation::default()
+        }
+    }
+
+    /// Returns the anomaly of this kind.
+    pub fn finding(&self, kind: &FindingKind) -> Option<&Finding> {
+        self.findings.iter().find(|finding| finding.kind == *kind)
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct HostState {
+    /// `None` if the processes are dead, or have not reported a role yet.
+    role: Option<Role>,
+    epoch: u64,
+    applied: u64,
+    is_paused: bool,
+    is_cut: bool,
+    /// Time at which another host was elected during the reign of this host.
+    replaced_at: Option<Nanos>,
+}
+
+/// Creates an [`Observation`] from the events of a history.
+pub struct Observer<'a> {
+    header: &'a Header,
+    timers: Timers,
+    hosts: BTreeMap<Name, HostState>,
+    faults_start: Option<Nanos>,
+    /// Time and host of the last event of each kind.
+    latest: BTreeMap<Trigger, (Nanos, Name)>,
+    /// The epoch of the last vote, and the voters of each candidate in this epoch.
+    votes: (u64, BTreeMap<Name, BTreeSet<Name>>),
+    /// Targets of each active partition.
+    cuts: BTreeMap<u32, Vec<Name>>,
+    result: Observation,
+}
+
+impl<'a> Observer<'a> {
+    /// Creates an observer for the history with this header.
+    pub fn new(header: &'a Header) -> Observer<'a> {
+        let hosts = header.hosts.iter().map(|host| (host.name, HostState::default()));
+        Observer {
+            header,
+            timers: Timers::new(header),
+            hosts: hosts.collect(),
+            faults_start: None,
+            latest: BTreeMap::new(),
+            votes: (0, BTreeMap::new()),
+            cuts: BTreeMap::new(),
+            result: Observation::default(),
+        }
+    }
+
+    /// Processes the next event of the history.
+    pub fn process_event(&mut self, event: &Event) {
+        self.result.events += 1;
+        match &event.body {
+            Body::Observe {
+                host,
+                answer: Some(status),
+            } => {
+                return self.update(&[*host], |state| {
+                    state.role = Some(status.role);
+                    state.epoch = status.epoch.map_or(state.epoch, |epoch| epoch.0);
+                });
+            }
+            Body::Applied { host, index, .. } => return self.update(&[*host], |state| state.applied = *index),
+            body if body.is_operation() => return,
+            Body::Phase {
+                phase: RunPhase::Faults,
+            } => self.faults_start = Some(event.time),
+            Body::Fault(step) if event.kind == Kind::Invoke => return self.count_fault(step, event.time),
+            Body::Fault(step) | Body::Heal(step) if event.kind == Kind::Ok => self.apply_action(step),
+            _ => {}
+        }
+        let trigger = Trigger::of_event(event);
+        let moment = Moment {
+            at: event.time - self.faults_start.unwrap_or(event.time),
+            trigger: trigger.map(|(trigger, _)| trigger),
+        };
+        self.apply_leadership(event, moment);
+        self.update(event.dead_hosts(), |state| {
+            (state.role, state.replaced_at) = (None, None)
+        });
+        if let Some((trigger, [host, ..])) = trigger {
+            self.latest.insert(trigger, (event.time, *host));
+        }
+        if !matches!(moment.trigger, Some(Trigger::Stored | Trigger::Renewed)) {
+            let state = mix(
+                self.cluster_state(),
+                moment.trigger.map_or(0, |trigger| trigger as u64 + 1),
+            );
+            self.result.states.entry(state).or_insert(moment);
+        }
+    }
+
+    /// Returns the result. `script` contains the faults of the run, and `failure` is the reason of a failed run.
+    pub fn finish(mut self, verdicts: &[Verdict], script: Vec<ScheduledFault>, failure: Option<String>) -> Observation {
+        let start = self.faults_start.unwrap_or_default();
+        let mut findings: Vec<Finding> = Vec::new();
+        for verdict in verdicts {
+            for equal in verdict.anomalies.chunk_by(|a, b| a.severity == b.severity) {
+                let (first, checker) = (&equal[0], verdict.checker.clone());
+                findings.push(Finding {
+                    kind: FindingKind {
+                        severity: first.severity,
+                        checker,
+                    },
+                    title: first.title.clone(),
+                    hosts: first.hosts.clone(),
+                    from: first.from - start,
+                    to: first.to - start,
+                });
+            }
+        }
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.kind.severity));
+        let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
+        let slowest = measurements.find(|measurement| measurement.name == "longest step-down");
+        if let Some((slowest, bound)) = slowest.zip(self.header.time_bound(Guarantee::StepDown)) {
+            let (at, trigger) = (Nanos::ZERO, None);
+            let value = ((bound.as_secs_f64() - slowest.value) * 1e3) as i64;
+            self.margin(Margin::StepDown, value, Moment { at, trigger });
+        }
+        Observation {
+            script,
+            findings,
+            validity: splitbrain_core::verdict::worst_validity(verdicts),
+            failure,
+            ..self.result
+        }
+    }
+
+    fn update(&mut self, hosts: &[Name], change: impl Fn(&mut HostState)) {
+        for host in hosts {
+            self.hosts.get_mut(host).map(&change);
+        }
+    }
+
+    fn leads(&self, host: &Name) -> bool {
+        self.hosts
+            .get(host)
+            .is_some_and(|state| state.role == Some(Role::Leader))
+    }
+
+    fn count_fault(&mut self, step: &FaultStep, now: Nanos) {
+        let time = |trigger| self.latest.get(&trigger).map(|(time, _)| *time);
+        let is_recent = |trigger, factor| time(trigger).is_some_and(|at| now < at + scale(self.timers.timeout, factor));
+        let phase = match self.hosts.keys().filter(|host| self.leads(host)).count() {
+            _ if is_recent(Trigger::Vote, 0.3) && time(Trigger::Vote) > time(Trigger::Elected) => ElectionPhase::Voting,
+            _ if is_recent(Trigger::Elected, 0.3) => ElectionPhase::JustElected,
+            leaders if leaders > 1 || is_recent(Trigger::Deposed, 0.3) => ElectionPhase::SteppingDown,
+            0 => ElectionPhase::Campaigning,
+            _ if is_recent(Trigger::Renewed, 0.03) => ElectionPhase::Renewing,
+            _ => ElectionPhase::Idle,
+        };
+        self.result.grid.add(step.kind, phase, 1);
+        if matches!(step.targets.as_slice(), [host] if self.leads(host)) {
+            self.result.leader_faults.insert(step.fault);
+        }
+    }
+
+    fn apply_action(&mut self, step: &FaultStep) {
+        match &step.action {
+            Action::Pause { hosts } => return self.update(hosts, |state| state.is_paused = true),
+            Action::Resume { hosts } => return self.update(hosts, |state| state.is_paused = false),
+            Action::Block { .. } => self.cuts.insert(step.fault, step.targets.clone()),
+            Action::Unblock { .. } => self.cuts.remove(&step.fault),
+            _ => return,
+        };
+        for (host, state) in &mut self.hosts {
+            state.is_cut = self.cuts.values().any(|targets| targets.contains(host));
+        }
+    }
+
+    fn apply_leadership(&mut self, event: &Event, moment: Moment) {
+        let millis_since = |time: Nanos| ((event.time - time).0 / 1_000_000) as i64;
+        let since_other_host = |trigger, host| {
+            let latest = self.latest.get(&trigger).filter(|(_, other)| *other != host);
+            latest.map(|(time, _)| millis_since(*time))
+        };
+        let (margin, value) = match event.body {
+            Body::Elected { host, epoch, .. } => {
+                let gap = since_other_host(Trigger::Deposed, host);
+                for state in self.hosts.values_mut().filter(|state| state.role == Some(Role::Leader)) {
+                    state.replaced_at.get_or_insert(event.time);
+                }
+                self.update(&[host], |state| {
+                    (state.role, state.epoch, state.replaced_at) = (Some(Role::Leader), epoch.0, None);
+                });
+                (Margin::ReignGap, gap)
+            }
+            Body::Deposed { host, .. } => {
+                let replaced_at = self.hosts.get(&host).and_then(|state| state.replaced_at);
+                self.update(&[host], |state| {
+                    (state.role, state.replaced_at) = (Some(Role::Follower), None)
+                });
+                (Margin::ReignGap, replaced_at.map(|time| -millis_since(time)))
+            }
+            Body::Stored { by, .. } => (Margin::WriteGap, since_other_host(Trigger::Stored, by)),
+            Body::Rejected { token, highest, .. } => {
+                (Margin::TokenGap, i64::try_from(highest.0.saturating_sub(token.0)).ok())
+            }
+            Body::Voted { host, candidate, epoch } => (Margin::MissingVotes, self.count_vote(host, candidate, epoch.0)),
+            _ => return,
+        };
+        if let Some(value) = value {
+            self.margin(margin, value, moment);
+        }
+    }
+
+    /// Returns the number of votes that the second candidate of the epoch lacks.
+    fn count_vote(&mut self, voter: Name, candidate: Name, epoch: u64) -> Option<i64> {
+        if self.votes.0 != epoch {
+            self.votes = (epoch, BTreeMap::new());
+        }
+        self.votes.1.entry(candidate).or_default().extend([voter, candidate]);
+        let mut counts = Vec::from_iter(self.votes.1.values().map(BTreeSet::len));
+        counts.sort_unstable();
+        let majority = self.header.hosts.iter().filter(|host| host.is_replica()).count() / 2 + 1;
+        Some(majority as i64 - *counts.iter().nth_back(1)? as i64)
+    }
+
+    fn margin(&mut self, margin: Margin, value: i64, moment: Moment) {
+        let smallest = self.result.margins.entry(margin).or_insert(value);
+        *smallest = value.min(*smallest);
+        let magnitude = u64::from(value.unsigned_abs().leading_zeros()) * 2 + u64::from(value < 0);
+        let feature = mix(mix(u64::MAX, margin as u64), magnitude);
+        self.result.near_misses.entry(feature).or_insert(moment);
+    }
+
+    fn cluster_state(&self) -> u64 {
+        let highest = |of: fn(&HostState) -> u64| self.hosts.values().map(of).max().unwrap_or(0);
+        let (epoch, applied) = (highest(|state| state.epoch), highest(|state| state.applied));
+        let hash = |state: &HostState| {
+            let parts = [
+                state.role.map_or(0, |role| role as u64 + 1),
+                (epoch - state.epoch).min(2),
+                u64::from(applied - state.applied > 2),
+                u64::from(state.is_paused),
+                u64::from(state.is_cut),
+            ];
+            parts.into_iter().fold(1, mix)
+        };
+        // A sum does not depend on the order of the hosts.
+        self.hosts.values().map(hash).fold(0, u64::wrapping_add)
+    }
+}
+
+/// Adds a value to a hash. The result is the same in every version of Rust, so a stored corpus stays valid.
+fn mix(hash: u64, value: u64) -> u64 {
+    let product = (hash.rotate_left(5) ^ value).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    product ^ (product >> 29)
+}

@@ -1,0 +1,217 @@
+//! Creates smaller variants of a schedule. The variants that most probably keep the anomaly are first in each list.
+use crate::observation::{Finding, Observation};
+use crate::timers::{Timers, scale};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::seed::Rng;
+use splitbrain_core::{Nanos, Plan};
+
+/// Shortest time limit of a plan.
+const MIN_TIME_LIMIT: Nanos = Nanos::secs(1);
+/// Time before the first fault, in which the first leader can write.
+const LEAD_TIME: Nanos = Nanos::millis(500);
+
+/// A run with the anomaly.
+pub(crate) struct Case {
+    /// Plan whose script is the recorded script of the run.
+    pub(crate) plan: Plan,
+    pub(crate) finding: Finding,
+    pub(crate) observation: Observation,
+    pub(crate) timers: Timers,
+    /// Number of servers or members.
+    pub(crate) nodes: u32,
+}
+
+/// Returns the size of a plan. Shrinking accepts only smaller plans, so it ends.
+pub(crate) fn size(plan: &Plan) -> impl Ord + use<> {
+    let sum = |of: fn(&ScheduledFault) -> u64| plan.script.iter().map(of).fold(0, u64::saturating_add);
+    (
+        plan.script.len(),
+        plan.time_limit,
+        plan.nodes.wrapping_sub(1),
+        (plan.rate * 1e3) as u64,
+        sum(|fault| u64::from(fault.shape.is_some_and(|shape| shape != Grudge::IsolateOne))),
+        sum(|fault| fault.hosts.len().max(1) as u64),
+        sum(|fault| (fault.at + fault.delay + fault.lasting).0),
+    )
+}
+
+fn start(fault: &ScheduledFault) -> Nanos {
+    fault.injected.as_ref().map_or(fault.at, |injected| injected.at)
+}
+
+/// Returns the fault without a trigger, at the time and on the hosts of its injection.
+fn fixed(fault: &ScheduledFault) -> ScheduledFault {
+    let Some(injected) = fault.injected.as_ref().filter(|_| fault.when.is_some()) else {
+        return fault.clone();
+    };
+    let mut fixed = fault.clone().at_time(injected.at);
+    if matches!(fault.target, Some(Target::EventHost | Target::Voter)) {
+        fixed = fixed.with_target(Target::One);
+        fixed.hosts.extend(injected.hosts.first());
+    }
+    fixed
+}
+
+impl Case {
+    /// Returns the faults that were injected before the end of the anomaly. Faults that ended shortly before the
+    /// anomaly, or that affected its hosts, are first.
+    fn suspects(&self) -> Vec<ScheduledFault> {
+        let mut faults = self.plan.script.clone();
+        faults.retain(|fault| fault.injected.is_some() && start(fault) <= self.finding.to);
+        faults.sort_by_key(|fault| {
+            let mut hosts = fault.injected.iter().flat_map(|injected| &injected.hosts);
+            let is_involved = hosts.any(|host| self.finding.hosts.contains(host));
+            let gap = (self.finding.from - (start(fault) + fault.lasting)) + (start(fault) - self.finding.from);
+            let penalty = u64::from(!is_involved) + u64::from(fault.lasting < self.timers.timeout);
+            (gap + self.timers.timeout * penalty, std::cmp::Reverse(start(fault)))
+        });
+        faults
+    }
+
+    /// Returns a plan with these faults, without the time before `from`. The plan ends after the anomaly.
+    fn excerpt(&self, mut faults: Vec<ScheduledFault>, from: Nanos) -> Plan {
+        let from = (from - LEAD_TIME).min(self.plan.time_limit - MIN_TIME_LIMIT);
+        faults.retain(|fault| start(fault) + fault.lasting > from + Nanos::millis(1));
+        for fault in &mut faults {
+            fault.lasting = fault.lasting - (from - start(fault));
+            fault.at = fault.at - from;
+        }
+        faults.sort_by_key(|fault| fault.at);
+        let end = (self.finding.to + self.timers.timeout * 2).min(self.plan.time_limit);
+        let last = faults.last().map_or(Nanos::ZERO, |fault| fault.at + Nanos::millis(1));
+        let unit = Nanos::millis(100);
+        let time_limit = floor((end - from).max(last) + unit - Nanos(1), unit);
+        Plan {
+            time_limit: time_limit.max(MIN_TIME_LIMIT).min(self.plan.time_limit),
+            script: faults,
+            ..self.plan.clone()
+        }
+    }
+
+    fn only(&self, faults: Vec<ScheduledFault>) -> Plan {
+        let first = faults.iter().map(start).min().unwrap_or(self.finding.from);
+        self.excerpt(faults, first.min(self.finding.from))
+    }
+
+    /// Returns plans without the faults after the anomaly, and without the faults that were not injected.
+    pub(crate) fn truncations(&self) -> Vec<Plan> {
+        let mut early = self.plan.script.clone();
+        early.retain(|fault| fault.at <= self.finding.to);
+        let mut injected = early.clone();
+        injected.retain(|fault| fault.injected.is_some() && start(fault) <= self.finding.to);
+        [injected, early].map(|faults| self.excerpt(faults, Nanos::ZERO)).into()
+    }
+
+    /// Returns plans with the most suspicious faults. Each of the first `singles` faults is also tried alone.
+    pub(crate) fn windows(&self, singles: usize) -> Vec<Plan> {
+        let suspects = Vec::from_iter(self.suspects().iter().map(|fault| self.portable(fault)));
+        let single = suspects.iter().take(singles).map(|fault| vec![fault.clone()]);
+        let counts = [2, 3, 4, 6, 9, 14, 20, 30, 50, 80].into_iter();
+        let several = counts.filter_map(|count| Some(suspects.get(..count)?.to_vec()));
+        single.chain(several).map(|faults| self.only(faults)).collect()
+    }
+
+    /// Returns the fault in a form that also works after other faults, or with another leader.
+    fn portable(&self, fault: &ScheduledFault) -> ScheduledFault {
+        let fault = fixed(fault);
+        let id = fault.injected.as_ref().map_or(0, |injected| injected.id);
+        match fault.target {
+            Some(Target::Process(..)) => fault,
+            _ if self.observation.leader_faults.contains(&id) => fault.with_target(Target::Leader),
+            _ => fault,
+        }
+    }
+
+    /// Returns plans that each lack one block of faults (Zeller and Hildebrandt, delta debugging, 2002).
+    pub(crate) fn removals(&self, block: usize) -> Vec<Plan> {
+        let without = |first: usize| {
+            let mut plan = self.plan.clone();
+            plan.script.drain(first..(first + block).min(plan.script.len()));
+            plan
+        };
+        (0..self.plan.script.len()).step_by(block).map(without).collect()
+    }
+
+    /// Returns a plan with a random selection of at most `most` faults, whose times may be changed.
+    pub(crate) fn random_selection(&self, most: usize, rng: &mut Rng) -> Plan {
+        let mut suspects = self.suspects();
+        let mut faults = Vec::new();
+        while faults.len() < most && !suspects.is_empty() {
+            let range = rng.random_range(1..=suspects.len().min(most * 4));
+            let fault = suspects.remove(rng.random_range(0..range));
+            let mut fault = if rng.random_bool(0.3) {
+                self.portable(&fault)
+            } else {
+                fault
+            };
+            match rng.random_range(0..8) {
+                0 => fault.lasting = scale(fault.lasting, rng.random_range(0.3..2.0)),
+                1 => fault.at += self.timers.short(rng),
+                2 => {
+                    let targets = [Target::Leader, Target::Minority, Target::Majority, Target::All];
+                    fault = fault.with_target(*targets.choose(rng).expect("the array is not empty"));
+                }
+                _ => {}
+            }
+            faults.push(fault);
+        }
+        self.only(faults)
+    }
+
+    /// Returns plans with the same number of faults, but with a shorter run, fewer hosts or fewer operations.
+    pub(crate) fn smaller_runs(&self) -> Vec<Plan> {
+        let faults = || self.plan.script.clone();
+        let mut plans = vec![
+            self.only(faults()),
+            self.excerpt(faults(), self.finding.from - self.timers.timeout * 6),
+        ];
+        let mut change = |apply: &dyn Fn(&mut Plan)| {
+            let mut plan = self.plan.clone();
+            apply(&mut plan);
+            plans.push(plan);
+        };
+        let limit = self.plan.time_limit;
+        for shorter in [
+            scale(limit, 0.5),
+            scale(limit, 0.8),
+            floor(limit - Nanos(1), Nanos::secs(1)),
+        ] {
+            change(&|plan| plan.time_limit = floor(shorter, Nanos::millis(100)).max(MIN_TIME_LIMIT));
+        }
+        if self.nodes > 3 {
+            change(&|plan| plan.nodes = 3);
+        }
+        change(&|plan| plan.rate = (plan.rate / 4.0).max(1.0).floor());
+        plans
+    }
+
+    /// Returns plans in which one fault is shorter or simpler.
+    pub(crate) fn simpler_faults(&self) -> Vec<Plan> {
+        let mut plans = Vec::new();
+        for (index, fault) in self.plan.script.iter().enumerate() {
+            let mut change = |apply: &dyn Fn(&mut ScheduledFault)| {
+                let mut plan = self.plan.clone();
+                apply(&mut plan.script[index]);
+                plans.push(plan);
+            };
+            change(&|fault| fault.shape = fault.shape.and(Some(Grudge::IsolateOne)));
+            for host in (0..fault.hosts.len()).filter(|_| fault.hosts.len() > 1) {
+                change(&|fault| _ = fault.hosts.remove(host));
+            }
+            change(&|fault| fault.lasting = scale(fault.lasting.min(self.plan.time_limit * 2), 0.5));
+            change(&|fault| fault.delay = Nanos::ZERO);
+            for unit in [1000, 100, 10, 1].map(Nanos::millis) {
+                change(&|fault| fault.at = floor(fault.at, unit));
+                change(&|fault| fault.lasting = floor(fault.lasting, unit).max(Nanos::millis(1)));
+            }
+        }
+        plans
+    }
+}
+
+fn floor(time: Nanos, unit: Nanos) -> Nanos {
+    unit * (time.0 / unit.0)
+}

@@ -1,0 +1,163 @@
+//! Proposes the plans of a search, and summarizes their results.
+use crate::corpus::Corpus;
+use crate::generator::Generator;
+use crate::grid::CoverageGrid;
+use crate::mutation::Mutation;
+use crate::observation::{FindingKind, Margin, Observation};
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use serde::Serialize;
+use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::{Header, Plan, Validity, seed};
+use std::collections::BTreeMap;
+
+/// The first schedules are all new, because mutations of a small corpus are too similar.
+const MIN_CORPUS: usize = 16;
+
+/// Method by which a search selects its faults.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Strategy {
+    /// New and mutated schedules. The list contains the events that the system can report.
+    Guided(Vec<Trigger>),
+    /// The plan itself, with a new seed for each run. The first run has the seed of the search.
+    Random,
+    /// The plan itself, always with the seed of the search.
+    SameSeed,
+}
+
+/// All anomalies of one kind.
+#[derive(Clone, Debug, Serialize)]
+pub struct FindingGroup {
+    /// Checker and severity.
+    #[serde(flatten)]
+    pub kind: FindingKind,
+    /// Title of the first anomaly.
+    pub title: String,
+    /// Number of the first run with this kind of anomaly, counted from 1.
+    pub first_run: u64,
+    /// Number of runs with this kind of anomaly.
+    pub runs: u64,
+}
+
+/// Results of all runs of a search.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Summary {
+    /// Number of finished runs.
+    pub runs: u64,
+    /// Number of runs with the verdict `unknown`, including the failed runs.
+    pub unknown_runs: u64,
+    /// Number of runs in which the harness or a host has failed.
+    pub failed_runs: u64,
+    /// Number of events in all histories.
+    pub events: u64,
+    /// Anomalies, in the order in which they were first found.
+    #[serde(skip)]
+    pub findings: Vec<FindingGroup>,
+    /// Smallest value of each margin.
+    pub margins: BTreeMap<Margin, i64>,
+    /// Election phases of all injected faults.
+    pub coverage: CoverageGrid,
+}
+
+/// State of a search. The same seed and the same results lead to the same plans.
+pub struct Search {
+    /// Schedules for mutations. The caller may store the corpus, and restore it for the same plan.
+    pub corpus: Corpus,
+    /// Results so far.
+    pub summary: Summary,
+    plan: Plan,
+    seed: u64,
+    strategy: Strategy,
+    generator: Option<Generator>,
+    proposed: u64,
+}
+
+impl Search {
+    /// Creates a search for the plan and the seed of `header`. The script of the plan is a part of every schedule.
+    ///
+    /// # Errors
+    /// Returns an error if a guided search has no possible faults.
+    pub fn new(plan: &Plan, header: &Header, strategy: Strategy) -> Result<Search, String> {
+        let generator = match &strategy {
+            Strategy::Guided(triggers) => Some(Generator::new(header, triggers.clone())?),
+            Strategy::Random | Strategy::SameSeed => None,
+        };
+        Ok(Search {
+            corpus: Corpus::default(),
+            summary: Summary::default(),
+            plan: plan.clone(),
+            seed: header.seed,
+            strategy,
+            generator,
+            proposed: 0,
+        })
+    }
+
+    /// Returns the plan of the next run, with its seed.
+    pub fn propose(&mut self) -> Plan {
+        let mut plan = self.plan.clone();
+        let mut seed = seed::derive_seed(self.seed, &format!("run {}", self.proposed));
+        if let Some(generator) = &mut self.generator {
+            let is_mutated = self.corpus.schedules() >= MIN_CORPUS && generator.rng.random_bool(0.5);
+            let mutated = is_mutated.then(|| mutated(generator, &mut self.corpus, &mut seed));
+            plan.script
+                .extend(mutated.flatten().unwrap_or_else(|| generator.schedule()));
+            plan.faults = Default::default();
+        } else if self.proposed == 0 || self.strategy == Strategy::SameSeed {
+            seed = self.seed;
+        }
+        self.proposed += 1;
+        plan.seed = Some(seed);
+        plan
+    }
+
+    /// Adds the result of a proposed plan. Returns the kinds of anomaly that no earlier run had.
+    pub fn learn(&mut self, plan: &Plan, observation: &Observation) -> Vec<FindingKind> {
+        let summary = &mut self.summary;
+        summary.runs += 1;
+        summary.unknown_runs += u64::from(observation.validity == Validity::Unknown);
+        summary.failed_runs += u64::from(observation.failure.is_some());
+        summary.events += observation.events;
+        summary.coverage.merge(&observation.grid);
+        for (margin, value) in &observation.margins {
+            let smallest = summary.margins.entry(*margin).or_insert(*value);
+            *smallest = *value.min(smallest);
+        }
+        if self.generator.is_some() && observation.failure.is_none() {
+            let seed = plan.seed.unwrap_or(0) as u32;
+            self.corpus
+                .add(seed, &plan.script[self.plan.script.len()..], observation);
+        }
+        let mut new = Vec::new();
+        for finding in &observation.findings {
+            if let Some(group) = summary.findings.iter_mut().find(|group| group.kind == finding.kind) {
+                group.runs += 1;
+                continue;
+            }
+            new.push(finding.kind.clone());
+            summary.findings.push(FindingGroup {
+                kind: finding.kind.clone(),
+                title: finding.title.clone(),
+                first_run: summary.runs,
+                runs: 1,
+            });
+        }
+        new
+    }
+}
+
+/// Returns a mutation of a schedule in the corpus. May replace `seed` with the seed of this schedule, so that a
+/// simulated run stays the same until the first changed fault.
+fn mutated(generator: &mut Generator, corpus: &mut Corpus, seed: &mut u64) -> Option<Vec<ScheduledFault>> {
+    let (parent, other) = (corpus.select(&mut generator.rng)?, corpus.select(&mut generator.rng)?);
+    let moment = *parent.moments.choose(&mut generator.rng)?;
+    let mut script = generator.sanitize(parent.script);
+    for _ in 0..generator.rng.random_range(1..=4) {
+        let mutation = *Mutation::ALL.choose(&mut generator.rng)?;
+        script = generator.mutate(mutation, script, moment, &other.script);
+    }
+    if generator.rng.random_bool(0.7) {
+        *seed = parent.seed.into();
+    }
+    Some(generator.sanitize(script))
+}

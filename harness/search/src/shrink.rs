@@ -1,0 +1,272 @@
+//! Reduces a schedule while its anomaly still occurs.
+//!
+//! **In the simulator**, one run decides whether a plan has the anomaly. However, the removal of any fault changes the
+//! timing of all later messages. Each smaller plan is therefore also tried with other seeds.
+//!
+//! **On hosts**, runs are not repeatable. A smaller plan runs several times. It is kept only if the lower bound of its
+//! Wilson interval reaches the required rate. This test favours lucky plans, so the final rate comes from new runs.
+use crate::observation::{FindingKind, Observation};
+use crate::reductions::{Case, size};
+use crate::statistics::Rate;
+use crate::timers::Timers;
+use rand::RngExt;
+use splitbrain_core::seed::{self, Rng};
+use splitbrain_core::{Header, Plan};
+
+/// Number of simulated runs that are started together. It is constant, so that the result is the same on all machines.
+const BATCH: usize = 16;
+/// Number of runs in one step of the sequential test.
+const STEP: u32 = 4;
+/// Maximum number of runs for one plan on hosts.
+const MAX_TRIALS: u32 = 8;
+
+/// Executes runs, in the simulator or on hosts.
+pub trait Executor {
+    /// Returns `true` if the system and the environment support `plan`.
+    fn supports(&self, plan: &Plan) -> bool;
+    /// Executes the plans, possibly at the same time, and returns their results in order. After an interrupt, the list
+    /// lacks the unfinished runs and all later runs.
+    fn execute(&mut self, plans: &[Plan]) -> Vec<Observation>;
+}
+
+/// Settings of [`shrink`].
+#[derive(Clone, Debug)]
+pub struct ShrinkSettings {
+    /// Kind of anomaly that must still occur.
+    pub kind: FindingKind,
+    /// Whether the same plan and seed always have the same result.
+    pub is_deterministic: bool,
+    /// Maximum number of runs.
+    pub max_runs: u32,
+    /// Lowest accepted reproduction rate on hosts, between 0 and 1.
+    pub min_rate: f64,
+}
+
+/// Result of [`shrink`].
+#[derive(Clone, Debug)]
+pub struct Minimal {
+    /// Smallest plan that has reproduced the anomaly, with its seed.
+    pub plan: Plan,
+    /// Reproduction rate of the plan in new runs. Simulated runs have new seeds.
+    pub rate: Rate,
+    /// Reproduction rate without each fault of the script. In the simulator, one run has the seed of the plan.
+    /// The list is empty if the budget was too small.
+    pub without: Vec<Rate>,
+    /// Number of executed runs.
+    pub runs: u32,
+}
+
+struct Shrinker<'a> {
+    executor: &'a mut dyn Executor,
+    settings: &'a ShrinkSettings,
+    best: Case,
+    rng: Rng,
+    runs: u32,
+    /// Number of runs after which the current stage ends.
+    limit: u32,
+    is_interrupted: bool,
+    /// Plans that have failed the test on hosts.
+    rejected: Vec<Plan>,
+}
+
+/// Shrinks `plan`, whose run had the header `header` and the result `observation`.
+/// Panics if `observation` lacks the anomaly.
+pub fn shrink(
+    plan: &Plan,
+    header: &Header,
+    observation: Observation,
+    settings: &ShrinkSettings,
+    executor: &mut dyn Executor,
+) -> Minimal {
+    let finding = observation.finding(&settings.kind).expect("the run has the anomaly");
+    let best = Case {
+        plan: Plan {
+            script: observation.script.clone(),
+            faults: Default::default(),
+            ..plan.clone()
+        },
+        finding: finding.clone(),
+        observation,
+        timers: Timers::new(header),
+        nodes: header.hosts.iter().filter(|host| host.is_replica()).count() as u32,
+    };
+    let mut shrinker = Shrinker {
+        executor,
+        settings,
+        best,
+        rng: seed::rng_for_label(header.seed, "shrink"),
+        runs: 0,
+        // The remaining runs measure the rates.
+        limit: settings.max_runs - (settings.max_runs * 2 / 5).min(250),
+        is_interrupted: false,
+        rejected: Vec::new(),
+    };
+    let step = if settings.is_deterministic {
+        Shrinker::step_in_simulator
+    } else {
+        Shrinker::step_on_hosts
+    };
+    while step(&mut shrinker) {}
+    shrinker.measure()
+}
+
+impl Shrinker<'_> {
+    /// Returns `true` if a smaller plan was found.
+    fn step_in_simulator(&mut self) -> bool {
+        let faults = self.best.plan.script.len();
+        let without_faults = self.best.removals(faults.max(1));
+        if self.try_seeds(self.best.truncations(), 0)
+            || self.try_seeds(without_faults, 2)
+            || self.try_seeds(self.best.windows(3), 4)
+        {
+            return true;
+        }
+        let blocks = (0..faults.max(1).ilog2()).rev().map(|power| 1 << power);
+        for block in blocks {
+            if self.try_seeds(self.best.removals(block), if faults > 8 { 0 } else { 4 }) {
+                return true;
+            }
+        }
+        self.try_seeds(self.best.smaller_runs(), 2)
+            || self.try_selections(faults)
+            || self.try_seeds(self.best.simpler_faults(), 0)
+    }
+
+    fn step_on_hosts(&mut self) -> bool {
+        let faults = self.best.plan.script.len();
+        let mut plans = self.best.windows(2);
+        if (2..=4).contains(&faults) {
+            plans.extend(self.best.removals(1));
+        }
+        plans.extend(self.best.truncations());
+        // Runs on hosts are slow, so they are not spent on small gains.
+        let best = &self.best.plan;
+        plans.retain(|plan| plan.script.len() < faults || plan.time_limit * 3 < best.time_limit * 2);
+        self.smaller(plans).into_iter().any(|plan| self.passes_test(plan))
+    }
+
+    /// Returns the supported plans that are smaller than the best plan.
+    fn smaller(&self, mut plans: Vec<Plan>) -> Vec<Plan> {
+        plans.retain(|plan| size(plan) < size(&self.best.plan) && self.executor.supports(plan));
+        plans.dedup();
+        plans
+    }
+
+    /// Runs the plans with their own seed, and then with `seeds` other seeds, until a run has the anomaly.
+    fn try_seeds(&mut self, plans: Vec<Plan>, seeds: usize) -> bool {
+        let mut plans = self.smaller(plans);
+        for index in 0..plans.len() * seeds {
+            plans.push(self.with_new_seed(&plans[index]));
+        }
+        plans.chunks(BATCH).any(|batch| {
+            let found = self.reproductions(batch).1.into_iter().next();
+            found
+                .map(|(plan, observation)| self.accept(plan, observation))
+                .is_some()
+        })
+    }
+
+    /// Tries random selections of fewer faults. The effort is small if the schedule is already short.
+    fn try_selections(&mut self, faults: usize) -> bool {
+        let batches = match faults {
+            0 | 1 => 0,
+            2 | 3 => 4,
+            _ => self.limit.saturating_sub(self.runs + 200) as usize / BATCH,
+        };
+        (0..batches).any(|_| {
+            let plans = Vec::from_iter((0..BATCH).map(|_| {
+                let most = self.rng.random_range(faults.min(4) - 1..faults);
+                let plan = self.best.random_selection(most, &mut self.rng);
+                self.with_new_seed(&plan)
+            }));
+            self.try_seeds(plans, 0)
+        })
+    }
+
+    /// Repeats a plan until it reaches the required rate, or can no longer reach it.
+    fn passes_test(&mut self, plan: Plan) -> bool {
+        let reaches = |rate: Rate| rate.interval().0 >= self.settings.min_rate;
+        let (mut rate, mut example) = (Rate::default(), None);
+        while !self.rejected.contains(&plan) {
+            let (runs, found) = self.reproductions(&vec![plan.clone(); STEP as usize]);
+            (rate.hits, rate.runs) = (rate.hits + found.len() as u32, rate.runs + runs);
+            example = found.into_iter().next().or(example);
+            if let Some((plan, observation)) = example.take_if(|_| runs == STEP && reaches(rate)) {
+                self.accept(plan, observation);
+                return true;
+            }
+            let hits = rate.hits + MAX_TRIALS.saturating_sub(rate.runs);
+            if runs < STEP || rate.hits == 0 || rate.runs >= MAX_TRIALS || !reaches(Rate { hits, runs: MAX_TRIALS }) {
+                self.rejected.push(plan.clone());
+            }
+        }
+        false
+    }
+
+    /// Executes plans within the budget. Returns the number of judged runs, and the runs with the anomaly.
+    fn reproductions(&mut self, plans: &[Plan]) -> (u32, Vec<(Plan, Observation)>) {
+        let allowed = if self.is_interrupted {
+            0
+        } else {
+            self.limit.saturating_sub(self.runs)
+        };
+        let plans = &plans[..plans.len().min(allowed as usize)];
+        let results = self.executor.execute(plans);
+        self.is_interrupted |= results.len() < plans.len();
+        self.runs += results.len() as u32;
+        // A failed run shows neither the anomaly nor its absence.
+        let judged = Vec::from_iter(plans.iter().zip(results).filter(|(_, result)| result.failure.is_none()));
+        let runs = judged.len() as u32;
+        let found = judged
+            .into_iter()
+            .filter(|(_, result)| result.finding(&self.settings.kind).is_some());
+        (runs, found.map(|(plan, result)| (plan.clone(), result)).collect())
+    }
+
+    fn accept(&mut self, mut plan: Plan, observation: Observation) {
+        // A fault that never became due is missing in the recorded script, so the size does not grow.
+        plan.script.clone_from(&observation.script);
+        let finding = observation.finding(&self.settings.kind);
+        self.best.finding = finding.expect("the run has the anomaly").clone();
+        (self.best.plan, self.best.observation) = (plan, observation);
+    }
+
+    fn with_new_seed(&mut self, plan: &Plan) -> Plan {
+        let seed = Some(self.rng.random::<u32>().into());
+        Plan { seed, ..plan.clone() }
+    }
+
+    /// Measures the reproduction rates with the remaining runs.
+    fn measure(mut self) -> Minimal {
+        self.limit = self.settings.max_runs;
+        let (left, mut variants) = (self.limit - self.runs, self.best.removals(1));
+        if left / (variants.len() as u32 + 1) < STEP {
+            variants.clear();
+        }
+        let most = if self.settings.is_deterministic { 40 } else { 12 };
+        let trials = (left / (variants.len() as u32 + 1)).min(most);
+        let mut plan = self.best.plan.clone();
+        let mut rate_of = |plan: &Plan, with_own_seed: bool| {
+            let mut plans = vec![plan.clone(); trials as usize];
+            if self.settings.is_deterministic {
+                plans.iter_mut().for_each(|plan| *plan = self.with_new_seed(plan));
+                plans.splice(..0, with_own_seed.then(|| plan.clone()));
+            }
+            let (runs, found) = self.reproductions(&plans);
+            Rate {
+                hits: found.len() as u32,
+                runs,
+            }
+        };
+        // The seed of the plan was selected because it has the anomaly, so it must not count for the rate.
+        let rate = rate_of(&plan, false);
+        let without = variants.iter().map(|variant| rate_of(variant, true)).collect();
+        plan.script.iter_mut().for_each(|fault| fault.injected = None);
+        Minimal {
+            plan,
+            rate,
+            without,
+            runs: self.runs,
+        }
+    }
+}

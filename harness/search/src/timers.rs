@@ -1,0 +1,59 @@
+//! Durations that depend on the timers of the tested system. The timers come from the promises of the system.
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use splitbrain_core::seed::Rng;
+use splitbrain_core::{Guarantee, Header, Nanos};
+
+/// Multiples of a timer. The values near 1 end a fault shortly before or after the timer expires.
+const FACTORS: [f64; 6] = [0.3, 0.9, 1.1, 1.5, 2.5, 6.0];
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timers {
+    /// Election timeout, session timeout or time to live of a lease.
+    pub(crate) timeout: Nanos,
+    /// Time within which the system promises a new leader.
+    pub(crate) failover: Nanos,
+}
+
+impl Timers {
+    pub(crate) fn new(header: &Header) -> Timers {
+        let declared = header.promises.iter().find_map(|promise| promise.failure_timeout);
+        let timeout = declared.or(header.time_bound(Guarantee::StepDown));
+        let timeout = timeout.unwrap_or(scale(header.plan.faults.lasting, 0.5));
+        Timers {
+            timeout: timeout.max(Nanos::millis(1)),
+            failover: header.time_bound(Guarantee::Progress).unwrap_or(timeout * 10),
+        }
+    }
+
+    /// Returns a random time between `least` and `most` timeouts.
+    pub(crate) fn between(&self, least: f64, most: f64, rng: &mut Rng) -> Nanos {
+        scale(self.timeout, rng.random_range(least..=most))
+    }
+
+    /// Returns a time near one of the [`FACTORS`].
+    pub(crate) fn any(&self, rng: &mut Rng) -> Nanos {
+        self.near(&FACTORS, rng)
+    }
+
+    /// Returns a time after which the timeout has expired.
+    pub(crate) fn expired(&self, rng: &mut Rng) -> Nanos {
+        self.near(&FACTORS[3..], rng)
+    }
+
+    /// Returns a time between 0.003 and 0.3 timeouts. Each order of magnitude is equally likely.
+    pub(crate) fn short(&self, rng: &mut Rng) -> Nanos {
+        let least = 0.003 * f64::from(*[1, 3, 10, 33].choose(rng).expect("the array is not empty"));
+        self.between(least, least * 3.0, rng)
+    }
+
+    fn near(&self, factors: &[f64], rng: &mut Rng) -> Nanos {
+        let factor = factors.choose(rng).expect("the list is not empty");
+        self.between(factor * 0.95, factor * 1.05, rng)
+    }
+}
+
+/// Multiplies a time. The result is a whole number of milliseconds, and at least 1 ms.
+pub(crate) fn scale(time: Nanos, factor: f64) -> Nanos {
+    Nanos::millis(1) * ((time.as_secs_f64() * factor * 1e3) as u64).max(1)
+}
