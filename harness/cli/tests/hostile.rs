@@ -216,7 +216,7 @@ fn secrets_are_not_stored() {
 
 #[test]
 fn low_limits_cause_no_panic() {
-    let (_alone, bench) = (alone(), Bench::new());
+    let bench = Bench::new();
     fs::set_permissions(&bench.dir, PermissionsExt::from_mode(0o755)).unwrap();
     fs::copy(PROGRAM, bench.dir.path().join("splitbrain")).unwrap();
     fs::create_dir(bench.store()).unwrap();

@@ -31,7 +31,12 @@ fn blocks(language: &str) -> Vec<String> {
 
 #[test]
 fn local_commands_have_the_stated_exit_codes() {
-    assert!(check_commands(|line| !is_remote_or_matrix(line)) >= 12);
+    assert!(check_commands(|line| !is_remote_or_matrix(line) && !line.contains("etcd-election")) >= 12);
+}
+
+#[test]
+fn etcd_election_commands_have_the_stated_exit_codes() {
+    assert!(check_commands(|line| !is_remote_or_matrix(line) && line.contains("etcd-election")) >= 4);
 }
 
 #[test]
