@@ -47,14 +47,6 @@ impl CancelToken {
             .take()
             .is_some()
     }
-
-    /// Whether the token is cancelled.
-    pub fn is_cancelled(&self) -> bool {
-        self.writer
-            .lock()
-            .expect("no thread panics while it holds the lock")
-            .is_none()
-    }
 }
 
 /// Result of [`Subprocess::wait`].

@@ -33,6 +33,7 @@ mod plan_keys;
 mod progress;
 mod run;
 mod search;
+mod status_line;
 mod study;
 mod uploads;
 

@@ -75,3 +75,8 @@ pub use system::{ClusterLayout, ProcessSpec};
 pub use time::{Nanos, Offset};
 pub use verdict::{Anomaly, Validity, Verdict};
 pub use world::{UnsolicitedEvent, World, WorldEvent};
+
+/// Tells serde to omit a field that has its default value.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -26,6 +26,7 @@
 use crate::deploy::Deploy;
 use crate::environment::{Docker, Environment, HostSettings, Ssh, Vagrant};
 use crate::fault::{FaultKind, Grudge, Target};
+use crate::is_default;
 use crate::named::named_enum;
 use crate::script::{ScheduledFault, Trigger};
 use crate::time::{self, Nanos};
@@ -94,10 +95,6 @@ pub struct Plan {
     /// Settings for the environment `vagrant`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub vagrant: Vagrant,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 fn default_time_limit() -> Nanos {

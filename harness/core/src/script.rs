@@ -18,6 +18,7 @@
 use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWrites};
 use crate::event::{Body, Event, Kind};
 use crate::fault::{FaultKind, Grudge, Target};
+use crate::is_default;
 use crate::name::Name;
 use crate::named::named_enum;
 use crate::time::{self, Nanos, format_exact};
@@ -95,10 +96,6 @@ pub struct Injection {
     pub hosts: Vec<Name>,
     /// Description of the fault, as in the history.
     pub description: String,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 impl ScheduledFault {

@@ -10,8 +10,8 @@ fn jobs() -> clap::builder::RangedI64ValueParser<u32> {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Repetition")]
 pub struct RepeatArgs {
-    /// Execute N runs, and store the first run with each kind of anomaly; each run has its own seed, unless --seed or
-    /// the plan gives a seed for real hosts
+    /// Execute N runs, and store the first run with each kind of anomaly; each run has a new seed; on real hosts, all
+    /// runs use the seed of --seed or of the plan, if there is one
     #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
     pub repeat: Option<u64>,
     /// Execute up to N runs, and stop at the first violation; with --fail-on hazard, also stop at the first hazard

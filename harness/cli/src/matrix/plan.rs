@@ -297,7 +297,7 @@ fn template(
         seed,
         args: words,
         time_limit_secs: limit.div_ceil(1_000_000_000),
-        cpu_demand: weight(&plan, system),
+        cpu_demand: cpu_demand(&plan, system),
         skip_reason: left_out,
     };
     Ok(Template { cell, seed_at })
@@ -331,7 +331,8 @@ fn check(plan: &Plan, seed: u64) -> Result<(), Failure> {
     Ok(())
 }
 
-fn weight(plan: &Plan, system: &dyn System) -> CpuDemand {
+/// Returns how much processor time a run of `plan` needs.
+pub fn cpu_demand(plan: &Plan, system: &dyn System) -> CpuDemand {
     match backend(plan.environment).platform {
         Platform::Simulator => CpuDemand::Simulated,
         Platform::Machine => CpuDemand::AllProcessors,

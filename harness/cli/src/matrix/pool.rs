@@ -137,6 +137,7 @@ impl Pool<'_> {
     }
 }
 
-fn processors() -> u32 {
+/// Returns the number of processors that this process may use.
+pub fn processors() -> u32 {
     std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX))
 }

@@ -1,16 +1,14 @@
 //! Progress output of a matrix. Each finished run is reported in one line. On a terminal, an additional last line
 //! lists the active runs.
 use super::plan::PlannedCell;
-use splitbrain_core::escape::escape_lines;
+use crate::status_line::StatusLine;
 use splitbrain_report::matrix::Cell;
-use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
 /// Progress output of a matrix. The output is written to standard error, because standard output contains only the
 /// result.
 pub struct Progress {
-    quiet: bool,
-    terminal: bool,
+    status: StatusLine,
     all: usize,
     done: usize,
     running: Vec<(String, Instant)>,
@@ -21,8 +19,7 @@ impl Progress {
     /// `quiet` is true, nothing is printed.
     pub fn new(quiet: bool, all: usize, done: usize) -> Progress {
         Progress {
-            quiet,
-            terminal: std::io::stderr().is_terminal(),
+            status: StatusLine::new(quiet),
             all,
             done,
             running: Vec::new(),
@@ -31,10 +28,7 @@ impl Progress {
 
     /// Prints a line to standard error.
     pub fn print(&self, line: &str) {
-        if !self.quiet {
-            // Write errors are ignored, so that the matrix continues if the terminal is closed.
-            let _ = writeln!(std::io::stderr(), "{}", escape_lines(line));
-        }
+        self.status.print(line);
     }
 
     /// Adds a run to the list of active runs.
@@ -46,7 +40,6 @@ impl Progress {
     /// Removes a run from the list of active runs, and prints its result. `cell` is `None` if the run was interrupted.
     pub fn cell_ended(&mut self, planned: &PlannedCell, cell: Option<&Cell>) {
         self.running.retain(|(id, _)| *id != planned.id);
-        self.clear();
         match cell {
             Some(cell) => {
                 self.done += 1;
@@ -69,9 +62,6 @@ impl Progress {
 
     /// Draws the line that lists the active runs.
     pub fn draw(&self) {
-        if self.quiet || !self.terminal {
-            return;
-        }
         let running: Vec<_> = self
             .running
             .iter()
@@ -83,15 +73,11 @@ impl Progress {
             all = self.all,
             runs = running.join(", ")
         );
-        let width = crate::output::terminal_width().saturating_sub(1);
-        let line: String = line.chars().take(width).collect();
-        let _ = write!(std::io::stderr(), "\r\x1b[2K{line}");
+        self.status.draw(&line);
     }
 
     /// Removes the line that lists the active runs.
     pub fn clear(&self) {
-        if !self.quiet && self.terminal {
-            let _ = write!(std::io::stderr(), "\r\x1b[2K");
-        }
+        self.status.clear();
     }
 }

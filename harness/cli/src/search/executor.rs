@@ -2,15 +2,16 @@
 //!
 //! A simulated run executes in a thread and writes no files. A run on hosts is a child process, which writes to a
 //! temporary folder in the store. The caller selects the runs that are moved to the store.
-use crate::backends::{backend, simulator};
+use crate::backends::simulator;
 use crate::cancellation::Cancellation;
 use crate::exit::{self, FailOn, Failure};
+use crate::matrix::{CpuDemand, cpu_demand, processors};
 use crate::{interrupts, judge, plan_check, plan_file, run};
 use splitbrain_core::history::Header;
 use splitbrain_core::{Environment, Event, Plan, secrets};
 use splitbrain_elections::Judge;
 use splitbrain_host::subprocess::{Streams, Subprocess};
-use splitbrain_nemesis::{Nemesis, Platform};
+use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::RunOutcome;
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_search::{Observation, Observer};
@@ -30,13 +31,14 @@ pub struct FinishedRun {
 
 /// Executes plans concurrently.
 pub struct Runs {
+    /// Maximum number of runs that execute at the same time.
     pub jobs: usize,
-    pub store: PathBuf,
+    store: PathBuf,
     /// Time after which no run is started.
     pub deadline: Option<Instant>,
     /// Results that count as failures in the stored JUnit files.
     pub fail_on: FailOn,
-    /// Whether a run on hosts has started. A later refusal is then a failure of one run, not an invalid plan.
+    /// Whether a run on hosts has started. After that, a failed start counts as one failed run.
     has_started: AtomicBool,
     cancellation: Arc<Cancellation>,
 }
@@ -44,25 +46,22 @@ pub struct Runs {
 impl Runs {
     /// Creates an executor for plans like `plan`, and starts to handle interrupts.
     pub fn new(plan: &Plan, jobs: Option<u32>, store: &Path) -> Result<Runs, Failure> {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let requirements = plan_check::find_system(&plan.system)?.requirements(plan);
-        let default = match backend(plan.environment).platform {
-            Platform::Machine if jobs.is_some_and(|jobs| jobs > 1) => {
+        let default = match cpu_demand(plan, plan_check::find_system(&plan.system)?.as_ref()) {
+            CpuDemand::AllProcessors if jobs.is_some_and(|jobs| jobs > 1) => {
                 return Err(Failure::usage_error(
                     "--jobs must be 1, because all runs use the same machines",
                 ));
             }
-            Platform::Machine => 1,
-            Platform::Simulator => processors,
-            _ if requirements.programs.iter().any(|(_, program)| program.name == "java") => processors,
+            CpuDemand::AllProcessors => 1,
+            CpuDemand::Simulated | CpuDemand::Java => processors(),
             // These runs mostly wait for timers.
-            Platform::Sandbox | Platform::Container => 2 * processors,
+            CpuDemand::Real => 2 * processors(),
         };
         let cancellation = Arc::new(Cancellation::new()?);
         let shared = Arc::clone(&cancellation);
         interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
         Ok(Runs {
-            jobs: jobs.map_or(default, |jobs| jobs as usize),
+            jobs: jobs.unwrap_or(default) as usize,
             store: store.to_path_buf(),
             deadline: None,
             fail_on: FailOn::default(),
@@ -144,7 +143,7 @@ impl Runs {
             _ => Some("the run was killed, or has exceeded its time limit".to_string()),
         };
         let observation = match observe_stored(&folder.path().join(&plan.name).join("latest")) {
-            Ok((_, mut observation)) => {
+            Ok(mut observation) => {
                 observation.failure = failure;
                 observation
             }
@@ -177,7 +176,7 @@ impl Runs {
             let arguments = ["run", &file, "--json", "--store", &store].map(String::from);
             let limit = Duration::from_secs(600) + 2 * Duration::from(plan.time_limit);
             let child = Subprocess::start_with_variables(&arguments, &variables, Path::new("."), streams)?;
-            // A simulated run is a child only if it must be stored, so only the second interrupt ends it.
+            // This simulated run stores a finding, so the first interrupt must not end it.
             let status = match plan.environment {
                 Environment::Sim => self.cancellation.wait_or_kill(child, limit).map(Some)?,
                 _ => self.cancellation.wait(child, limit)?,
@@ -189,7 +188,7 @@ impl Runs {
     }
 }
 
-/// Returns the header of a run of `plan`, or an error if a fault of the plan is impossible.
+/// Returns the header and the nemesis of a run of `plan`, or an error if a fault of the plan is impossible.
 pub fn checked_header(plan: &Plan) -> Result<(Header, Nemesis), Failure> {
     let seed = plan.seed.unwrap_or(0);
     let header = run::header(plan, seed, plan_check::find_system(&plan.system)?.as_ref());
@@ -197,16 +196,15 @@ pub fn checked_header(plan: &Plan) -> Result<(Header, Nemesis), Failure> {
     Ok((header, nemesis))
 }
 
-/// Judges a stored run. Also returns its header.
-pub fn observe_stored(run: &Path) -> Result<(Header, Observation), Failure> {
+/// Judges a stored run. Returns an error if its history or its schedule cannot be read.
+pub fn observe_stored(run: &Path) -> Result<Observation, Failure> {
     let history = judge::load_history(run)?;
     let mut observer = Observer::new(&history.header);
     history.events.iter().for_each(|event| observer.process_event(event));
     let text = std::fs::read_to_string(run.join(run::SCHEDULE_FILE)).map_err(|e| e.to_string());
     let schedule = text.and_then(|text| plan_file::parse(&text));
     let failed = |e| Failure::usage_error(format!("failed to read {}/{}: {e}", run.display(), run::SCHEDULE_FILE));
-    let observation = observer.finish(&judge::judge(&history), schedule.map_err(failed)?.script, None);
-    Ok((history.header, observation))
+    Ok(observer.finish(&judge::judge(&history), schedule.map_err(failed)?.script, None))
 }
 
 /// Returns `None` if the run was interrupted.

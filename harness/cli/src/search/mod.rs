@@ -4,7 +4,6 @@
 //! selects the plans. The corpus of a search is stored in `STORE/corpus/`, in one file for each plan.
 mod executor;
 mod mutants;
-mod progress;
 mod session;
 mod shrink;
 mod summary;
@@ -15,9 +14,9 @@ pub use shrink::shrink_run;
 use crate::args::RunArgs;
 use crate::args::search::{DEFAULT_MIN_RATE, RepeatArgs, SearchArgs, StrategyChoice};
 use crate::exit::{self, Failure};
+use crate::status_line::StatusLine;
 use crate::{plan_file, run};
 use executor::{FinishedRun, Runs};
-use progress::Progress;
 use session::{Budget, prepare_plan, start_search};
 use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, secrets, seed};
 use splitbrain_runner::run_store::RunDir;
@@ -61,7 +60,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     };
     let mut runs = Runs::new(&plan, args.jobs, &flags.store)?;
     runs.fail_on = flags.fail_on.clone();
-    let mut progress = Progress::new(flags.json);
+    let mut progress = StatusLine::new(flags.json);
     let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
     for (finding, (plan, observation)) in outcome.findings.iter_mut().zip(cases) {
         let is_wanted = args.first.is_none() || is_goal(&finding.group.kind);
@@ -100,7 +99,7 @@ pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
     };
     let mut runs = Runs::new(&plan, args.jobs, &flags.store)?;
     runs.fail_on = flags.fail_on.clone();
-    let mut progress = Progress::new(flags.json);
+    let mut progress = StatusLine::new(flags.json);
     let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, None)?;
     outcome.add_bound(flags.fail_on.min_severity());
     progress.clear();
@@ -114,7 +113,7 @@ fn explore(
     search: &mut Search,
     budget: &Budget,
     runs: &mut Runs,
-    progress: &mut Progress,
+    progress: &mut StatusLine,
     corpus: Option<&Path>,
 ) -> Result<(Outcome, Vec<(Plan, Observation)>), Failure> {
     let (mut outcome, mut cases, mut folders) = (Outcome::new(plan), Vec::new(), Vec::new());

@@ -3,12 +3,12 @@
 //! A mutant is caught if its expected checker reports it. The guided search and the random faults use the same kinds of
 //! fault. Clock faults are omitted, because many promises do not hold after them.
 use super::executor::Runs;
-use super::progress::Progress;
 use super::session::{Budget, prepare_plan, start_search};
 use crate::args::search::{MutantsArgs, StrategyChoice};
 use crate::args::{Args, Command};
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, table};
+use crate::status_line::StatusLine;
 use clap::Parser;
 use serde::Serialize;
 use splitbrain_core::{Environment, FaultKind, Plan, Severity, seed};
@@ -36,7 +36,7 @@ struct Row {
 struct Sample {
     /// Number of runs until the mutant was caught, for each search. `None` if the mutant was missed.
     runs: Vec<Option<u64>>,
-    /// Mean duration of a search.
+    /// Mean duration of a search, in seconds.
     seconds: f64,
 }
 
@@ -68,7 +68,7 @@ pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
         None,
         Path::new("."),
     )?;
-    let (mut progress, mut rows) = (Progress::new(args.json), Vec::new());
+    let (mut progress, mut rows) = (StatusLine::new(args.json), Vec::new());
     for (system, mutant) in &selected {
         progress.update(|| {
             format!(

@@ -86,7 +86,7 @@ impl Budget<'_> {
             is_finished = results.len() < plans.len();
             for (plan, run) in plans.iter().zip(results) {
                 let new = search.learn(plan, &run.observation);
-                // If the first runs all fail, the cause is not the schedule.
+                // If the first runs all fail, the system or the environment is broken.
                 let is_broken = search.summary.failed_runs == search.summary.runs && search.summary.runs >= 4;
                 let is_last = is_broken || new.iter().any(self.stops_at);
                 on_run(search, runs, plan, run, new)?;

@@ -1,10 +1,10 @@
 //! Implements `splitbrain shrink`, which reduces the schedule of a run and writes `minimal.toml`.
 use super::executor::{Runs, checked_header, observe_stored};
-use super::progress::Progress;
 use super::session::check_plan;
 use crate::args::search::ShrinkArgs;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, table};
+use crate::status_line::StatusLine;
 use crate::{judge, plan_check, plan_file, run};
 use serde::Serialize;
 use splitbrain_core::time::format_exact;
@@ -51,12 +51,12 @@ impl Shrunk {
     pub fn to_text(&self) -> String {
         let (title, faults, before) = (&self.title, self.faults.len(), self.faults_before);
         let mut text = format!(
-            "{title}\nminimal schedule: {faults} of {before} faults, in {}",
+            "{title}\nminimal schedule: {faults} of {before} faults, time limit {}",
             self.time_limit
         );
-        text += &format!(" (found in {} runs)\n", self.runs);
+        text += &format!(" (shrinking used {} runs)\n", self.runs);
         if faults == before && faults > 1 {
-            text += "no schedule with fewer faults reproduced the anomaly often enough: try shrink with more --runs\n";
+            text += "no fault was removed: run shrink with a larger --runs, or with a lower --min-rate\n";
         }
         let count = |rate: Rate| format!("{} of {}", rate.hits, rate.runs);
         let row = |fault: &MinimalFault| {
@@ -67,7 +67,10 @@ impl Shrunk {
             vec![fault.description.clone(), count(Rate { hits, runs }), without]
         };
         if faults > 0 {
-            text += &table(&["fault", "anomaly with it", "without it"], self.faults.iter().map(row));
+            text += &table(
+                &["fault", "anomaly with the fault", "without the fault"],
+                self.faults.iter().map(row),
+            );
         }
         text += &match self.exact {
             true => format!(
@@ -95,14 +98,14 @@ pub fn shrink_run(args: &ShrinkArgs) -> Result<ExitCode, Failure> {
     let mut plan = plan_file::plan_from_file(&stored.map_or(args.path.clone(), |dir| dir.join("plan.toml")))?;
     plan.seed.get_or_insert_with(run::random_seed);
     check_plan(&mut plan)?;
-    let (runs, mut progress) = (Runs::new(&plan, args.jobs, &args.store)?, Progress::new(args.json));
+    let (runs, mut progress) = (Runs::new(&plan, args.jobs, &args.store)?, StatusLine::new(args.json));
     let select = |observation: &Observation| {
         let mut kinds = observation.findings.iter().map(|finding| finding.kind.clone());
         kinds.find(|kind| args.checker.as_ref().is_none_or(|checker| kind.checker == *checker))
     };
     let mut original = stored.map(Path::to_path_buf);
     let mut observation = match stored.filter(|dir| dir.join(run::SCHEDULE_FILE).exists()) {
-        Some(dir) => Some(observe_stored(dir)?.1),
+        Some(dir) => Some(observe_stored(dir)?),
         None => None,
     };
     let tries = if plan.environment == Environment::Sim {
@@ -114,6 +117,7 @@ pub fn shrink_run(args: &ShrinkArgs) -> Result<ExitCode, Failure> {
         if observation.is_none() {
             progress.print("reproducing the anomaly");
             let results = runs.execute(batch)?;
+            // `None` is less than `Some`, so the minimum is an error only if all runs have failed.
             if let Some(why) = results
                 .iter()
                 .map(|run| run.observation.failure.as_ref())
@@ -190,7 +194,7 @@ pub fn minimize(
     original: Option<&Path>,
     settings: &ShrinkSettings,
     runs: &Runs,
-    progress: &mut Progress,
+    progress: &mut StatusLine,
 ) -> Result<Option<Shrunk>, Failure> {
     let kind = &settings.kind;
     let faults_before = observation.script.len();
@@ -252,7 +256,7 @@ pub fn minimize(
 struct Trials<'a> {
     runs: &'a Runs,
     settings: &'a ShrinkSettings,
-    progress: &'a mut Progress,
+    progress: &'a mut StatusLine,
     executed: usize,
     examples: Vec<(Plan, TempDir)>,
     error: Option<Failure>,

@@ -24,14 +24,14 @@ pub struct StoredFinding {
 pub struct Outcome {
     pub system: String,
     pub seed: u64,
-    /// Duration of the runs, without shrinking.
+    /// Duration of the runs in seconds, without shrinking.
     pub seconds: f64,
     #[serde(flatten)]
     pub summary: Summary,
     pub findings: Vec<StoredFinding>,
     /// Reason and folder of the first run in which the harness or a host has failed.
     pub first_failure: Option<(String, Option<PathBuf>)>,
-    /// Upper bound of the failure rate, if repeated runs had no failure.
+    /// Upper bound of the failure rate (0 to 1), if repeated runs had no failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure_rate_below: Option<f64>,
 }

@@ -1,0 +1,64 @@
+//! Progress output of the commands that execute many runs, on standard error. On a terminal, the last line shows the
+//! current state, and each update replaces it.
+use splitbrain_core::escape::escape_lines;
+use std::io::{IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+/// Writes permanent lines, and one line with the current state.
+pub struct StatusLine {
+    quiet: bool,
+    terminal: bool,
+    updated: Instant,
+}
+
+impl StatusLine {
+    /// If `quiet` is true, nothing is printed.
+    pub fn new(quiet: bool) -> StatusLine {
+        StatusLine {
+            quiet,
+            terminal: std::io::stderr().is_terminal(),
+            updated: Instant::now(),
+        }
+    }
+
+    /// Prints a permanent line.
+    pub fn print(&self, line: &str) {
+        self.clear();
+        self.write(&format!("{}\n", escape_lines(line)));
+    }
+
+    /// Shows the current state on a terminal. Without a terminal, nothing is printed.
+    pub fn draw(&self, line: &str) {
+        if self.terminal {
+            let width = crate::output::terminal_width().saturating_sub(1);
+            self.clear();
+            self.write(&String::from_iter(escape_lines(line).chars().take(width)));
+        }
+    }
+
+    /// Shows the current state at most every 200 ms. Without a terminal, prints a permanent line every 10 s.
+    pub fn update(&mut self, line: impl FnOnce() -> String) {
+        if self.updated.elapsed() < Duration::from_millis(if self.terminal { 200 } else { 10_000 }) {
+            return;
+        }
+        self.updated = Instant::now();
+        match self.terminal {
+            true => self.draw(&line()),
+            false => self.print(&line()),
+        }
+    }
+
+    /// Removes the current state from a terminal.
+    pub fn clear(&self) {
+        if self.terminal {
+            self.write("\r\x1b[2K");
+        }
+    }
+
+    fn write(&self, text: &str) {
+        if !self.quiet {
+            // Write errors are ignored, so that the runs continue if the terminal is closed.
+            let _ = std::io::stderr().write_all(text.as_bytes());
+        }
+    }
+}
