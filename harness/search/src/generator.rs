@@ -1,11 +1,11 @@
 //! Creates new schedules.
 //!
-//! A schedule is a sequence of *patterns*. Each pattern is a few overlapping faults that aim at one part of an
+//! A schedule is a sequence of *patterns*. Each pattern is a few overlapping faults that target one part of an
 //! election. No pattern is specific to a system. If the plan does not allow the kind or the target that a pattern
 //! prefers, the pattern uses a random one.
 //!
-//! Some promises hold only without certain kinds of fault. Each schedule therefore omits the kinds that one promise
-//! excludes, or no kinds. This is a form of swarm testing (Groce et al., ISSTA 2012).
+//! Some promises hold only without certain kinds of fault. Most schedules therefore omit the kinds that one promise
+//! excludes. This is a form of swarm testing (Groce et al., ISSTA 2012).
 use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -307,7 +307,7 @@ impl Generator {
         at + absence + lasting
     }
 
-    /// The leader and another host stay away for longer than the promised failover time.
+    /// The leader and another host are unavailable for longer than the promised failover time.
     fn long_outage(&mut self, at: Nanos) -> Nanos {
         let lasting = self.timers.failover + self.between(2.5, 6.0);
         if lasting * 3 > self.time_limit {

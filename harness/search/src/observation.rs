@@ -1,8 +1,8 @@
 //! Reduces the history of a run to the data that guides a search.
 //!
-//! A *feature* is the hash of a cluster state, or of the order of magnitude of a margin. The state of a host consists
-//! of its role, the distance of its epoch and of its applied index from the highest ones, and its faults. The state of
-//! the cluster is the multiset of these states, so the names of the hosts do not matter.
+//! A *feature* is the hash of a cluster state, or of the order of magnitude of a margin. The state of a host contains
+//! its role and its faults. It also contains how far its epoch and its applied index are behind. The state of the
+//! cluster is the multiset of these states, so the names of the hosts do not matter.
 use crate::grid::{CoverageGrid, ElectionPhase};
 use crate::timers::{Timers, scale};
 use serde::{Deserialize, Serialize};
@@ -69,9 +69,10 @@ impl Margin {
             Margin::WriteGap => format!("{value} ms between the writes of two leaders"),
             Margin::ReignGap if value < 0 => format!("two reigns overlapped for up to {} ms", -value),
             Margin::ReignGap => format!("{value} ms between two reigns"),
-            Margin::StepDown => format!("{value} ms from the slowest step-down to its bound"),
+            Margin::StepDown if value < 0 => format!("the slowest step-down exceeded its bound by {} ms", -value),
+            Margin::StepDown => format!("the slowest step-down ended {value} ms before its bound"),
             Margin::TokenGap => format!("a rejected token was {value} below the highest token"),
-            Margin::MissingVotes => format!("votes that a second candidate lacked in one epoch: {value}"),
+            Margin::MissingVotes => format!("missing votes of the second candidate in an epoch: {value}"),
         }
     }
 }

@@ -105,7 +105,7 @@ impl Case {
         [injected, early].map(|faults| self.excerpt(faults, Nanos::ZERO)).into()
     }
 
-    /// Returns plans with the most suspicious faults. Each of the first `singles` faults is also tried alone.
+    /// Returns plans with the first faults of [`Case::suspects`]. The first `singles` faults are also tried alone.
     pub(crate) fn windows(&self, singles: usize) -> Vec<Plan> {
         let suspects = Vec::from_iter(self.suspects().iter().map(|fault| self.portable(fault)));
         let single = suspects.iter().take(singles).map(|fault| vec![fault.clone()]);

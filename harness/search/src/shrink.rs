@@ -4,7 +4,7 @@
 //! timing of all later messages. Each smaller plan is therefore also tried with other seeds.
 //!
 //! **On hosts**, runs are not repeatable. A smaller plan runs several times. It is kept only if the lower bound of its
-//! Wilson interval reaches the required rate. This test favours lucky plans, so the final rate comes from new runs.
+//! Wilson interval reaches the required rate. A plan can pass this test by chance, so new runs measure its rate.
 use crate::observation::{FindingKind, Observation};
 use crate::reductions::{Case, size};
 use crate::statistics::Rate;
@@ -139,7 +139,7 @@ impl Shrinker<'_> {
             plans.extend(self.best.removals(1));
         }
         plans.extend(self.best.truncations());
-        // Runs on hosts are slow, so they are not spent on small gains.
+        // Runs on hosts are slow, so a plan with the same faults must be much shorter.
         let best = &self.best.plan;
         plans.retain(|plan| plan.script.len() < faults || plan.time_limit * 3 < best.time_limit * 2);
         self.smaller(plans).into_iter().any(|plan| self.passes_test(plan))
