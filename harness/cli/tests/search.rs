@@ -4,7 +4,7 @@ mod common;
 use common::{Bench, faults, verdict};
 use serde_json::Value;
 use splitbrain_core::event::{RunPhase, TargetMatch};
-use splitbrain_core::{Body, Event, Kind, Name, Nanos};
+use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos};
 use splitbrain_runner::run_store::read_history;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -216,6 +216,16 @@ fn check_replay(run: &Path) {
         "{}",
         outcome.out
     );
+    // A missing parameter would change when shrinking removes an earlier fault.
+    for fault in &replay.header.plan.script {
+        let is_complete = match fault.fault {
+            FaultKind::Packet => fault.packets.is_some(),
+            FaultKind::Clock => fault.clock.is_some(),
+            FaultKind::Disk => fault.disk.is_some() || fault.unsynced.is_some(),
+            _ => true,
+        };
+        assert!(is_complete, "{fault:?}");
+    }
     assert!(original.events == replay.events, "{}", outcome.out);
 }
 
