@@ -52,8 +52,8 @@ impl Corpus {
         self.states.len()
     }
 
-    /// Adds a schedule if its run has reached a new feature. If the corpus is full, removes the schedule with the lowest
-    /// weight.
+    /// Adds a schedule if its run has reached a new feature. If the corpus is full, removes the schedule with the
+    /// lowest weight.
     pub(crate) fn add(&mut self, seed: u32, script: &[ScheduledFault], observation: &Observation) {
         let new = |known: &mut BTreeSet<u32>, features: &BTreeMap<u64, Moment>| -> Vec<Moment> {
             let new = features
