@@ -2,11 +2,9 @@
 //!
 //! The image is not removed after the tests, so only the first test builds it. Containers and networks are removed when
 //! their test ends.
-#![allow(dead_code)] // each test file uses only some of the helpers
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// Name of the base image of all test containers.
@@ -48,6 +46,12 @@ pub fn base_image() -> &'static str {
         sh(script.to_str().unwrap(), &[BASE, "openssh-server", "sudo", "procps"]);
     }
     BASE
+}
+
+/// Returns a lock for tests that use the environment `docker`. These tests check that no container of a run remains.
+pub fn one_docker_run() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(|error| error.into_inner())
 }
 
 /// Returns the ids of the docker objects with this label. `kind` is `container`, `network` or `image`.

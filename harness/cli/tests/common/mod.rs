@@ -1,5 +1,9 @@
 //! Helpers for tests that run the program.
-#![allow(dead_code)] // each test file uses only some of the helpers
+#![allow(dead_code)] // each test target uses only some of the helpers
+
+pub mod machines;
+pub mod outcomes;
+pub mod pty;
 
 use splitbrain_core::History;
 use splitbrain_core::event::{Body, Event, Kind};

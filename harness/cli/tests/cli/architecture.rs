@@ -1,0 +1,242 @@
+//! Checks dependencies, import cycles, file sizes and line lengths of all crates. Other tests check that pure crates
+//! have no side effects, and that old names are not used again.
+mod modules;
+
+use cargo_metadata::{DependencyKind, MetadataCommand};
+use modules::Modules;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+const CORE: &str = "splitbrain-core";
+const FRAME: &str = "splitbrain-frame";
+const NODE: &str = "splitbrain-node";
+const HOST: &str = "splitbrain-host";
+/// Name of the crate that is published separately. `splitbrain-linear` uses no other crate of the workspace.
+const LINEAR: &str = "splitbrain-linear";
+
+/// Name, folder and allowed dependencies of each crate, and whether the crate must be pure. All crates may use
+/// `splitbrain-core`. The crate `splitbrain` is not in this list, because it may use all crates.
+const CRATES: [(&str, &str, bool, &[&str]); 18] = [
+    (CORE, "harness/core", true, &[]),
+    ("splitbrain-runner", "harness/runner", false, &[]),
+    ("splitbrain-report", "harness/report", true, &[]),
+    ("splitbrain-search", "harness/search", true, &["splitbrain-nemesis"]),
+    ("splitbrain-nemesis", "nemesis", true, &[]),
+    ("splitbrain-workloads", "workloads/ops", true, &[]),
+    ("splitbrain-protocols", "workloads/protocols", true, &[]),
+    (NODE, "workloads/node", false, &["splitbrain-protocols"]),
+    (FRAME, "workloads/frame", false, &[NODE]),
+    ("splitbrain-systems", "workloads/systems", false, &[FRAME, NODE]),
+    ("splitbrain-elections", "checkers/elections", true, &[LINEAR]),
+    (LINEAR, "checkers/linear", true, &[]),
+    (HOST, "environments/host", false, &[]),
+    ("splitbrain-agent", "environments/agent", false, &[HOST]),
+    ("splitbrain-local", "environments/local", false, &[HOST]),
+    ("splitbrain-fleet", "environments/fleet", false, &[HOST]),
+    ("splitbrain-live", "environments/live", false, &[HOST]),
+    ("splitbrain-sim", "environments/sim", true, &["splitbrain-protocols"]),
+];
+
+/// Attribute that every pure crate must have. Pure crates do not use clocks, threads, sockets, hash maps or global
+/// random number generators.
+const PURE: &str = "#![deny(clippy::disallowed_methods, clippy::disallowed_types)]";
+
+/// Old module names that must not be used again, for each folder.
+const OLD_MODULES: &[(&str, &[&str])] = &[
+    (
+        "checkers",
+        &["ways", "reach", "met", "seen", "news", "notes", "questions"],
+    ),
+    (
+        "environments",
+        &[
+            "ground", "lanes", "post", "words", "trial", "meet", "raw", "leash", "chances", "own", "note",
+        ],
+    ),
+    ("harness", &["own", "book", "conduct", "grounds", "shipping", "words"]),
+    ("nemesis", &["aim", "attempt", "fit", "menu"]),
+    ("workloads", &["pace", "contender", "voice", "own", "gateway"]),
+];
+
+/// Old names of types and functions that must not be used again, for each folder or file.
+const OLD_DEFINITIONS: &[(&str, &[&str])] = &[
+    (
+        "environments",
+        &[
+            "Ground", "Order", "Own", "Bell", "Voice", "Mouth", "Heard", "Sabotage", "Wire", "epitaph", "bury",
+            "steward",
+        ],
+    ),
+    ("environments/fleet", &["Line"]),
+    ("harness", &["Unasked", "Happening", "Vow", "Cargo", "Book", "Conduct"]),
+    ("harness/core/src/wire.rs", &["Line"]),
+    ("nemesis", &["Breaks", "Dish", "Effect"]),
+    ("workloads", &["Heard"]),
+];
+
+#[test]
+fn dependencies_between_crates_are_allowed() {
+    let metadata = MetadataCommand::new().current_dir(root()).no_deps().exec().unwrap();
+    let members: BTreeMap<_, _> = metadata.packages.iter().map(|p| (p.name.to_string(), p)).collect();
+    let listed = CRATES.iter().map(|(name, ..)| name.to_string());
+    let listed: BTreeSet<_> = listed.chain(["splitbrain".into()]).collect();
+    assert_eq!(
+        members.keys().cloned().collect::<BTreeSet<_>>(),
+        listed,
+        "CRATES must list the workspace"
+    );
+    for (name, dir, _, allowed) in CRATES {
+        let package = members[name];
+        assert_eq!(
+            package.manifest_path.parent().unwrap(),
+            root().join(dir).to_str().unwrap()
+        );
+        let used = package
+            .dependencies
+            .iter()
+            .filter(|d| d.kind != DependencyKind::Development);
+        for dependency in used.filter(|d| members.contains_key(&d.name)) {
+            let is_core = dependency.name == CORE && name != LINEAR;
+            let is_allowed = is_core || allowed.contains(&dependency.name.as_str());
+            assert!(is_allowed, "{name} must not use {}", dependency.name);
+        }
+    }
+}
+
+#[test]
+fn pure_crates_have_no_side_effects() {
+    let forbidden = [
+        "allow(clippy::disallowed",
+        "expect(clippy::disallowed",
+        "std::fs::",
+        "std::thread::",
+        "std::net::Tcp",
+        "std::net::Udp",
+        "std::process::Command",
+        "tokio::",
+    ];
+    for (name, dir, pure, _) in CRATES {
+        let src = root().join(dir).join("src");
+        let lib = std::fs::read_to_string(src.join("lib.rs")).unwrap();
+        assert_eq!(
+            lib.contains(PURE),
+            pure,
+            "{name}: only pure crates have the attribute {PURE}"
+        );
+        for (path, text) in sources(&src).into_iter().filter(|_| pure) {
+            let found = forbidden.iter().find(|word| text.contains(**word));
+            assert_eq!(found, None, "{}", path.display());
+        }
+    }
+}
+
+#[test]
+fn only_environments_run_commands() {
+    let dirs = CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]);
+    for dir in dirs.filter(|dir| !dir.starts_with("environments/")) {
+        for (path, text) in sources(&root().join(dir).join("src")) {
+            let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+            let runs = code.contains("process::Command") && !is_test(&path);
+            assert!(!runs, "{} runs a command", path.display());
+        }
+    }
+}
+
+#[test]
+fn files_and_crates_are_short() {
+    let files = sources(&root())
+        .into_iter()
+        .map(|(path, text)| (path, text.lines().count()));
+    let long: Vec<_> = files.filter(|(_, lines)| *lines > 500).collect();
+    assert!(long.is_empty(), "files have at most 500 lines: {long:#?}");
+    for (name, dir, ..) in CRATES {
+        let files = sources(&root().join(dir).join("src"));
+        let lines: usize = files.iter().map(|(_, text)| text.lines().count()).sum();
+        assert!(
+            lines < 12_000,
+            "{name} has {lines} lines, but crates have less than 12000"
+        );
+    }
+}
+
+#[test]
+fn lines_are_short() {
+    let mut long = Vec::new();
+    for (path, text) in sources(&root()) {
+        let numbered = text.lines().enumerate().filter(|(_, line)| line.chars().count() > 120);
+        long.extend(numbered.map(|(index, _)| format!("{}:{}", path.display(), index + 1)));
+    }
+    assert_eq!(long, [""; 0], "lines have at most 120 columns");
+}
+
+#[test]
+fn sibling_modules_have_no_import_cycles() {
+    let mut problems = Vec::new();
+    for dir in CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]) {
+        let src = root().join(dir).join("src");
+        let files = sources(&src);
+        let files = files.iter().filter(|(path, _)| !is_test(path));
+        let files: Vec<_> = files
+            .map(|(path, text)| (path.strip_prefix(&src).unwrap(), text.as_str()))
+            .collect();
+        problems.extend(
+            Modules::read(&files)
+                .cycles()
+                .into_iter()
+                .map(|cycle| format!("{dir}: {cycle}")),
+        );
+    }
+    assert_eq!(problems, [""; 0]);
+}
+
+#[test]
+fn old_names_are_gone() {
+    let mut problems = Vec::new();
+    for (folder, names) in OLD_MODULES {
+        for (path, _) in sources(&root().join(folder)) {
+            let module = path.with_extension("");
+            if path.starts_with(root().join(folder)) && names.iter().any(|name| module.ends_with(name)) {
+                problems.push(format!("module {}", path.display()));
+            }
+        }
+    }
+    let keywords = ["struct", "enum", "trait", "type", "fn"];
+    for (place, names) in OLD_DEFINITIONS {
+        for (path, text) in sources(&root().join(place)) {
+            let words: Vec<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+            let defined = words
+                .windows(2)
+                .filter(|pair| keywords.contains(&pair[0]) && names.contains(&pair[1]));
+            problems.extend(defined.map(|pair| format!("{} in {}", pair.join(" "), path.display())));
+        }
+    }
+    assert_eq!(problems, [""; 0]);
+}
+
+fn root() -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    root.canonicalize().unwrap()
+}
+
+fn sources(place: &Path) -> Vec<(PathBuf, String)> {
+    let mut found = Vec::new();
+    let mut pending = vec![place.to_path_buf()];
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            let entries = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path());
+            pending.extend(entries.filter(|path| !path.ends_with("target") && !path.ends_with("store")));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = std::fs::read_to_string(&path).unwrap();
+            found.push((path, text));
+        }
+    }
+    found.sort();
+    found
+}
+
+fn is_test(path: &Path) -> bool {
+    path.iter().any(|part| part == "tests")
+        || path
+            .file_stem()
+            .is_some_and(|stem| stem.to_string_lossy().ends_with("tests"))
+}

@@ -1,0 +1,17 @@
+//! Tests of the program that need no hosts: simulated runs, stored histories, lists and wrong input.
+#[path = "../common/mod.rs"]
+mod common;
+
+mod architecture;
+mod example_protocol;
+mod follow;
+mod foreign;
+mod list;
+mod outcomes;
+mod protocols;
+mod search;
+mod sim;
+mod stonith;
+mod study;
+mod workloads;
+mod wrong_input;

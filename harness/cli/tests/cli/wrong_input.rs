@@ -1,0 +1,138 @@
+//! Tests the program with invalid input. The program must print a helpful error message, return the correct exit code,
+//! and store no run.
+use crate::common::Bench;
+
+/// Runs the command `line`. Asserts that the exit code is `code`, and that the error message contains all `words`.
+#[track_caller]
+fn check(line: &str, code: i32, words: &[&str]) {
+    let bench = Bench::new();
+    let ran = bench.run(line).exits(code);
+    for word in words {
+        assert!(ran.err.contains(word), "'{word}' is missing in: {}", ran.err);
+    }
+    assert!(!bench.store().exists(), "nothing was run, so nothing may be stored");
+}
+
+#[test]
+fn errors_list_the_valid_names() {
+    check(
+        "run --system zab",
+        2,
+        &["unknown system 'zab'", "raft", "etcd-election"],
+    );
+    check("run --env moon", 2, &["moon", "local", "sim"]);
+    check("run --faults fire", 2, &["fire", "partition"]);
+    check(
+        "run --faults none,kill",
+        2,
+        &["none cannot be combined with other faults"],
+    );
+    check("run --mutant nice-raft --env sim", 2, &["nice-raft", "forget-vote"]);
+    check("run -o colour=red", 2, &["unknown option 'colour'"]);
+    check("run -o colour", 2, &["KEY=VALUE"]);
+    check("run --system etcd --env sim", 2, &["etcd cannot be simulated"]);
+    check("run --time-limit soon", 2, &["soon"]);
+    check("run --time-limit 0s", 2, &["time limit"]);
+    check("run --rate 0", 2, &["rate"]);
+    check("run --nodes 0", 2, &["--nodes"]);
+    check("run --targets king", 2, &["king", "leader"]);
+    check("run --time-limit -5s", 2, &["-5s"]);
+    check("run --seed -1", 2, &["-1"]);
+    check("run --candidates 3", 2, &["raft has no separate candidates"]);
+    check(
+        "run --ttl 2s -o ttl=3s --system etcd-election",
+        2,
+        &["'ttl' is given twice"],
+    );
+    check("run --targets host:n99", 2, &["n99"]);
+    check("frobnicate", 2, &["frobnicate"]);
+}
+
+#[test]
+fn missing_etcd_is_reported() {
+    check("run --system etcd --etcd-bin /no/such/etcd", 2, &["/no/such/etcd"]);
+    check(
+        "run --system etcd-election --etcd-bin /no/such/etcd",
+        2,
+        &["/no/such/etcd"],
+    );
+}
+
+#[test]
+fn invalid_plan_is_reported_with_line_and_column() {
+    let bench = Bench::new();
+    std::fs::write(
+        bench.dir.path().join("bad.toml"),
+        "system = \"raft\"\nenvironment = \"sim\"\nnods = 3\n",
+    )
+    .unwrap();
+    let ran = bench.run("run bad.toml").exits(2);
+    assert!(
+        ran.err.contains("bad.toml") && ran.err.contains("line 3, column 1"),
+        "{}",
+        ran.err
+    );
+    let ran = bench.run("run missing.toml").exits(2);
+    assert!(ran.err.contains("missing.toml"), "{}", ran.err);
+}
+
+#[test]
+fn invalid_history_is_reported() {
+    let bench = Bench::new();
+    assert!(bench.run("check nowhere").exits(2).err.contains("nowhere"));
+    std::fs::write(bench.dir.path().join("x.jsonl"), "hello\n").unwrap();
+    assert!(bench.run("check x.jsonl").exits(2).err.contains("line 1"));
+    std::fs::write(bench.dir.path().join("y.jsonl"), "").unwrap();
+    assert!(bench.run("check y.jsonl").exits(2).err.contains("no header"));
+}
+
+#[test]
+fn help_man_and_completions_are_complete() {
+    let bench = Bench::new();
+    let help = bench.run("--help").exits(0).out;
+    assert!(help.contains("Exit codes") && help.contains("Examples"), "{help}");
+    assert!(!help.contains("(internal)"), "{help}");
+    assert!(bench.run("man").exits(0).out.contains(".TH"));
+    assert!(bench.run("completions bash").exits(0).out.contains("splitbrain"));
+    for what in ["systems", "faults", "checkers", "environments", "runs"] {
+        assert!(!bench.run(&format!("list {what}")).exits(0).out.is_empty());
+        let json = bench.run(&format!("list {what} --json")).exits(0).out;
+        serde_json::from_str::<serde_json::Value>(&json).unwrap();
+    }
+    // The exit code of `doctor` depends on the machine, so the test does not check it.
+    assert!(bench.run("doctor").out.contains("system raft"));
+    assert!(bench.run("heal").exits(0).out.contains("nothing"));
+}
+
+#[test]
+fn endless_plan_is_refused() {
+    assert!(
+        Bench::new()
+            .run("run /dev/zero")
+            .exits(2)
+            .err
+            .contains("larger than 1 MB")
+    );
+}
+
+#[test]
+fn a_folder_named_latest_is_kept_and_reported() {
+    let bench = Bench::new();
+    std::fs::create_dir_all(bench.store().join("raft/latest")).unwrap();
+    assert!(bench.run("run --env sim").exits(2).err.contains("latest is not a link"));
+    assert_eq!(bench.store().join("raft").read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn a_history_with_too_many_hosts_is_refused() {
+    let bench = Bench::new();
+    bench.run("run --env sim --faults none --time-limit 2s --seed 1");
+    let mut header = bench.history("raft").header;
+    header.hosts = vec![header.hosts[0]; 1025];
+    std::fs::write(
+        bench.dir.path().join("h"),
+        serde_json::to_string(&header).unwrap() + "\n",
+    )
+    .unwrap();
+    assert!(bench.run("check h").exits(2).err.contains("more than 1024 hosts"));
+}

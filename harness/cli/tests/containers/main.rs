@@ -1,0 +1,10 @@
+//! Tests that need docker: as an environment, or for hosts that run sshd.
+#[path = "../common/mod.rs"]
+mod common;
+
+mod docker;
+mod hostile;
+mod interference;
+mod preflight;
+mod readme;
+mod ssh;

@@ -1,0 +1,18 @@
+//! Tests that run installed services and fetched programs in the environment `local`.
+#[path = "../common/mod.rs"]
+mod common;
+
+mod candidate;
+mod clients;
+mod conform;
+mod etcd;
+mod etcd_recipes;
+mod etcd_workloads;
+mod junit_schemas;
+mod nats;
+mod ovsdb;
+mod protocol_libraries;
+mod redis;
+mod systems;
+mod versions;
+mod zookeeper;

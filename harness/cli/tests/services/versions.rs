@@ -1,0 +1,160 @@
+//! Tests of the script `environments/versions/fetch`, and of the versions that a run records.
+use crate::common::{Bench, Ran};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const VERSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/versions");
+
+/// Runs a shell script in the folder of `bench`. The cache and the mirror are in this folder too.
+fn shell(bench: &Bench, script: &str) -> Ran {
+    let dir = bench.dir.path();
+    fs::create_dir_all(dir.join("mirror")).unwrap();
+    let mut command = Command::new("sh");
+    command.args(["-ec", script]).current_dir(dir).env("VERSIONS", VERSIONS);
+    command
+        .env("SPLITBRAIN_CACHE", dir.join("cache"))
+        .env("SPLITBRAIN_MIRROR", dir.join("mirror"));
+    Ran::of(command.output().unwrap())
+}
+
+/// Asserts that all files of a run contain the version that the server has written to its own log.
+#[track_caller]
+fn check_recorded(run: &Path, program: &str) -> String {
+    let read = |file: &Path| String::from_utf8_lossy(&fs::read(run.join(file)).unwrap()).into_owned();
+    let verdicts: serde_json::Value = serde_json::from_str(&read("verdicts.json".as_ref())).unwrap();
+    let version = verdicts["versions"][program].as_str().unwrap();
+    assert!(read("report.html".as_ref()).contains(&format!("{program} {version}")));
+    assert!(read("plan.toml".as_ref()).contains(&format!("# version of {program}: {version}\n")));
+    let logs = glob::glob(&format!("{}/logs/**/*.log", run.display()))
+        .unwrap()
+        .flatten();
+    let logs: String = logs
+        .filter(|log| !log.ends_with("preflight.log"))
+        .map(|log| read(&log))
+        .collect();
+    let names_version = |line: &str| line.to_lowercase().contains("version") && line.contains(version);
+    assert!(logs.lines().any(names_version), "{program} {version}");
+    version.to_string()
+}
+
+#[test]
+fn a_matrix_records_the_version_that_ran() {
+    let debian_jars = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar";
+    for (system, program, vary, fetched) in [
+        ("etcd", "etcd", "etcd-bin=etcd,cache/etcd/3.6.1*/bin/etcd", "3.6.16"),
+        (
+            "nats",
+            "nats-server",
+            "nats-bin=nats-server,cache/nats/2.12.3/bin/nats-server",
+            "2.12.3",
+        ),
+        (
+            "zookeeper",
+            "zookeeper",
+            &format!("zookeeper-classpath={debian_jars},cache/zookeeper/3.9.5/lib/*"),
+            "3.9.5",
+        ),
+    ] {
+        let bench = Bench::new();
+        std::os::unix::fs::symlink(splitbrain_systems::cache_folder(), bench.dir.path().join("cache")).unwrap();
+        let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 2");
+        assert!(bench.run(&line).exits(0).out.contains(fetched));
+        let runs = glob::glob(&format!("{}/cells/*/{system}/latest", bench.latest("matrix").display()));
+        let runs: Vec<_> = runs.unwrap().flatten().collect();
+        let [debian, newer] = [0, 1].map(|n| check_recorded(&runs[n], program));
+        assert!(newer == fetched && debian != fetched, "{debian} {newer}");
+        let seed = |run| {
+            splitbrain_runner::run_store::read_history(run)
+                .ok()
+                .unwrap()
+                .header
+                .seed
+        };
+        assert_eq!(seed(&runs[0]), seed(&runs[1]));
+    }
+}
+
+#[test]
+fn a_program_without_a_version_is_refused() {
+    let bench = Bench::new();
+    for flags in [
+        "--system etcd -o etcd-bin=/bin/dash",
+        "--system zookeeper -o zookeeper-classpath=/etc/*",
+    ] {
+        let ran = bench.run(&format!("run {flags}")).exits(2);
+        assert!(ran.err.contains("instead of a version"), "{}", ran.err);
+    }
+}
+
+#[test]
+fn fetch_lists_programs_and_refuses_unknown_ones() {
+    let bench = Bench::new();
+    let table = shell(&bench, "$VERSIONS/fetch --list").exits(0).out;
+    let consul = table.lines().find(|line| line.starts_with("consul ")).unwrap();
+    assert!(
+        consul.contains("MPL-2.0") && consul.contains(" MB") && consul.ends_with("no"),
+        "{table}"
+    );
+    assert!(
+        shell(&bench, "$VERSIONS/fetch etc")
+            .exits(2)
+            .err
+            .contains("expected one of etcd")
+    );
+    assert!(
+        shell(&bench, "$VERSIONS/fetch etcd ../1")
+            .exits(2)
+            .err
+            .contains("is not pinned")
+    );
+}
+
+#[test]
+fn fetch_refuses_a_file_with_another_hash() {
+    let bench = Bench::new();
+    for (prepare, program) in [
+        ("echo other | zstd -o mirror/consul-1.14.11.zst", "consul 1.14.11"),
+        ("echo other >mirror/hazelcast-5.4.0.jar", "hazelcast 5.4.0"),
+        (
+            "echo other >mirror/kazoo-2.11.0-py2.py3-none-any.whl",
+            "kazoo-election 2.11.0",
+        ),
+    ] {
+        let ran = shell(&bench, &format!("{prepare}; $VERSIONS/fetch {program}")).exits(1);
+        assert!(ran.err.contains("hash"), "{}", ran.err);
+        assert!(!bench.dir.path().join("cache").join(program.replace(' ', "/")).exists());
+    }
+}
+
+#[test]
+fn fetch_removes_only_its_own_folders() {
+    let bench = Bench::new();
+    let ran = shell(&bench, "mkdir -p cache/consul/1.14.11/mine; $VERSIONS/fetch consul").exits(1);
+    assert!(ran.err.contains("was not created by this script"), "{}", ran.err);
+    assert!(bench.dir.path().join("cache/consul/1.14.11/mine").exists());
+}
+
+#[test]
+fn fetch_runs_no_install_script_and_follows_changes() {
+    let bench = Bench::new();
+    let script = r#"
+        mkdir -p environments workloads/clients/toy toy-1.0/toy
+        cp -r "$VERSIONS" environments
+        cp -r "$VERSIONS/../../workloads/clients/protocol" workloads/clients
+        printf 'Metadata-Version: 2.1\nName: toy\nVersion: 1.0\n' >toy-1.0/PKG-INFO
+        echo "open('$PWD/setup-ran', 'w')" >toy-1.0/setup.py
+        printf '[build-system]\nrequires = []\nbuild-backend = "setup"\nbackend-path = ["."]\n' >toy-1.0/pyproject.toml
+        echo 'NAME = "library"' >toy-1.0/toy/__init__.py
+        tar czf mirror/toy-1.0.tar.gz toy-1.0
+        client=workloads/clients/toy
+        echo "toy==1.0 --hash=sha256:$(sha256sum <mirror/toy-1.0.tar.gz | cut -c-64)" >$client/requirements.txt
+        printf '%s\n' 'version = "1.0"' 'servers = "etcd"' '[build]' 'builder = "pypi"' 'packages = ["toy"]' \
+            'main = "main.py"' 'licence = "MIT"' 'megabytes = 1' >$client/client.toml
+        for word in first second; do
+            echo "import toy; print('$word', toy.NAME)" >$client/main.py
+            "$(environments/versions/fetch toy)"
+        done"#;
+    assert_eq!(shell(&bench, script).exits(0).out, "first library\nsecond library\n");
+    assert!(!bench.dir.path().join("setup-ran").exists());
+}
