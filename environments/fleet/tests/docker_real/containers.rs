@@ -97,7 +97,8 @@ pub fn hosts_reach_only_each_other() {
         "no address before the start"
     );
     let first = run.start(&*hosts[0], ECHO).unwrap();
-    let own = run.shell(&*hosts[1], "ip -4 -o addr show dev eth0");
+    // A container that has ended has no address, so the script waits for the end of its input.
+    let own = run.shell(&*hosts[1], "ip -4 -o addr show dev eth0; cat");
     let addresses: Vec<String> = hosts.iter().map(|host| host.address().unwrap().to_string()).collect();
     assert_ne!(addresses[0], addresses[1]);
     assert!(own.contains(&format!(" {}/", addresses[1])), "{own}");
