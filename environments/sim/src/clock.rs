@@ -49,7 +49,7 @@ impl HostClocks {
     }
 
     fn difference(&self, clock: ClockKind, now: Nanos) -> Difference {
-        if !affects(self.skew, clock) {
+        if self.skew.is_none() || !affects(self.skew, clock) {
             return 0;
         }
         let Skew {

@@ -17,6 +17,7 @@ const READ_ONE_IN: u64 = 20;
 pub(crate) struct Leadership {
     lanes: Vec<ClientKind>,
     operations: BTreeSet<&'static str>,
+    inserts_rows: bool,
     gap: Nanos,
     values: Values,
 }
@@ -32,6 +33,7 @@ impl Leadership {
         Leadership {
             lanes: supported.map(|(_, lane)| lane).collect(),
             operations: operations.iter().copied().collect(),
+            inserts_rows: operations.contains(&"insert"),
             gap: gap_of(plan),
             values: Values::default(),
         }
@@ -45,7 +47,7 @@ impl OperationSource for Leadership {
 
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos> {
         match (slot.phase, slot.lane) {
-            _ if self.operations.contains("insert") => slot.is_working_phase().then_some(self.gap),
+            _ if self.inserts_rows => slot.is_working_phase().then_some(self.gap),
             _ if !slot.leads() => None,
             (RunPhase::Setup | RunPhase::Final | RunPhase::End, _) => None,
             (_, ClientKind::Register) => Some(self.gap + self.gap),
@@ -68,7 +70,7 @@ impl OperationSource for Leadership {
                     value: self.values.next(),
                 },
             },
-            _ if self.operations.contains("insert") => Op::Insert {
+            _ if self.inserts_rows => Op::Insert {
                 value: self.values.next(),
             },
             _ if self.operations.contains("read") && rng.random_range(0..READ_ONE_IN) == 0 => Op::Read,

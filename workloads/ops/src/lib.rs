@@ -21,7 +21,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use poll_schedule::{Due, PollSchedule};
+use poll_schedule::PollSchedule;
 use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::host::LARGE_CLUSTER;
@@ -96,6 +96,10 @@ impl Generator for Workload {
                 let lane = l
                     .checked_sub(1)
                     .map_or(ClientKind::Observe, |l| self.source.client_kinds()[l]);
+                let due = self.schedule.due(i, lane);
+                if due >= wake {
+                    continue;
+                }
                 let slot = Slot {
                     now,
                     phase,
@@ -113,16 +117,16 @@ impl Generator for Workload {
                 let Some(gap) = gap.filter(|_| view.can_invoke(host, lane)) else {
                     continue;
                 };
-                match self.schedule.due(now, host, lane, gap) {
-                    Due::At(due) => wake = wake.min(due),
-                    Due::Now => {
-                        let op = match lane {
-                            ClientKind::Observe => Op::Observe,
-                            _ => self.source.choose_op(&slot, &mut self.schedule.rng),
-                        };
-                        return NextCommand::Execute(Command::Invoke { host, lane, op });
-                    }
+                if due > now {
+                    wake = due;
+                    continue;
                 }
+                self.schedule.advance(now, i, lane, gap);
+                let op = match lane {
+                    ClientKind::Observe => Op::Observe,
+                    _ => self.source.choose_op(&slot, &mut self.schedule.rng),
+                };
+                return NextCommand::Execute(Command::Invoke { host, lane, op });
             }
         }
         self.next_search = (now + SEARCH_INTERVAL, 0);

@@ -3,7 +3,7 @@ use rand::RngExt;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{ClientKind, Command, HostSpec, Name, Nanos, NextCommand, Op, RunView};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// Mean time between two observations of a host during the faults and heal phases.
 const OBSERVATION_GAP: Nanos = Nanos::millis(100);
@@ -11,17 +11,12 @@ const OBSERVATION_GAP: Nanos = Nanos::millis(100);
 /// detected quickly.
 const SHORT_OBSERVATION_GAP: Nanos = Nanos::millis(40);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Due {
-    Now,
-    At(Nanos),
-}
-
 /// Time of the next operation of each client on each host.
 pub(crate) struct PollSchedule {
     pub(crate) rng: Rng,
     pub(crate) hosts: Vec<Name>,
-    next: BTreeMap<(Name, ClientKind), Nanos>,
+    /// The outer index is the position of the host in `hosts`.
+    next: Vec<[Nanos; ClientKind::ALL.len()]>,
     /// Hosts that were already observed in the final phase.
     observed: BTreeSet<Name>,
 }
@@ -40,28 +35,27 @@ impl PollSchedule {
         PollSchedule {
             rng: seed::rng_for_label(seed, "workload"),
             hosts: hosts.iter().filter(|h| h.accepts_operations).map(|h| h.name).collect(),
-            next: BTreeMap::new(),
+            next: vec![Default::default(); hosts.len()],
             observed: BTreeSet::new(),
         }
     }
 
-    /// Returns when the client `lane` on `host` must invoke its next operation. `gap` is the mean time between two
-    /// operations of this client.
-    pub(crate) fn due(&mut self, now: Nanos, host: Name, lane: ClientKind, gap: Nanos) -> Due {
-        let next = self.next.get(&(host, lane)).copied().unwrap_or(now);
-        // `next` is too late if it was computed in an earlier phase with a longer `gap`.
-        let next = next.min(now + gap + gap);
-        if next > now {
-            return Due::At(next);
-        }
+    /// Returns the earliest time of the next operation of the client `lane`. `host` is an index of `hosts`.
+    pub(crate) fn due(&self, host: usize, lane: ClientKind) -> Nanos {
+        self.next[host][lane as usize]
+    }
+
+    /// Draws the time of the next operation. `gap` is the mean time between two operations of this client.
+    pub(crate) fn advance(&mut self, now: Nanos, host: usize, lane: ClientKind, gap: Nanos) {
         let spread = self.rng.random_range(gap.0 / 2..=gap.0 + gap.0 / 2);
-        self.next.insert((host, lane), now + Nanos(spread.max(1)));
-        Due::Now
+        self.next[host][lane as usize] = now + Nanos(spread.max(1));
     }
 
     /// Makes the next observation of `host` due immediately.
     pub(crate) fn observe_now(&mut self, host: Name) {
-        self.next.remove(&(host, ClientKind::Observe));
+        if let Some(index) = self.hosts.iter().position(|other| *other == host) {
+            self.next[index][ClientKind::Observe as usize] = Nanos::ZERO;
+        }
     }
 
     /// Returns the next observation in the final phase. Each ready host is observed once in this phase.
