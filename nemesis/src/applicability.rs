@@ -30,6 +30,8 @@ pub(crate) struct FaultScope {
     /// Whether the fault affects the processes, clocks or disk of a host. A host has at most one exclusive fault at a
     /// time. For example, the effect of a clock fault on a paused process cannot be verified.
     pub(crate) exclusive: bool,
+    /// Whether the target must select exactly one host.
+    pub(crate) has_one_target: bool,
     /// Default targets of random faults.
     pub(crate) targets: &'static [Target],
     /// Default target of a scripted fault.
@@ -51,6 +53,7 @@ impl FaultScope {
             allows_storage: false,
             excluded: &[],
             exclusive: true,
+            has_one_target: false,
             targets: &[Leader, One, Minority, Majority, All, NonLeader],
             default_target: One,
         }
@@ -101,9 +104,18 @@ impl FaultScope {
             ))
         };
         match target {
+            Target::Minority | Target::Majority | Target::All | Target::Role(_) if self.has_one_target => {
+                return Err(format!("{name} of target {target}: the target must be a single host"));
+            }
             Target::Minority if hosts.len() < 3 => return too_few(3),
             Target::One | Target::Minority | Target::Majority | Target::All => {}
             Target::OldLeader | Target::Voter | Target::EventHost => {}
+            Target::Follower if topology.replicas().len() < 2 => {
+                return Err(format!("{name} of target {target} needs 2 servers"));
+            }
+            Target::RaftLeader | Target::Follower => {
+                (topology.replicas().into_iter()).try_for_each(|host| self.check_host(topology, host))?;
+            }
             Target::Leader | Target::NonLeader if topology.observable(&hosts).is_empty() => {
                 return Err(format!(
                     "{name} of target {target}: no host can report whether it leads"
@@ -161,6 +173,6 @@ fn least_struck(topology: &Topology, target: Target) -> usize {
         Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,
         Target::Role(role) => topology.with_role(role).len(),
         Target::One | Target::Minority | Target::Leader | Target::NonLeader => 1,
-        Target::OldLeader | Target::Voter | Target::EventHost => 1,
+        Target::OldLeader | Target::Voter | Target::EventHost | Target::RaftLeader | Target::Follower => 1,
     }
 }

@@ -94,6 +94,7 @@ impl LeaderTargeting {
         let who = match target {
             Target::Leader => "no host leads",
             Target::OldLeader => "no host has lost its leadership",
+            Target::RaftLeader => "no server leads",
             Target::Voter => "no host has voted",
             Target::EventHost => "the fault cannot affect the host of the event",
             _ => "all remaining hosts lead",
@@ -139,6 +140,10 @@ impl LeaderTargeting {
                 if !self.expected_exits.contains(*host) {
                     self.lost(*host, |_| true, "ended by itself");
                 }
+            }
+            // A request to the system can end the reign before the system confirms the request.
+            (Body::Fault(step), Kind::Invoke) if matches!(step.action, Action::Reconfigure { .. }) => {
+                return self.confirmed(step.fault);
             }
             (Body::Fault(step), Kind::Invoke) => {
                 for watched in self.watched.iter_mut().filter(|watched| watched.fault == step.fault) {

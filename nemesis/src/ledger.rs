@@ -26,6 +26,10 @@ impl OpenEffect {
         self.injection.hosts().contains(&host)
     }
 
+    fn is_reconfiguration(&self) -> bool {
+        (self.healing.iter()).any(|action| matches!(action, Action::Reconfigure { .. }))
+    }
+
     fn is_cut(&self) -> bool {
         matches!(self.injection, Action::Block { .. })
     }
@@ -75,6 +79,16 @@ impl Ledger {
     pub(crate) fn next_number(&mut self) -> u32 {
         self.last_number += 1;
         self.last_number
+    }
+
+    /// Returns the number that the next fault will get.
+    pub(crate) fn peek_number(&self) -> u32 {
+        self.last_number + 1
+    }
+
+    /// Returns `true` if a membership change, an upgrade or a resignation is open.
+    pub(crate) fn is_reconfiguring(&self) -> bool {
+        self.open.iter().any(|fault| fault.effect.is_reconfiguration())
     }
 
     /// Adds a fault to the ledger and returns the action that injects the fault. `lasting` is the time from the
@@ -149,7 +163,8 @@ impl Ledger {
             _ if cutting && fault.effect.is_cut() => false,
             State::ActiveUntil(_) => true,
             State::Failed => !fault.last_try,
-            State::Injecting => force,
+            // The removal of a server could otherwise take effect after its addition.
+            State::Injecting => force && !fault.effect.is_reconfiguration(),
             State::Healing => false,
         };
         let at = self.open.iter().position(can_heal)?;

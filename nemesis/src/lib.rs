@@ -82,7 +82,7 @@ pub struct Nemesis {
     effects: FaultEffects,
     leaders: LeaderTargeting,
     triggers: Triggers,
-    /// Faults that are due but not injected yet. At most one of them has no trigger.
+    /// Faults that are due but not injected yet. Apart from upgrades, at most one of them has no trigger.
     pending: Vec<PendingFault>,
     /// Faults that were due or had a trigger, each with its [`PlannedFault::position`].
     recorded: Vec<(ScheduledFault, usize)>,
@@ -133,8 +133,9 @@ impl Nemesis {
         }
         let (mut at, mut wake) = (0, self.triggers.next_due());
         loop {
-            // Only one fault without a trigger is prepared at a time. Later faults wait.
-            if at == self.pending.len() && self.pending.iter().all(PendingFault::is_triggered) {
+            // Only one fault without a trigger is prepared at a time. Later faults wait, but not for an upgrade.
+            let can_overlap = |fault: &PendingFault| fault.is_triggered() || fault.is_blocked_upgrade(&self.ledger);
+            if at == self.pending.len() && self.pending.iter().all(can_overlap) {
                 let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
                 if due.is_some_and(|at| at <= now) {
                     let mut covered = self.effects.effective_kinds();
@@ -171,7 +172,7 @@ impl Nemesis {
             return NextCommand::Execute(Command::Invoke { host, lane, op });
         }
         let waits_for_cut = pending.scope().is_partition() && self.ledger.is_cutting();
-        if waits_for_cut || !pending.is_answered(now) {
+        if waits_for_cut || pending.is_blocked_upgrade(&self.ledger) || !pending.is_answered(now) {
             return NextCommand::Wait(pending.next_due(now));
         }
         if let Some(until) = pending.wait_for_leader(now, &self.topology, &self.ledger, &self.leaders) {

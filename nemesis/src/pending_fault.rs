@@ -10,7 +10,7 @@ use crate::topology::Topology;
 use crate::triggers::RecentRoles;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use splitbrain_core::event::{Event, Kind, Process};
+use splitbrain_core::event::{Event, Kind, Process, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Body, Command, Name, Nanos};
@@ -74,6 +74,12 @@ impl PendingFault {
 
     pub(crate) fn is_triggered(&self) -> bool {
         self.planned.entry.when.is_some()
+    }
+
+    /// Returns `true` if this fault is an upgrade that must wait for the end of another fault.
+    pub(crate) fn is_blocked_upgrade(&self, ledger: &Ledger) -> bool {
+        let is_occupied = matches!(self.planned.target, Target::Host(host) if ledger.is_occupied(host));
+        self.planned.entry.upgrade && (is_occupied || ledger.is_reconfiguring())
     }
 
     /// Returns `true` if the candidates must be queried to determine the target. A triggered fault uses the known
@@ -184,6 +190,14 @@ impl PendingFault {
         selected: &mut Vec<Name>,
     ) -> Option<Command> {
         let target = self.planned.target;
+        if self.planned.entry.fault.needed_operation().is_some() && ledger.is_reconfiguring() {
+            return Some(Command::RecordInfo(Body::Aim {
+                fault: ledger.next_number(),
+                target,
+                hit: TargetMatch::Missed,
+                why: "another membership change, resignation or upgrade is in progress".to_string(),
+            }));
+        }
         let (targets, chosen) = match self.choose(topology, ledger, leaders, roles) {
             Choice::Targets(targets, chosen) => (targets, chosen),
             Choice::NoMatchingHost => return Some(Command::RecordInfo(leaders.missed(ledger.next_number(), target))),
@@ -261,16 +275,22 @@ impl PendingFault {
                 };
                 return Choice::Targets(vec![one], Some((one, None)));
             }
-            target @ (Target::OldLeader | Target::Voter | Target::EventHost) => {
+            target @ (Target::OldLeader | Target::Voter | Target::EventHost | Target::RaftLeader) => {
                 let host = match target {
                     Target::OldLeader => roles.old_leader,
                     Target::Voter => roles.voter,
+                    Target::RaftLeader => roles.raft_leader,
                     _ => self.planned.event_host,
                 };
                 match host.filter(|host| self.planned.scope.candidates(topology).contains(host)) {
                     Some(host) => self.without_occupied(vec![host], ledger),
                     None => return Choice::NoMatchingHost,
                 }
+            }
+            Target::Follower => {
+                let mut followers = topology.replicas();
+                followers.retain(|host| available.contains(host) && roles.raft_leader != Some(*host));
+                pick(&followers, 1, rng)
             }
             Target::Role(role) => self.without_occupied(topology.with_role(role), ledger),
             Target::Host(host) => self.without_occupied(vec![host], ledger),

@@ -93,8 +93,11 @@ impl Schedule {
     pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
         let mut streams = Streams::new(seed);
         let mut script = Vec::new();
-        for (position, entry) in plan.script.iter().enumerate() {
+        for (position, entry) in plan.script_with_upgrades(topology.hosts()).iter().enumerate() {
             let planned = match entry.at < plan.time_limit {
+                _ if entry.upgrade && plan.upgrade_to.is_none() => {
+                    Err("the key `upgrade` needs a program: set --upgrade-to".to_string())
+                }
                 true => PlannedFault::from_entry(entry, topology, &mut streams),
                 false => Err(format!(
                     "at = {} is not before the time limit {}",
@@ -256,6 +259,12 @@ fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topol
         if entry.hosts[..n].contains(host) {
             return Err(format!("hosts contains {host} twice"));
         }
+    }
+    if scope.has_one_target && entry.hosts.len() > 1 {
+        return Err(format!(
+            "{} of these hosts: the target must be a single host",
+            scope.name()
+        ));
     }
     match scope.needs_others && topology.peers().iter().all(|peer| entry.hosts.contains(peer)) {
         true => Err(format!(

@@ -11,6 +11,10 @@ impl Topology {
         Topology { hosts: hosts.to_vec() }
     }
 
+    pub(crate) fn hosts(&self) -> &[HostSpec] {
+        &self.hosts
+    }
+
     fn select(&self, wanted: impl Fn(&HostSpec) -> bool) -> Vec<Name> {
         let selected = self.hosts.iter().filter(|host| wanted(host));
         selected.map(|host| host.name).collect()
@@ -23,6 +27,11 @@ impl Topology {
     /// Returns all hosts except the storage.
     pub(crate) fn peers(&self) -> Vec<Name> {
         self.select(|host| host.role != HostRole::Storage)
+    }
+
+    /// Returns the servers and the members.
+    pub(crate) fn replicas(&self) -> Vec<Name> {
+        self.select(HostSpec::is_replica)
     }
 
     pub(crate) fn with_role(&self, role: HostRole) -> Vec<Name> {

@@ -1,12 +1,12 @@
-//! Starts faults after events, and finds the hosts of the targets `old-leader` and `voter`.
+//! Starts faults after events, and finds the hosts of the targets `old-leader`, `voter` and `raft-leader`.
 //!
 //! A trigger uses only the events of the history, so it works the same in all environments. On real hosts, the
 //! injection takes some milliseconds after the event.
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_core::fault::Target;
-use splitbrain_core::script::Trigger;
-use splitbrain_core::{Body, Event, Name, Nanos};
+use splitbrain_core::script::{Condition, Trigger};
+use splitbrain_core::{Body, Event, HostRole, Name, Nanos};
 
 /// Hosts that most recently had a role in the election.
 #[derive(Clone, Copy, Default)]
@@ -14,25 +14,43 @@ pub(crate) struct RecentRoles {
     leader: Option<Name>,
     pub(crate) old_leader: Option<Name>,
     pub(crate) voter: Option<Name>,
+    pub(crate) raft_leader: Option<Name>,
 }
 
 impl RecentRoles {
-    fn apply_event(&mut self, event: &Event) {
-        match event.body {
-            Body::Elected { host, .. } => {
+    fn apply_event(&mut self, event: &Event, topology: &Topology) {
+        match Trigger::of_event(event) {
+            Some((Trigger::Elected, &[host])) => {
                 let previous = self.leader.replace(host);
                 self.old_leader = previous.or(self.old_leader).filter(|old| *old != host);
             }
-            Body::Deposed { host, .. } => {
+            Some((Trigger::Deposed, &[host])) => {
                 self.old_leader = Some(host);
                 self.leader.take_if(|leader| *leader == host);
+                self.raft_leader.take_if(|leader| *leader == host);
             }
-            Body::Voted { host, .. } => self.voter = Some(host),
+            Some((Trigger::Vote, &[host])) => self.voter = Some(host),
             _ => {
                 let dead = self.leader.take_if(|leader| event.dead_hosts().contains(leader));
                 self.old_leader = dead.or(self.old_leader);
+                self.raft_leader.take_if(|leader| event.dead_hosts().contains(leader));
             }
         }
+        let elected = matching_hosts(&Condition::Event(Trigger::ServerElected), event, topology);
+        self.raft_leader = elected.first().copied().or(self.raft_leader);
+    }
+}
+
+/// Returns the hosts for which `event` satisfies `condition`. If a server or a member is elected as the leader of the
+/// system, the event also counts as `server-elected`.
+fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topology) -> &'a [Name] {
+    match (condition, &event.body) {
+        (Condition::Event(Trigger::ServerElected), Body::Elected { host, .. })
+            if topology.role(*host) != Some(HostRole::Candidate) =>
+        {
+            std::slice::from_ref(host)
+        }
+        _ => condition.matching_hosts(event),
     }
 }
 
@@ -60,12 +78,13 @@ impl Triggers {
 
     /// `elapsed` is the time since the start of the faults phase, or `None` in other phases.
     pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology) {
-        let before = self.roles;
-        self.roles.apply_event(event);
-        let (Some(elapsed), Some((trigger, hosts))) = (elapsed, Trigger::of_event(event)) else {
+        if event.body.is_operation() {
             return;
-        };
-        let leads = |host| before.leader == Some(host) || trigger == Trigger::Elected;
+        }
+        let before = self.roles;
+        self.roles.apply_event(event, topology);
+        let Some(elapsed) = elapsed else { return };
+        let leads = |host| before.leader == Some(host) || matches!(event.body, Body::Elected { .. });
         let is_selected = |of, host| match of {
             None => true,
             Some(Target::Leader) => leads(host),
@@ -77,9 +96,9 @@ impl Triggers {
         };
         let mut at = 0;
         while let Some((planned, missing)) = self.waiting.get_mut(at).filter(|(next, _)| next.entry.at <= elapsed) {
-            let host = hosts.iter().find(|host| is_selected(planned.entry.of, **host));
-            if planned.entry.when == Some(trigger) && host.is_some() {
-                planned.event_host = host.copied();
+            let mut hosts = (planned.entry.when.iter()).flat_map(|when| matching_hosts(when, event, topology));
+            if let Some(&host) = hosts.find(|host| is_selected(planned.entry.of, **host)) {
+                planned.event_host = Some(host);
                 *missing -= 1;
             }
             if *missing > 0 {

@@ -254,7 +254,7 @@ fn partitions_are_healed_one_after_the_other() {
 
 #[test]
 fn the_same_seed_gives_the_same_schedule() {
-    let plan = plan(&FaultKind::ALL);
+    let plan = plan(&Vec::from_iter(FaultKind::of_environment()));
     let behaviour = Behaviour {
         reign: Nanos::secs(2),
         ..Behaviour::default()
@@ -297,7 +297,13 @@ fn half_of_the_faults_target_the_leader_and_most_hit() {
             act: Nanos::millis(300),
             ..Behaviour::default()
         };
-        let lines = Rig::run(&plan(&FaultKind::ALL), seed, &members(5), behaviour).lines();
+        let lines = Rig::run(
+            &plan(&Vec::from_iter(FaultKind::of_environment())),
+            seed,
+            &members(5),
+            behaviour,
+        )
+        .lines();
         struck += lines.iter().filter(|line| line.contains(" fault ")).count();
         for line in lines.iter().filter(|line| line.contains(" leader ")) {
             *aimed.entry(line.rsplit(' ').next().unwrap().to_string()).or_insert(0) += 1;
@@ -333,7 +339,7 @@ proptest! {
     #[test]
     fn every_fault_is_healed(hosts in topologies(), seed in any::<u64>(), every in 200u64..5000, lasting in 0u64..8000,
                              act in 1u64..400, reign in 0u64..3000) {
-        let mut plan = plan(&FaultKind::ALL);
+        let mut plan = plan(&Vec::from_iter(FaultKind::of_environment()));
         plan.time_limit = Nanos::secs(20);
         plan.faults.every = Nanos::millis(every);
         plan.faults.lasting = Nanos::millis(lasting);
@@ -397,13 +403,17 @@ fn the_schedule_of_seed_7() {
 
 #[test]
 fn each_kind_is_injected_and_the_first_fault_targets_the_leader() {
-    let mut plan = plan(&FaultKind::ALL);
+    let mut plan = plan(&Vec::from_iter(FaultKind::of_environment()));
     plan.time_limit = Nanos::secs(30);
     for seed in 0..200 {
         let rig = Rig::run(&plan, seed, &members(5), Behaviour::default());
         let mut effects = splitbrain_core::effects::FaultEffects::default();
         rig.log.iter().for_each(|event| effects.apply_event(event));
-        assert_eq!(effects.effective_kinds(), FaultKind::ALL.into(), "seed {seed}");
+        assert_eq!(
+            effects.effective_kinds(),
+            FaultKind::of_environment().collect(),
+            "seed {seed}"
+        );
         assert!(
             rig.lines().iter().any(|line| line.ends_with("aim 1 leader hit")),
             "seed {seed}"

@@ -38,6 +38,7 @@ impl ActiveFaults {
                     fault.healed.get_or_insert(at);
                 }
             }
+            (Body::Heal(step), Kind::Ok) if !step.ends_fault() => {}
             (Body::Heal(step), Kind::Ok) => drop(self.injections.remove(&step.fault)),
             (Body::Started { host, incarnation: 2.. }, _) => drop(self.dead.remove(host)),
             (Body::Exited { .. } | Body::Stalled { .. }, _) => {}

@@ -14,6 +14,7 @@ use crate::figures::figure;
 use crate::findings::count;
 use crate::rate::RateMeter;
 use crate::state::State;
+use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
@@ -36,6 +37,7 @@ struct Coverage {
     rate: RateMeter,
     /// Total time for which the control process was stopped.
     stalled: Nanos,
+    upgrades: usize,
     /// Faults that were planned for a leader, but hit another host.
     off_target: BTreeSet<u32>,
     hits: u64,
@@ -100,6 +102,14 @@ impl Coverage {
                 "{faults} targeted the leader but hit other hosts, and no other fault took effect"
             ));
         }
+        let script = state.header.plan.script_with_upgrades(&state.header.hosts);
+        let upgrades = script.iter().filter(|fault| fault.upgrade).count();
+        if self.upgrades < upgrades {
+            let done = self.upgrades;
+            why.push(format!(
+                "only {done} of {upgrades} upgrades took place before the time limit"
+            ));
+        }
         why.extend(missing_election(state));
         if let Some((fault, what)) = self.pending.first_key_value() {
             why.push(format!("the history contains no outcome of fault {fault} ({what})"));
@@ -138,6 +148,7 @@ impl Checker for Coverage {
         self.rate.apply_event(event, &state.header.plan);
         self.may_end.apply_event(event);
         self.effects.apply_event(event);
+        self.upgrades += usize::from(matches!(event.reconfiguration(), Some((_, Reconfiguration::Upgrade))));
         let error = || event.error.as_deref().unwrap_or("no reason given");
         match &event.body {
             Body::Fault(step) => {

@@ -5,10 +5,11 @@
 //!
 //! An installed server may log a new term before it has synced the term to disk. For these servers, only an epoch in
 //! which the server led counts as durable. A single server needs no votes and may lead before the sync, so it is not
-//! checked.
+//! checked. A replaced server has an empty disk, so it may report a lower epoch than the old server.
 use crate::checker::{Checker, CheckerInfo};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
+use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::Position;
 use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, Verdict};
 use std::collections::BTreeMap;
@@ -79,7 +80,10 @@ struct DurableEpochs {
 }
 
 impl Checker for DurableEpochs {
-    fn process_event(&mut self, _: &Event, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        if let Some((host, Reconfiguration::Replace(_))) = event.reconfiguration() {
+            self.highest.remove(&host);
+        }
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.status.epoch else { return };
         let (host, at) = (belief.host, belief.recorded_at);

@@ -112,6 +112,7 @@ fn operation_value(body: &Body) -> Option<(&'static str, Value)> {
         Body::Digest { .. } => ("digest", Value::Nil),
         Body::Insert { value, .. } => ("insert", number(*value)),
         Body::Scan { .. } => ("scan", Value::Nil),
+        Body::Reconfigure { server, .. } => ("reconfigure", name(*server)),
         Body::Fenced { target, .. } => ("fenced", name(*target)),
         _ => return None,
     })
@@ -149,6 +150,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Stonith { host, .. } => ("stonith", name(*host)),
         Body::Abandoned { host, .. } => ("abandoned", name(*host)),
         Body::Voted { candidate, .. } => ("voted", name(*candidate)),
+        Body::Logged { line, .. } => ("logged", text(line)),
         Body::Renewed { ttl_ms, .. } => ("renewed", number(*ttl_ms)),
         Body::Expired { age_ms, .. } => ("expired", number(*age_ms)),
         Body::KeyMissing { host, .. } => ("key-missing", name(*host)),

@@ -105,8 +105,8 @@ pub trait HostBackend: Send + Sync {
     fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String>;
     /// Starts a process. An error names the host and the process, and explains how to fix known problems.
     fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String>;
-    /// Carries out any action except [`Action::Start`]. Returns proofs that the action took effect. The error message
-    /// explains how to fix the problem.
+    /// Carries out any action except [`Action::Start`] and [`Action::Reconfigure`]. Returns proofs that the action took
+    /// effect. The error message explains how to fix the problem.
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String>;
     /// Returns a channel that reports the unexpected exits of processes. The channel closes when the backend has shut
     /// down or failed. This method must be called only once.

@@ -24,6 +24,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Number of bytes that are copied at once. This is the default capacity of a pipe.
 const CHUNK: usize = 64 << 10;
+/// Maximum number of bytes of a line that [`Log::watch`] passes on.
+const MAX_WATCHED_LINE: usize = 4096;
 
 /// Settings for all logs of a run.
 #[derive(Clone, Debug)]
@@ -126,6 +128,7 @@ impl Log {
             pending: Vec::new(),
             length,
             total: length,
+            watcher: None,
         }));
         let log = Log {
             pipe: Arc::new(writer.into()),
@@ -142,6 +145,12 @@ impl Log {
     /// Returns a new descriptor for writing to the log.
     pub fn writer(&self) -> Result<File> {
         Ok(self.pipe.try_clone().context("failed to open a log")?.into())
+    }
+
+    /// Passes the first 4 KB of each further line to `receive`, with masked secrets. The log waits for each call.
+    pub fn watch(&self, receive: impl FnMut(&str) + Send + 'static) {
+        let (line, receive) = (Vec::new(), Box::new(receive));
+        self.flushed().watcher = Some(Watcher { line, receive });
     }
 
     /// Returns the number of bytes that were logged so far, including omitted bytes.
@@ -174,6 +183,25 @@ struct LogFile {
     length: u64,
     /// Number of logged bytes, including omitted bytes.
     total: u64,
+    watcher: Option<Watcher>,
+}
+
+struct Watcher {
+    /// Start of the current line.
+    line: Vec<u8>,
+    receive: Box<dyn FnMut(&str) + Send>,
+}
+
+impl Watcher {
+    fn add(&mut self, bytes: &[u8]) {
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.line.extend(part.iter().take(MAX_WATCHED_LINE - self.line.len()));
+            if part.ends_with(b"\n") {
+                (self.receive)(String::from_utf8_lossy(&self.line).trim_end());
+                self.line.clear();
+            }
+        }
+    }
 }
 
 impl LogFile {
@@ -181,6 +209,7 @@ impl LogFile {
     fn copy_from_pipe(&mut self) -> bool {
         let read = (&*self.pipe).take(CHUNK as u64).read_to_end(&mut self.pending);
         for chunk in self.config.secrets.mask_stream(&mut self.pending).chunks(CHUNK) {
+            self.watcher.iter_mut().for_each(|watcher| watcher.add(chunk));
             let _ = self.append(chunk);
         }
         !matches!(read, Ok(0))
@@ -238,6 +267,20 @@ pub fn make_dir(path: &Path) -> Result<()> {
 mod tests {
     use super::*;
     use std::io::Write;
+
+    #[test]
+    fn a_watcher_receives_whole_lines() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = Log::create(&dir.path().join("log"), LogConfig::default()).unwrap();
+        let (sender, lines) = std::sync::mpsc::channel();
+        log.watch(move |line| sender.send(line.to_string()).unwrap());
+        let long = "x".repeat(MAX_WATCHED_LINE);
+        for part in ["o", "ne\r\n", &long, "y\ntwo\nincomplete"] {
+            log.writer().unwrap().write_all(part.as_bytes()).unwrap();
+            log.position();
+        }
+        assert_eq!(Vec::from_iter(lines.try_iter()), ["one", &long, "two"]);
+    }
 
     #[test]
     fn a_long_log_keeps_its_head_and_tail_and_states_the_loss() {

@@ -15,6 +15,7 @@
 //! from one poll to the next. The runner reads the clock before it sends a request, and after it has received the
 //! answer. The recorded interval of an operation therefore contains the real interval.
 pub mod conformance;
+mod log_patterns;
 mod machine;
 mod mailbox;
 pub mod preflight;
@@ -35,6 +36,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+pub use log_patterns::LogPattern;
 pub(crate) use streams::Lines;
 
 /// Number of events that the hosts may report in addition to [`EVENTS_PER_REQUEST`]. The limit bounds the history.
@@ -61,6 +63,15 @@ pub struct LiveWorld {
     shared: Arc<Shared>,
 }
 
+/// Settings of a world that only some faults need.
+#[derive(Default)]
+pub struct StartOptions {
+    /// Patterns of the log lines that the world reports.
+    pub log_patterns: Vec<LogPattern>,
+    /// All processes with their arguments after an upgrade, in the same order as at the start.
+    pub upgraded: Vec<ProcessSpec>,
+}
+
 /// Monotonic clock of the control process, starting at zero when the world starts.
 #[derive(Clone, Copy)]
 struct Clock(Instant);
@@ -74,11 +85,25 @@ impl Clock {
 impl LiveWorld {
     /// Starts the processes of all hosts, in the given order. Fails if a process cannot be started.
     pub fn start(backend: Arc<dyn HostBackend>, processes: Vec<ProcessSpec>) -> Result<LiveWorld> {
+        LiveWorld::start_with_options(backend, processes, StartOptions::default())
+    }
+
+    /// Like [`LiveWorld::start`], but with settings that only some faults need.
+    pub fn start_with_options(
+        backend: Arc<dyn HostBackend>,
+        processes: Vec<ProcessSpec>,
+        StartOptions { log_patterns, upgraded }: StartOptions,
+    ) -> Result<LiveWorld> {
         let clock = Clock(Instant::now());
         let mailbox = Arc::new(Mailbox::default());
+        for process in processes.iter().filter(|_| !log_patterns.is_empty()) {
+            let matcher = log_patterns::matcher(&log_patterns, process.host, clock, mailbox.clone());
+            backend.logs().process_log(process.host, &process.name)?.watch(matcher);
+        }
         let inputs = Inputs::default();
         let shared = Arc::new(Shared::new(backend, clock, mailbox.clone(), &processes));
         let mut machine = Machine::new(shared.clone(), inputs.clone(), processes);
+        machine.upgraded = upgraded;
         // If a start fails, dropping `world` ends all processes.
         let mut world = LiveWorld {
             clock,

@@ -2,6 +2,7 @@
 use super::Clock;
 use super::mailbox::{Item, Mailbox};
 use super::streams::{StdinWriter, StreamId, read_stdout};
+use splitbrain_core::action::{GENERATION_VARIABLE, Reconfiguration};
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, PREFLIGHT_INCARNATION, ProcessExit};
 use splitbrain_host::threads::{Latch, spawn_named};
@@ -124,6 +125,8 @@ pub(super) struct Machine {
     /// Hosts in their start order.
     order: Vec<Name>,
     hosts: BTreeMap<Name, Host>,
+    /// Processes of all hosts after an upgrade.
+    pub upgraded: Vec<ProcessSpec>,
 }
 
 struct Host {
@@ -163,6 +166,7 @@ impl Machine {
             inputs,
             order,
             hosts,
+            upgraded: Vec::new(),
         }
     }
 
@@ -193,8 +197,30 @@ impl Machine {
         match action {
             Action::Kill { .. } | Action::Fence { .. } => self.kill(action.hosts(), action),
             Action::Start { hosts } => self.start_each(hosts),
+            Action::Reconfigure { host, step } => self.reconfigure(*host, *step),
             other => self.shared.backend.execute_action(other),
         }
+    }
+
+    /// Changes the processes that the next start of a host executes.
+    fn reconfigure(&mut self, name: Name, step: Reconfiguration) -> Result<Vec<Proof>, String> {
+        let host = self.hosts.get_mut(&name).ok_or("the host has no processes")?;
+        let observed = match step {
+            Reconfiguration::Replace(change) => {
+                for process in &mut host.processes {
+                    process.env.retain(|(variable, _)| variable != GENERATION_VARIABLE);
+                    process.env.push((GENERATION_VARIABLE.to_string(), change.to_string()));
+                }
+                "the next start discards the data"
+            }
+            Reconfiguration::Upgrade => {
+                let upgraded = self.upgraded.iter().filter(|process| process.host == name);
+                (host.processes.iter_mut().zip(upgraded)).for_each(|(old, new)| old.argv.clone_from(&new.argv));
+                "the next start uses the new program"
+            }
+            step => unreachable!("the runner executes the step {step:?}"),
+        };
+        Ok(vec![Proof::new(name, observed)])
     }
 
     fn kill(&mut self, names: &[Name], action: &Action) -> Result<Vec<Proof>, String> {

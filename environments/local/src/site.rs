@@ -249,7 +249,9 @@ impl HostBackend for LocalCluster {
             Action::Unblock { links } => SandboxCommand::Unblock(links.to_vec()),
             Action::Shape { links, shape } => SandboxCommand::Shape(links.to_vec(), shape),
             Action::Verify { injection } => SandboxCommand::Verify(*injection),
-            Action::Start { .. } => unreachable!("processes must be started with the method launch"),
+            Action::Start { .. } | Action::Reconfigure { .. } => {
+                unreachable!("the live world executes this action")
+            }
         };
         self.sandbox.run_command(&command, &[])
     }

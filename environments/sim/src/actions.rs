@@ -8,6 +8,7 @@ use crate::net::Fate;
 use crate::shape_check::{self, MIN_PROBES};
 use crate::world::SimWorld;
 use rand::RngExt;
+use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
 use std::fmt::Display;
@@ -37,6 +38,14 @@ impl SimWorld {
             Action::Start { hosts } => self.each_host("start", hosts, SimWorld::restart),
             Action::Pause { hosts } => self.each_host("pause", hosts, SimWorld::pause),
             Action::Resume { hosts } => self.each_host("resume", hosts, SimWorld::resume),
+            Action::Reconfigure {
+                step: Reconfiguration::Replace(change),
+                ..
+            } => self.each_host("replace", action.hosts(), |world, name| {
+                world.host(name).generation = *change;
+                Ok("the next start discards the data")
+            }),
+            Action::Reconfigure { step, .. } => Err(format!("execute the step {step:?}: it is not simulated")),
             Action::Signal { .. } => Err("signal a single process: a simulated host has only one".into()),
             Action::Block { links } => self.each_link("block", links, SimWorld::block),
             Action::Unblock { links } => self.each_link("unblock", links, SimWorld::unblock),

@@ -16,6 +16,8 @@ pub(crate) struct Host {
     pub(crate) clocks: HostClocks,
     /// Incarnation of the process: 1 after the first start, 2 after the first restart.
     pub(crate) incarnation: u32,
+    /// Number of the membership change that has replaced the server, or 0.
+    pub(crate) generation: u32,
     /// Process of the host. `None` while no process runs.
     pub(crate) process: Option<Process>,
     /// Time at which the last event of this host arrives at the runner.
@@ -33,6 +35,7 @@ impl Host {
             disk_fault_has_effect: false,
             clocks: HostClocks::default(),
             incarnation: 0,
+            generation: 0,
             process: None,
             last_line_at: Nanos::ZERO,
             last_request_at: Nanos::ZERO,
@@ -132,6 +135,9 @@ impl Process {
 
     /// Removes the next output if it is a disk write, and returns the write.
     pub(crate) fn take_write(&mut self) -> Option<Write> {
+        if !matches!(self.outputs.front(), Some(Output::Persist(_) | Output::Compact(_))) {
+            return None;
+        }
         let mut records = Vec::new();
         while let Some(output) = self.outputs.pop_front() {
             match output {

@@ -141,7 +141,7 @@ impl SimWorld {
         assert!(host.process.is_none(), "{name} is already running");
         host.incarnation += 1;
         let incarnation = host.incarnation;
-        let (role, records) = (host.role, host.records.clone());
+        let (role, records, generation) = (host.role, host.records.clone(), host.generation);
         let started = WorldEvent::Started {
             host: name,
             incarnation,
@@ -153,7 +153,7 @@ impl SimWorld {
             self.report(name, WorldEvent::EventReported { host: name, what });
             return Ok(());
         }
-        match (self.build)(name, records, incarnation) {
+        match (self.build)(name, records, incarnation, generation) {
             Ok(protocol) => {
                 self.host(name).process = Some(Process::new(Program::Protocol(protocol)));
                 self.deliver(name, ProcessInput::Protocol(Input::Start));

@@ -125,7 +125,7 @@ pub struct RunArgs {
     /// Number of candidates, for systems whose candidates run on separate hosts [default: depends on the system]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub candidates: Option<u32>,
-    /// Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk; or none
+    /// Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk, membership, resign; or none
     /// [default: partition,kill,pause]
     #[arg(long, value_delimiter = ',', value_parser = fault_choice)]
     pub faults: Option<Vec<FaultChoice>>,
@@ -140,8 +140,8 @@ pub struct RunArgs {
     #[arg(long, value_delimiter = ',')]
     pub shapes: Option<Vec<Grudge>>,
     /// Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, old-leader, voter,
-    /// role:ROLE, host:NAME; kill and pause also accept one process, as process:NAME@HOST or process:NAME@leader
-    /// [default: all targets that are possible for the kind of fault]
+    /// raft-leader, follower, role:ROLE, host:NAME; kill and pause also accept one process, as process:NAME@HOST or
+    /// process:NAME@leader [default: all targets that are possible for the kind of fault]
     #[arg(long, value_delimiter = ',')]
     pub targets: Option<Vec<Target>>,
     /// Time during which the run sends operations and injects faults; in the environment sim, this is simulated time
@@ -178,6 +178,9 @@ pub struct RunArgs {
     /// Lease duration of the candidates of etcd-election; same as -o ttl=TIME
     #[arg(long, value_name = "TIME")]
     pub ttl: Option<String>,
+    /// Restart one server after the other with this program or class path, while the other faults continue
+    #[arg(long, value_name = "FILE")]
+    pub upgrade_to: Option<String>,
     /// Path of the etcd program; same as -o etcd-bin=FILE
     #[arg(long, value_name = "FILE")]
     pub etcd_bin: Option<String>,

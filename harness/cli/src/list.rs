@@ -118,14 +118,16 @@ fn as_json(kind: Listing, args: &ListArgs) -> Result<Value, Failure> {
 /// Describes how each environment injects faults, and lists all kinds of partitions and all possible targets of faults.
 fn fault_details() -> String {
     let mut head = vec!["environment"];
-    head.extend(FaultKind::ALL.map(FaultKind::name));
+    head.extend(FaultKind::of_environment().map(FaultKind::name));
     let rows = BACKENDS.iter().map(|backend| {
-        let cells = FaultKind::ALL.map(
-            |kind| match splitbrain_nemesis::injection_support(kind, backend.platform) {
+        let cells = FaultKind::of_environment().map(|kind| {
+            match splitbrain_nemesis::injection_support(kind, backend.platform) {
                 InjectionSupport::AllSystems(mechanism) => mechanism.to_string(),
-                InjectionSupport::RequiresDiskLayer { mechanism, .. } => format!("{mechanism} (own protocols only)"),
-            },
-        );
+                InjectionSupport::RequiresDiskLayer { mechanism, .. } => {
+                    format!("{mechanism} (own protocols only)")
+                }
+            }
+        });
         std::iter::once(backend.environment.to_string()).chain(cells).collect()
     });
     let shapes = Grudge::ALL.map(Grudge::name).join(", ");

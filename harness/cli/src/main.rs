@@ -18,6 +18,7 @@ mod backends;
 mod cancellation;
 mod conform;
 mod exit;
+mod fault_inputs;
 mod follow;
 mod foreign;
 mod host_commands;

@@ -1,6 +1,7 @@
 //! Checks whether the selected system and environment support a plan. A run starts only if these checks succeed.
 use crate::backends::backend;
 use crate::exit::Failure;
+use crate::fault_inputs::{log_patterns, upgraded_plan};
 use splitbrain_core::fault::Target;
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::system::Stdio;
@@ -70,26 +71,9 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)?;
-    check_triggers(plan, system)?;
+    upgraded_plan(plan, system)?.map_or(Ok(()), |upgraded| system.check_plan(&upgraded))?;
+    log_patterns(plan, system)?;
     check_process_targets(plan, system)
-}
-
-/// Returns an error if a fault depends on an event that the system cannot report.
-fn check_triggers(plan: &Plan, system: &dyn System) -> Result<(), String> {
-    let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
-    match plan
-        .triggers()
-        .into_iter()
-        .find(|trigger| !known.contains(&trigger.name()))
-    {
-        None => Ok(()),
-        Some(trigger) => Err(format!(
-            "a fault needs the event {}, which {} does not report in this run: use one of {}",
-            trigger.name(),
-            plan.system,
-            known.join(", ")
-        )),
-    }
 }
 
 /// Returns an error if a target names a process that its host does not run. The plan must be valid otherwise.
@@ -135,7 +119,23 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
 ///
 /// The requirements of remote machines are checked later, when the run connects to the machines.
 fn check_faults(plan: &Plan, system: &dyn System) -> Result<(), String> {
+    if plan.fault_kinds().contains(&FaultKind::Resign) && plan.workload == Workload::Lock {
+        return Err("the workload lock releases the lock itself: remove the fault resign".to_string());
+    }
     for kind in plan.fault_kinds() {
+        let is_able = |system: &dyn System| {
+            (kind.needed_operation()).is_none_or(|operation| system.manifest().operations.contains(&operation))
+        };
+        if !is_able(system) {
+            let mut systems = splitbrain_systems::all_systems();
+            systems.retain(|system| is_able(system.as_ref()));
+            let names = Vec::from_iter(systems.iter().map(|system| system.manifest().name)).join(", ");
+            return Err(format!(
+                "{} does not support a {}: only {names} do",
+                plan.system,
+                kind.display_name()
+            ));
+        }
         if let InjectionSupport::RequiresDiskLayer { reason, .. } =
             splitbrain_nemesis::injection_support(kind, backend(plan.environment).platform)
             && !system.manifest().supports_disk_faults

@@ -168,8 +168,9 @@ fn read(path: &Path) -> Result<Plan, Failure> {
     Ok(plan)
 }
 
-/// Makes the paths in the options `*-bin` and `*-classpath` absolute, because each process starts in its own folder.
-/// Paths are relative to `folder`. If a name without a slash is not in `folder`, the hosts search their PATH.
+/// Makes the paths in `upgrade-to` and in the options `*-bin` and `*-classpath` absolute, because each process starts
+/// in its own folder. Paths are relative to `folder`. If a name without a slash is not in `folder`, the hosts search
+/// their PATH.
 fn resolve_program_paths(plan: &mut Plan, folder: &Path) {
     // Older plans use this name.
     if let Some(path) = plan.options.remove("nats-server-bin") {
@@ -179,10 +180,10 @@ fn resolve_program_paths(plan: &mut Plan, folder: &Path) {
         Ok(absolute) if path.contains('/') || absolute.is_file() => absolute.display().to_string(),
         _ => path.to_string(),
     };
-    for (key, value) in &mut plan.options {
-        if key.ends_with("-bin") || key.ends_with("-classpath") {
-            *value = value.split(':').map(resolve).collect::<Vec<_>>().join(":");
-        }
+    let is_path = |key: &str| key.ends_with("-bin") || key.ends_with("-classpath");
+    let options = plan.options.iter_mut().filter(|(key, _)| is_path(key));
+    for value in options.map(|(_, value)| value).chain(&mut plan.upgrade_to) {
+        *value = value.split(':').map(resolve).collect::<Vec<_>>().join(":");
     }
 }
 
@@ -217,6 +218,7 @@ fn apply(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
     }
     set(&mut plan.name, &args.name);
     plan.stonith = args.stonith.or(plan.stonith);
+    plan.upgrade_to = args.upgrade_to.clone().or(plan.upgrade_to.take());
     plan.seed = args.seed.or(plan.seed);
     plan.mutant = args.mutant.clone().or(plan.mutant.take());
     if let Some(choices) = &args.faults {

@@ -65,7 +65,7 @@ impl Progress {
                 self.faults += 1;
                 self.open_faults.insert(step.fault, step.description.clone());
             }
-            Body::Heal(step) if event.kind == Kind::Ok => {
+            Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => {
                 self.open_faults.remove(&step.fault);
             }
             body if body.is_operation() && event.kind != Kind::Invoke => self.operations += 1,

@@ -241,10 +241,14 @@ pub fn execute(
 fn limits(header: &Header) -> Limits {
     let recovery = header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY);
     let default = Limits::new(header.plan.time_limit, recovery);
+    let needs_requests = (header.plan.fault_kinds().iter()).any(|kind| kind.needed_operation().is_some());
+    let is_reconfigured = needs_requests || header.plan.upgrade_to.is_some();
     Limits {
         dead_man: header.plan.hosts.dead_man,
         // A system that restarts slowly also needs more time for its first start.
         setup_timeout: default.setup_timeout.max(recovery),
+        // A membership change can need three elections: for the removal, for the addition, and for the new server.
+        heal_timeout: default.heal_timeout + recovery * if is_reconfigured { 3 } else { 0 },
         ..default
     }
 }

@@ -231,6 +231,29 @@ pub enum ProcessSignal {
     Continue,
 }
 
+/// Environment variable of a replaced server. The value is the number in [`Reconfiguration::Replace`].
+pub const GENERATION_VARIABLE: &str = "SPLITBRAIN_GENERATION";
+
+/// Step of a membership change, an upgrade or a resignation. The numbers of membership changes increase during a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reconfiguration {
+    /// The runner asks the system to remove the server. The field is the number of the change.
+    Remove(u32),
+    /// The runner asks the system to add the server. The field is the number of the change.
+    Add(u32),
+    /// The next start discards the data of the server. The field is the number of the change that added the server.
+    Replace(u32),
+    /// All later starts use the program in the plan's key `upgrade-to`.
+    Upgrade,
+    /// The runner waits until the server reports a leader.
+    Await,
+    /// The runner asks the host to end its reign.
+    Resign,
+    /// The runner asks the host to take part in the election again.
+    Campaign,
+}
+
 /// Primitive action that injects or heals a fault on hosts or links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "act", rename_all = "kebab-case")]
@@ -305,6 +328,13 @@ pub enum Action {
         /// New behaviour of the disks. The default disk is healthy.
         disk: Disk,
     },
+    /// Executes one step of a membership change, an upgrade or a resignation.
+    Reconfigure {
+        /// Host of the server.
+        host: Name,
+        /// Step to execute.
+        step: Reconfiguration,
+    },
     /// Checks that an earlier action is still in effect. This action changes nothing.
     Verify {
         /// Action that injected the fault.
@@ -324,7 +354,7 @@ impl Action {
             | Action::Clock { hosts, .. }
             | Action::Disk { hosts, .. } => hosts,
             Action::Block { .. } | Action::Unblock { .. } | Action::Shape { .. } => &[],
-            Action::Fence { host } => std::slice::from_ref(host),
+            Action::Fence { host } | Action::Reconfigure { host, .. } => std::slice::from_ref(host),
             Action::Verify { injection } => injection.hosts(),
         }
     }
@@ -344,6 +374,8 @@ pub struct Proof {
 impl Proof {
     /// Observation on a host without running processes.
     pub const NO_PROCESS: &str = "already dead";
+    /// Observation of a host that has not confirmed its resignation.
+    pub const NOT_RESIGNED: &str = "the host has not confirmed the resignation";
     /// Observation of a disk fault that no process has encountered.
     pub const DISK_UNUSED: &str = "the disk fault is active, but has affected no write and no sync";
     /// Observation of a disk fault that a process has encountered.
@@ -359,6 +391,6 @@ impl Proof {
 
     /// Returns `false` if the fault had nothing to act on at this host.
     pub fn shows_effect(&self) -> bool {
-        ![Proof::NO_PROCESS, Proof::DISK_UNUSED].contains(&self.observed.as_str())
+        ![Proof::NO_PROCESS, Proof::NOT_RESIGNED, Proof::DISK_UNUSED].contains(&self.observed.as_str())
     }
 }

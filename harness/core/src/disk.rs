@@ -26,6 +26,7 @@
 //! **Ended processes.** The disk layer of an ended process may be unable to respond, so the environment does not wait
 //! for a response. When the process starts again, the disk layer applies the newest request before the first write. If
 //! a disk fault has ended the process, the environment heals the disk before it starts the process.
+use crate::action::Reconfiguration;
 use crate::action::{Action, Disk, UnsyncedWrites};
 use crate::event::{Body, Event, Kind};
 use crate::name::Name;
@@ -107,7 +108,7 @@ pub struct ExpectedExits {
 }
 
 impl ExpectedExits {
-    /// Adds or removes hosts if the event injects or heals a disk fault.
+    /// Adds or removes hosts if the event injects or heals a disk fault or a membership change.
     pub fn apply_event(&mut self, event: &Event) {
         match (&event.body, event.kind) {
             (Body::Fault(step), Kind::Invoke) => {
@@ -115,6 +116,14 @@ impl ExpectedExits {
                     && disk.may_end_processes()
                 {
                     self.hosts.insert(step.fault, hosts.iter().copied().collect());
+                }
+                // Some servers exit when they learn that they were removed.
+                if let Action::Reconfigure {
+                    host,
+                    step: Reconfiguration::Remove(_),
+                } = step.action
+                {
+                    self.hosts.insert(step.fault, [host].into());
                 }
             }
             (Body::Heal(step), Kind::Ok) => {
@@ -128,7 +137,7 @@ impl ExpectedExits {
         }
     }
 
-    /// Returns `true` if a process on `host` may exit because of a disk fault.
+    /// Returns `true` if a process on `host` may exit because of a disk fault or a membership change.
     pub fn contains(&self, host: Name) -> bool {
         self.hosts.values().any(|hosts| hosts.contains(&host))
     }

@@ -16,7 +16,7 @@ mod body;
 
 pub use body::Body;
 
-use crate::action::{Action, Proof};
+use crate::action::{Action, Proof, Reconfiguration};
 use crate::fault::FaultKind;
 use crate::name::Name;
 use crate::time::Nanos;
@@ -143,6 +143,15 @@ pub struct FaultStep {
     pub proofs: Vec<Proof>,
 }
 
+impl FaultStep {
+    /// Returns `true` if the fault is over after this step of its healing. A membership change lasts until the new
+    /// server has joined the cluster.
+    pub fn ends_fault(&self) -> bool {
+        let step = Reconfiguration::Await;
+        self.kind != FaultKind::Membership || matches!(self.action, Action::Reconfigure { step: s, .. } if s == step)
+    }
+}
+
 /// Index and time of an event. Two positions are compared by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
@@ -178,6 +187,17 @@ impl Event {
         Position {
             index: self.index,
             time: self.time,
+        }
+    }
+
+    /// Returns the host and the step if this event confirms a step of a membership change or an upgrade.
+    pub fn reconfiguration(&self) -> Option<(Name, Reconfiguration)> {
+        match &self.body {
+            Body::Fault(fault) | Body::Heal(fault) if self.kind == Kind::Ok => match fault.action {
+                Action::Reconfigure { host, step } => Some((host, step)),
+                _ => None,
+            },
+            _ => None,
         }
     }
 

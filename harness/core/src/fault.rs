@@ -4,6 +4,7 @@
 use crate::host::HostRole;
 use crate::name::Name;
 use crate::named::named_enum;
+use crate::trigger::Trigger;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::str::FromStr;
@@ -23,6 +24,10 @@ named_enum! {
         Clock = "clock",
         /// Disks are full, slow or failing, or a power cut loses unsynced writes.
         Disk = "disk",
+        /// A server is removed from the cluster, and is replaced by a server with an empty disk.
+        Membership = "membership",
+        /// The leader is asked to end its reign.
+        Resign = "resign",
     }
 }
 
@@ -33,6 +38,22 @@ struct Texts {
 }
 
 impl FaultKind {
+    /// Returns the kinds of fault that an environment injects without the help of the tested system.
+    pub fn of_environment() -> impl Iterator<Item = FaultKind> {
+        FaultKind::ALL
+            .into_iter()
+            .filter(|kind| kind.needed_operation().is_none())
+    }
+
+    /// Returns the operation that a system needs for this kind of fault.
+    pub const fn needed_operation(self) -> Option<&'static str> {
+        match self {
+            FaultKind::Membership => Some("reconfigure"),
+            FaultKind::Resign => Some("resign"),
+            _ => None,
+        }
+    }
+
     const fn texts(self) -> Texts {
         let (noun, action, description) = match self {
             FaultKind::Partition => (
@@ -64,6 +85,16 @@ impl FaultKind {
                 "disk fault",
                 "disk",
                 "disks are full, sync slowly or fail to sync, or a power cut loses unsynced writes",
+            ),
+            FaultKind::Membership => (
+                "membership change",
+                "reconfigure",
+                "a server is removed from the cluster, and is later replaced by a server with an empty disk",
+            ),
+            FaultKind::Resign => (
+                "resignation",
+                "resign",
+                "the leader transfers its leadership, or releases its lock",
             ),
         };
         Texts {
@@ -111,7 +142,8 @@ named_enum! {
 }
 
 /// Hosts that a fault affects. The text forms are `one`, `minority`, `majority`, `all`, `leader`, `non-leader`,
-/// `old-leader`, `voter`, `event-host`, `role:server`, `host:n1` and `process:patroni@n1`.
+/// `old-leader`, `voter`, `event-host`, `raft-leader`, `follower`, `role:server`, `host:n1` and
+/// `process:patroni@n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// A random host.
@@ -133,6 +165,10 @@ pub enum Target {
     Voter,
     /// The host of the event that has triggered the fault.
     EventHost,
+    /// The server that the servers have elected most recently. Without separate candidates, this is the leader.
+    RaftLeader,
+    /// A random server that is not the [`Target::RaftLeader`].
+    Follower,
     /// All hosts with this role.
     Role(HostRole),
     /// The host with this name.
@@ -145,7 +181,17 @@ pub enum Target {
 impl Target {
     /// Text forms of all targets, for help texts and error messages.
     pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, old-leader, voter, \
-                                          event-host, role:ROLE, host:NAME, process:NAME@HOST, process:NAME@leader";
+                                          event-host, raft-leader, follower, role:ROLE, host:NAME, \
+                                          process:NAME@HOST, process:NAME@leader";
+
+    /// Returns the event that determines the host of this target, unless all systems report this event.
+    pub fn needed_event(self) -> Option<Trigger> {
+        match self {
+            Target::Voter => Some(Trigger::Vote),
+            Target::RaftLeader | Target::Follower => Some(Trigger::ServerElected),
+            _ => None,
+        }
+    }
 
     /// Returns the target that selects the hosts, and the name of the process if this target selects a single process.
     pub fn hosts_and_process(self) -> (Target, Option<Name>) {
@@ -168,6 +214,8 @@ impl fmt::Display for Target {
             Target::OldLeader => f.write_str("old-leader"),
             Target::Voter => f.write_str("voter"),
             Target::EventHost => f.write_str("event-host"),
+            Target::RaftLeader => f.write_str("raft-leader"),
+            Target::Follower => f.write_str("follower"),
             Target::Role(role) => write!(f, "role:{}", role.name()),
             Target::Host(name) => write!(f, "host:{name}"),
             Target::Process(process, Some(host)) => write!(f, "process:{process}@{host}"),
@@ -189,6 +237,8 @@ impl FromStr for Target {
             "old-leader" => Target::OldLeader,
             "voter" => Target::Voter,
             "event-host" => Target::EventHost,
+            "raft-leader" => Target::RaftLeader,
+            "follower" => Target::Follower,
             _ => match s.split_once(':') {
                 Some(("role", role)) => Target::Role(role.parse()?),
                 Some(("host", name)) => Target::Host(name.parse().map_err(|e| format!("target '{s}': {e}"))?),
@@ -229,9 +279,9 @@ pub struct FaultBypass(pub FaultKind);
 impl FromStr for FaultBypass {
     type Err = String;
     fn from_str(s: &str) -> Result<FaultBypass, String> {
-        let found = FaultKind::ALL.into_iter().find(|kind| kind.texts().action == s);
+        let found = FaultKind::of_environment().find(|kind| kind.texts().action == s);
         found.map(FaultBypass).ok_or_else(|| {
-            let names = FaultKind::ALL.map(|kind| kind.texts().action).join(", ");
+            let names = Vec::from_iter(FaultKind::of_environment().map(|kind| kind.texts().action)).join(", ");
             format!("unknown action '{s}': expected one of {names}")
         })
     }

@@ -22,15 +22,18 @@ pub enum ClientKind {
     Register,
     /// Client of the nemesis, which observes hosts to select a target.
     Nemesis,
+    /// Requests of a membership change, an upgrade or a resignation.
+    Reconfiguration,
 }
 
 impl ClientKind {
     /// All clients that a candidate can have.
-    pub const ALL: [ClientKind; 4] = [
+    pub const ALL: [ClientKind; 5] = [
         ClientKind::Observe,
         ClientKind::Write,
         ClientKind::Register,
         ClientKind::Nemesis,
+        ClientKind::Reconfiguration,
     ];
 }
 
@@ -95,7 +98,7 @@ impl RunView {
 
     /// Returns `true` if `host` is ready, believes that it leads, and does not wait for STONITH.
     pub fn leads(&self, host: Name) -> bool {
-        self.ready_hosts.contains(&host) && self.beliefs.leads(host) && !self.waiting_leaders.contains(&host)
+        self.beliefs.leads(host) && self.ready_hosts.contains(&host) && !self.waiting_leaders.contains(&host)
     }
 
     /// Returns `true` if at least one host is ready and believes that it leads.

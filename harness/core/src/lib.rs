@@ -53,6 +53,7 @@ pub mod secrets;
 pub mod seed;
 pub mod system;
 pub mod time;
+mod trigger;
 pub mod verdict;
 pub mod wire;
 pub mod world;

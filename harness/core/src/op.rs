@@ -67,6 +67,16 @@ pub enum Op {
         /// Host that was stopped.
         target: Name,
     },
+    /// Adds a server to the configuration of the cluster, or removes it. The operation also succeeds if the
+    /// configuration already has this state.
+    Reconfigure {
+        /// Host of the server.
+        server: Name,
+        /// Whether the new configuration contains the server.
+        is_member: bool,
+        /// Number of the change. Later changes have higher numbers.
+        change: u32,
+    },
 }
 
 impl Op {
@@ -89,6 +99,7 @@ impl Op {
             Op::Insert { .. } => "insert",
             Op::Scan => "scan",
             Op::Fenced { .. } => "fenced",
+            Op::Reconfigure { .. } => "reconfigure",
         }
     }
 }

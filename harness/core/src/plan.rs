@@ -26,9 +26,10 @@
 use crate::deploy::Deploy;
 use crate::environment::{Docker, Environment, HostSettings, Ssh, Vagrant};
 use crate::fault::{FaultKind, Grudge, Target};
+use crate::host::HostSpec;
 use crate::is_default;
 use crate::named::named_enum;
-use crate::script::{ScheduledFault, Trigger};
+use crate::script::{Condition, ScheduledFault};
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +72,9 @@ pub struct Plan {
     /// Name of a protocol variant that contains a deliberate bug. The variant is used to test the checkers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
+    /// Path of another version of the server. The run restarts one server after the other with this program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upgrade_to: Option<String>,
     /// Settings for the random faults of the run.
     #[serde(default)]
     pub faults: Faults,
@@ -121,6 +125,7 @@ impl Plan {
             seed: None,
             rate: default_rate(),
             mutant: None,
+            upgrade_to: None,
             faults: Faults::default(),
             script: Vec::new(),
             options: BTreeMap::new(),
@@ -135,7 +140,23 @@ impl Plan {
     /// Returns the kinds of all random and scripted faults.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let scripted = self.script.iter().map(|fault| fault.fault);
-        self.faults.kinds.iter().copied().chain(scripted).collect()
+        let upgrade = self.upgrade_to.as_ref().map(|_| FaultKind::Kill);
+        (self.faults.kinds.iter().copied().chain(scripted).chain(upgrade)).collect()
+    }
+
+    /// Returns the script. With `upgrade-to`, a script without upgrades gets one upgrade for each server in `hosts`.
+    pub fn script_with_upgrades(&self, hosts: &[HostSpec]) -> Vec<ScheduledFault> {
+        let mut script = self.script.clone();
+        if self.upgrade_to.is_some() && !script.iter().any(|fault| fault.upgrade) {
+            let servers = Vec::from_iter(hosts.iter().filter(|host| host.is_replica()));
+            let interval = self.time_limit.0 / (servers.len() as u64 + 2) / 1_000_000;
+            script.extend(servers.iter().zip(1..).map(|(server, n)| ScheduledFault {
+                target: Some(Target::Host(server.name)),
+                upgrade: true,
+                ..ScheduledFault::new(FaultKind::Kill, Nanos::millis(interval * n), Nanos::millis(500))
+            }));
+        }
+        script
     }
 
     /// Returns all targets in the plan, of both random and scripted faults.
@@ -144,11 +165,11 @@ impl Plan {
         self.faults.targets.iter().copied().chain(scripted)
     }
 
-    /// Returns the events that the faults of the plan depend on.
-    pub fn triggers(&self) -> BTreeSet<Trigger> {
-        let votes = self.named_targets().any(|target| target == Target::Voter);
-        let scripted = self.script.iter().filter_map(|fault| fault.when);
-        scripted.chain(votes.then_some(Trigger::Vote)).collect()
+    /// Returns the events that the faults of the plan wait for, or need to find their targets.
+    pub fn conditions(&self) -> BTreeSet<Condition> {
+        let of_targets = self.named_targets().filter_map(Target::needed_event);
+        let scripted = self.script.iter().filter_map(|fault| fault.when.clone());
+        scripted.chain(of_targets.map(Condition::Event)).collect()
     }
 }
 

@@ -20,11 +20,12 @@ use crate::event::{Body, Event, Kind};
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::is_default;
 use crate::name::Name;
-use crate::named::named_enum;
 use crate::time::{self, Nanos, format_exact};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::num::NonZeroU32;
+
+pub use crate::trigger::{Condition, Trigger};
 
 /// One fault of a script.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,7 +36,7 @@ pub struct ScheduledFault {
     pub at: Nanos,
     /// Event that starts the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub when: Option<Trigger>,
+    pub when: Option<Condition>,
     /// Hosts whose events count (default: all hosts).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Target>,
@@ -78,6 +79,9 @@ pub struct ScheduledFault {
     /// Turns a disk fault into a power cut. Unsynced writes are then deleted completely (`lost`) or partly (`torn`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsynced: Option<UnsyncedWrites>,
+    /// Whether a killed server starts again with the program in the plan's key `upgrade-to`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrade: bool,
     /// Effect of the fault in the run that wrote this entry. A new run ignores this key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub injected: Option<Injection>,
@@ -118,6 +122,7 @@ impl ScheduledFault {
             clock: None,
             disk: None,
             unsynced: None,
+            upgrade: false,
             injected: None,
         }
     }
@@ -149,13 +154,13 @@ impl ScheduledFault {
 impl fmt::Display for ScheduledFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = format_exact(self.at);
-        match self.when {
+        match &self.when {
             None => write!(f, "at {at}: ")?,
-            Some(trigger) => {
+            Some(condition) => {
                 if self.delay > Nanos::ZERO {
                     write!(f, "{} ", format_exact(self.delay))?;
                 }
-                write!(f, "after {}", trigger.name())?;
+                write!(f, "after {condition}")?;
                 self.nth.map_or(Ok(()), |nth| write!(f, " number {nth}"))?;
                 self.of.map_or(Ok(()), |of| write!(f, " of {of}"))?;
                 write!(f, " (from {at}): ")?;
@@ -166,29 +171,19 @@ impl fmt::Display for ScheduledFault {
             [] => self.target.map_or(Ok(()), |target| write!(f, " {target}"))?,
             hosts => hosts.iter().try_for_each(|host| write!(f, " {host}"))?,
         }
-        write!(f, " for {}", format_exact(self.lasting))
+        write!(f, " for {}", format_exact(self.lasting))?;
+        f.write_str(if self.upgrade { ", then upgrade" } else { "" })
     }
 }
 
-named_enum! {
-    /// Event that can start a fault.
-    pub enum Trigger: "trigger" {
-        /// A host was elected.
-        Elected = "elected",
-        /// A host stopped leading.
-        Deposed = "deposed",
-        /// A host granted its vote to another host.
-        Vote = "vote",
-        /// The lease or session of a host was renewed.
-        Renewed = "renewed",
-        /// The storage accepted a write of a host.
-        Stored = "stored",
-        /// A paused host continued.
-        Resumed = "resumed",
-        /// The processes of a host started again.
-        Restarted = "restarted",
-        /// A partition of a host was healed.
-        Reconnected = "reconnected",
+impl Condition {
+    /// Returns the hosts of `event` if the event satisfies this condition, and otherwise no hosts.
+    pub fn matching_hosts<'a>(&self, event: &'a Event) -> &'a [Name] {
+        match (&event.body, Trigger::of_event(event)) {
+            (Body::Logged { host, when, .. }, _) if when == self => std::slice::from_ref(host),
+            (_, Some((trigger, hosts))) if Condition::Event(trigger) == *self => hosts,
+            _ => &[],
+        }
     }
 }
 
@@ -199,6 +194,11 @@ impl Trigger {
             Body::Elected { host, .. } => (Trigger::Elected, host),
             Body::Deposed { host, .. } => (Trigger::Deposed, host),
             Body::Voted { host, .. } => (Trigger::Vote, host),
+            Body::Logged {
+                host,
+                when: Condition::Event(trigger),
+                ..
+            } => (*trigger, host),
             Body::Renewed { host, .. } => (Trigger::Renewed, host),
             Body::Stored { by, .. } => (Trigger::Stored, by),
             Body::Started { host, incarnation: 2.. } => (Trigger::Restarted, host),

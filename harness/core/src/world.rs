@@ -136,6 +136,15 @@ pub enum WorldEvent {
         /// Event that the host sent.
         what: UnsolicitedEvent,
     },
+    /// A process wrote a log line that a fault depends on.
+    Logged {
+        /// Host of the process.
+        host: Name,
+        /// Condition that the line satisfies.
+        when: crate::trigger::Condition,
+        /// Start of the line.
+        line: String,
+    },
     /// The processes of a host were started.
     Started {
         /// Host of the processes.

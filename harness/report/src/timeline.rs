@@ -53,8 +53,20 @@ pub struct OperationSpan {
 }
 
 /// Names of all operations.
-pub const OPERATIONS: [&str; 12] = [
-    "observe", "write", "read", "campaign", "resign", "get", "set", "cas", "next", "run", "acquire", "release",
+pub const OPERATIONS: [&str; 13] = [
+    "observe",
+    "write",
+    "read",
+    "campaign",
+    "resign",
+    "get",
+    "set",
+    "cas",
+    "next",
+    "run",
+    "acquire",
+    "release",
+    "reconfigure",
 ];
 
 /// Index of `write` in [`OPERATIONS`].
@@ -452,6 +464,7 @@ fn operation(body: &Body) -> u8 {
         Body::Run { .. } => 9,
         Body::Acquire { .. } => 10,
         Body::Release { .. } => 11,
+        Body::Reconfigure { .. } => 12,
         _ => 0,
     }
 }

@@ -25,6 +25,7 @@
 mod actions;
 mod fence_requests;
 mod phases;
+mod reconfiguration;
 mod restarts;
 mod stonith;
 
@@ -118,6 +119,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         restarts: restarts::Restarts::default(),
         stonith: stonith::Stonith::default(),
         fence_requests: Default::default(),
+        reconfiguration: None,
         index: 0,
         last: Nanos::ZERO,
         failure: None,
@@ -146,6 +148,7 @@ struct Loop<'a> {
     restarts: restarts::Restarts,
     stonith: stonith::Stonith,
     fence_requests: fence_requests::FenceRequests,
+    reconfiguration: Option<reconfiguration::PendingStep>,
     /// Index of the next event in the history.
     index: u64,
     /// Time of the last event.
@@ -183,6 +186,7 @@ impl Loop<'_> {
         self.advance_fence_requests(now);
         let wake = self.run_generators(now);
         self.generators_done = wake.is_none();
+        self.advance_reconfiguration(now);
         self.verify_due_faults(now);
         self.restart_crashed_host(now);
         self.time_out(now);
@@ -352,6 +356,10 @@ impl Loop<'_> {
                     self.fail(format!("{host} ended by itself: {how}"));
                 }
             }
+            WorldEvent::Logged { host, when, line } => {
+                let body = Body::Logged { host, when, line };
+                self.record(time, Process::Host(host), Kind::Info, body, None);
+            }
             WorldEvent::InvalidLine { host, what } => self.require_protocol(Err(what), time, host),
             WorldEvent::ActionCompleted { id, result } => self.acted(time, id, result),
             // After a failure of the environment, the runner cannot heal faults, so each host heals its own faults.
@@ -368,7 +376,9 @@ impl Loop<'_> {
             _ => None,
         };
         let host = self.state.operations.get(&id).map(|open| open.host);
+        let copy = self.reconfiguration.is_some().then(|| outcome.clone());
         self.complete(time, id, outcome);
+        copy.inspect(|outcome| self.reconfiguration_answered(time, id, outcome));
         if let Some(host) = host {
             let result = self.checks.check_answer(host, time, answer.as_ref());
             self.require_protocol(result, time, host);
@@ -409,6 +419,9 @@ impl Loop<'_> {
         }
         self.state.apply_event(&event);
         self.restarts.apply_event(&event);
+        if let Some(step) = &mut self.reconfiguration {
+            step.apply_event(&event);
+        }
         if self.input.accepts_fence_requests {
             self.fence_requests.apply_event(&event);
         }

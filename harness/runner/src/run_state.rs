@@ -25,6 +25,17 @@ pub(crate) struct PendingAction {
     pub purpose: ActionPurpose,
 }
 
+impl PendingAction {
+    pub fn body(&self) -> Body {
+        let step = self.fault_step.clone();
+        match self.purpose {
+            ActionPurpose::Inject => Body::Fault(step),
+            ActionPurpose::Verify => Body::Verify(step),
+            ActionPurpose::Heal => Body::Heal(step),
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ActionPurpose {
     Inject,
@@ -43,6 +54,8 @@ pub(crate) struct RunState {
     observe_errors: BTreeMap<Name, String>,
     /// Hosts whose processes may exit because of a disk fault.
     pub expected_exits: ExpectedExits,
+    /// Whether a host that does not lead has ever named the leader.
+    pub has_named_leader: bool,
     /// Highest sequence number of all acknowledged writes.
     acknowledged: u64,
     /// Highest sequence number of all writes that the storage has reported.
@@ -64,6 +77,7 @@ impl RunState {
             phase_answers: Answers::default(),
             observe_errors: BTreeMap::new(),
             expected_exits: ExpectedExits::default(),
+            has_named_leader: false,
             acknowledged: 0,
             stored: 0,
             processes: BTreeMap::new(),
@@ -76,6 +90,11 @@ impl RunState {
     pub fn next_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id - 1
+    }
+
+    /// Returns the id that the next operation or action will get.
+    pub fn peek_id(&self) -> u64 {
+        self.next_id
     }
 
     /// Returns the hosts that accept operations.
@@ -150,7 +169,8 @@ impl RunState {
             Body::Ready { host } => {
                 self.view.ready_hosts.insert(*host);
             }
-            Body::Observe { host, .. } => {
+            Body::Observe { host, answer } => {
+                self.has_named_leader |= answer.is_some_and(|status| status.leader.is_some_and(|name| name != *host));
                 self.observe_errors
                     .extend(event.error.clone().map(|error| (*host, error)));
                 let began = self.view.phase_start;
@@ -269,6 +289,11 @@ pub(crate) fn body(host: Name, op: Op, outcome: Option<&Outcome>) -> Body {
         Op::Digest => Body::Digest { host },
         Op::Insert { value } => Body::Insert { host, value },
         Op::Scan => Body::Scan { host },
+        Op::Reconfigure { server, is_member, .. } => Body::Reconfigure {
+            host,
+            server,
+            is_member,
+        },
         Op::Fenced { target } => Body::Fenced { host, target },
     }
 }
@@ -282,7 +307,10 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
             | (Op::Next, Answer::Value(Some(_)))
             | (Op::Acquire, Answer::LockAcquired { .. })
             | (Op::Read | Op::Get, Answer::Value(_))
-            | (Op::Insert { .. } | Op::Scan | Op::Fenced { .. }, Answer::Done)
+            | (
+                Op::Insert { .. } | Op::Scan | Op::Fenced { .. } | Op::Reconfigure { .. },
+                Answer::Done
+            )
             | (
                 Op::Campaign | Op::Resign | Op::Release | Op::Digest | Op::Set { .. } | Op::Cas { .. },
                 Answer::Done

@@ -2,7 +2,8 @@
 //!
 //! A schedule is a sequence of *patterns*. Each pattern is a few overlapping faults that target one part of an
 //! election. No pattern is specific to a system. If the plan does not allow the kind or the target that a pattern
-//! prefers, the pattern uses a random one.
+//! prefers, the pattern uses a random one. If the candidates use servers that elect their own leader, one third of
+//! the patterns target this election.
 //!
 //! Some promises hold only without certain kinds of fault. Most schedules therefore omit the kinds that one promise
 //! excludes. This is a form of swarm testing (Groce et al., ISSTA 2012).
@@ -11,7 +12,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use splitbrain_core::FaultKind::{self, Disk, Kill, Packet, Partition, Pause};
 use splitbrain_core::fault::{Grudge, Target};
-use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Header, Holds, HostRole, Name, Nanos, TrafficShape};
 use splitbrain_nemesis::FaultSampler;
@@ -48,6 +49,10 @@ pub(crate) struct Generator {
     /// Possible values of `kinds`.
     kind_sets: Vec<Vec<FaultKind>>,
     replicas: Vec<Name>,
+    /// Whether the servers have an election that is separate from the election of the candidates.
+    has_server_election: bool,
+    /// Whether the current pattern targets the election of the servers.
+    targets_servers: bool,
     /// Schedules and patterns are drawn in rounds, so that a short search uses all of them.
     unused_kind_sets: Vec<Vec<FaultKind>>,
     unused_patterns: Vec<Pattern>,
@@ -68,7 +73,10 @@ impl Generator {
         kind_sets.retain(|kinds| !kinds.is_empty());
         kind_sets.push(all.clone());
         let replicas = header.hosts.iter().filter(|host| host.is_replica());
+        let has_candidates = header.hosts.iter().any(|host| host.role == HostRole::Candidate);
         Ok(Generator {
+            has_server_election: has_candidates && triggers.contains(&Trigger::ServerElected),
+            targets_servers: false,
             rng: seed::rng_for_label(header.seed, "search"),
             timers: Timers::new(header),
             time_limit: header.plan.time_limit,
@@ -95,8 +103,10 @@ impl Generator {
         };
         while at < self.time_limit && self.script.len() < MAX_FAULTS {
             at += self.between(0.3, 2.5).min(scale(self.time_limit, 0.1));
+            self.targets_servers = self.has_server_election && self.rng.random_ratio(1, 3);
             at = next_of_round(&mut self.unused_patterns, PATTERNS, &mut self.rng)(self, at);
         }
+        self.targets_servers = false;
         let script = std::mem::take(&mut self.script);
         self.sanitize(script)
     }
@@ -138,8 +148,14 @@ impl Generator {
     /// Gives the fault one of the `targets`, if this is possible.
     pub(crate) fn retarget(&mut self, mut fault: ScheduledFault, targets: &[Target]) -> ScheduledFault {
         if let Some(&target) = targets.choose(&mut self.rng) {
+            let target = match target {
+                Target::Leader if self.targets_servers => Target::RaftLeader,
+                Target::NonLeader if self.targets_servers => Target::Follower,
+                target => target,
+            };
             let changed = fault.clone().with_target(target);
-            if self.sampler.allows(&changed) && (target != Target::Voter || self.triggers.contains(&Trigger::Vote)) {
+            let is_known = target.needed_event().is_none_or(|event| self.triggers.contains(&event));
+            if self.sampler.allows(&changed) && is_known {
                 fault = changed;
             }
         }
@@ -150,9 +166,13 @@ impl Generator {
 
     /// Returns a fault that starts after an event. If the system cannot report the event, the time is fixed.
     fn draw_after(&mut self, trigger: Trigger, kinds: &[FaultKind], at: Nanos, lasting: Nanos) -> ScheduledFault {
+        let trigger = match trigger {
+            Trigger::Elected if self.targets_servers => Trigger::ServerElected,
+            trigger => trigger,
+        };
         let mut fault = self.draw(kinds, &[], at, lasting);
         if self.triggers.contains(&trigger) {
-            fault.when = Some(trigger);
+            fault.when = Some(Condition::Event(trigger));
             fault.delay = if self.rng.random_bool(0.5) {
                 Nanos::ZERO
             } else {

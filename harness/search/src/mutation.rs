@@ -6,7 +6,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::Nanos;
 use splitbrain_core::fault::Target;
-use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::script::{Condition, ScheduledFault};
 
 const TARGETS: [Target; 8] = [
     Target::Leader,
@@ -93,7 +93,8 @@ impl Generator {
 
     fn snap(&mut self, fault: ScheduledFault, moment: Moment) -> ScheduledFault {
         let mut fault = fault.at_time(moment.at);
-        fault.when = moment.trigger.filter(|trigger| self.triggers.contains(trigger));
+        let trigger = moment.trigger.filter(|trigger| self.triggers.contains(trigger));
+        fault.when = trigger.map(Condition::Event);
         let target = if fault.when.is_some() {
             Target::EventHost
         } else {

@@ -210,8 +210,13 @@ impl Shrinker<'_> {
         } else {
             self.limit.saturating_sub(self.runs)
         };
-        let plans = &plans[..plans.len().min(allowed as usize)];
-        let results = self.executor.execute(plans);
+        let mut plans = plans[..plans.len().min(allowed as usize)].to_vec();
+        for plan in &mut plans {
+            // With this key, a script without upgrades would upgrade all servers.
+            plan.upgrade_to
+                .take_if(|_| !plan.script.iter().any(|fault| fault.upgrade));
+        }
+        let results = self.executor.execute(&plans);
         self.is_interrupted |= results.len() < plans.len();
         self.runs += results.len() as u32;
         // A failed run shows neither the anomaly nor its absence.

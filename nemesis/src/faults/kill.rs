@@ -3,14 +3,21 @@
 //!
 //! A kill can also end a single process. The healing then restarts all processes of its host, because the processes
 //! of a host always start together.
+//!
+//! With the key `upgrade`, the server starts again with another program. The fault ends when the server reports a
+//! leader, and the next upgrade waits for this.
 use super::{Fault, InjectionSupport, Platform, Strike};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
-use splitbrain_core::action::ProcessSignal;
+use splitbrain_core::action::{ProcessSignal, Reconfiguration};
 use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, HostRole, UnsyncedWrites};
 
-pub(super) struct Kill;
+#[derive(Default)]
+pub(super) struct Kill {
+    upgrade: bool,
+}
 
 impl Fault for Kill {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
@@ -19,13 +26,30 @@ impl Fault for Kill {
                 HostRole::Storage,
                 "the storage keeps its state only in memory; use a pause or a partition",
             )],
+            has_one_target: self.upgrade,
             ..FaultScope::of_hosts(FaultKind::Kill)
         }]
     }
 
+    fn plan_keys(&self, script: &ScheduledFault) -> Vec<(&'static str, bool)> {
+        vec![("upgrade", script.upgrade)]
+    }
+
+    fn configure(&mut self, script: &ScheduledFault) -> Result<(), String> {
+        self.upgrade = script.upgrade;
+        Ok(())
+    }
+
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let (what, process) = (format!("kill {}", strike.process_names()), strike.process);
+        let verb = if self.upgrade { "kill and upgrade" } else { "kill" };
+        let (what, process) = (format!("{verb} {}", strike.process_names()), strike.process);
         let mut effect = kill(FaultKind::Kill, what, strike, UnsyncedWrites::Kept);
+        if self.upgrade {
+            let host = *effect.targets.first()?;
+            let step = |step| Action::Reconfigure { host, step };
+            effect.healing.insert(0, step(Reconfiguration::Upgrade));
+            effect.healing.push(step(Reconfiguration::Await));
+        }
         if let Some(process) = process {
             let (hosts, signal) = (effect.targets.clone(), ProcessSignal::Kill);
             let host_kill = std::mem::replace(&mut effect.injection, Action::Signal { hosts, process, signal });

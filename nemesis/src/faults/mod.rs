@@ -6,9 +6,11 @@
 mod clock;
 mod disk;
 mod kill;
+mod membership;
 mod packet;
 mod partition;
 mod pause;
+mod resign;
 
 use crate::applicability::FaultScope;
 use crate::ledger::{Ledger, OpenEffect};
@@ -57,11 +59,13 @@ pub(crate) trait Fault {
 pub(crate) fn of_kind(kind: FaultKind) -> Box<dyn Fault> {
     match kind {
         FaultKind::Partition => Box::new(partition::Partition),
-        FaultKind::Kill => Box::new(kill::Kill),
+        FaultKind::Kill => Box::new(kill::Kill::default()),
         FaultKind::Pause => Box::new(pause::Pause),
         FaultKind::Packet => Box::new(packet::Packet::default()),
         FaultKind::Clock => Box::new(clock::Clock::default()),
         FaultKind::Disk => Box::new(disk::Disk::default()),
+        FaultKind::Membership => Box::new(membership::Membership),
+        FaultKind::Resign => Box::new(resign::Resign),
     }
 }
 

@@ -313,6 +313,7 @@ impl Rig {
 
     fn carry_out(&mut self, action: &Action) {
         match action {
+            Action::Reconfigure { .. } => unreachable!("the simulator tests membership changes"),
             Action::Verify { .. } | Action::Fence { .. } => unreachable!("only the runner starts this action"),
             Action::Signal { .. } => {}
             Action::Kill { hosts, .. } => {

@@ -10,6 +10,9 @@ use splitbrain_core::system::Requirements;
 use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
 use splitbrain_node::protocols::MutantInfo;
 
+/// Events, each with a regular expression for the log line that reports it.
+pub type KnownLines = &'static [(Trigger, &'static str)];
+
 /// Properties of a system that do not depend on the plan.
 #[derive(Clone, Copy, Debug)]
 pub struct Manifest {
@@ -41,6 +44,8 @@ pub struct Manifest {
     pub has_selectable_servers: bool,
     /// Whether the hosts can report their votes.
     pub reports_votes: bool,
+    /// Log lines of the servers that report an event.
+    pub known_lines: KnownLines,
     /// Mutants of the system. A mutant is a variant of the system with one planted bug.
     pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
@@ -63,6 +68,7 @@ impl Manifest {
         supports_disk_faults: false,
         has_selectable_servers: false,
         reports_votes: false,
+        known_lines: &[],
         mutants: &[],
         helpers: &[],
     };
@@ -152,23 +158,32 @@ pub trait System {
         cluster_requirements(plan, &self.hosts(plan), required_programs, ports.peer, ports.client)
     }
 
+    /// Returns the log lines that report an event in a run of the plan.
+    fn known_lines(&self, _plan: &Plan) -> KnownLines {
+        self.manifest().known_lines
+    }
+
     /// Returns the events that can start a fault in a run of `plan`, each with its source.
-    fn triggers(&self, plan: &Plan) -> Vec<(Trigger, &'static str)> {
+    fn triggers(&self, plan: &Plan) -> Vec<(Trigger, String)> {
         let manifest = self.manifest();
-        let has_storage = self.hosts(plan).iter().any(|host| host.role == HostRole::Storage);
+        let has_role = |role| self.hosts(plan).iter().any(|host| host.role == role);
         let has_leases = (self.promises(plan).iter()).any(|promise| promise.guarantee == Guarantee::LeaseDuration);
         let source = |trigger| match trigger {
             Trigger::Elected | Trigger::Deposed => Some(manifest.belief_source),
+            Trigger::ServerElected => (!has_role(HostRole::Candidate)).then_some("the event elected"),
             Trigger::Vote => manifest
                 .reports_votes
                 .then_some("the protocol message that grants the vote"),
             Trigger::Renewed => has_leases.then_some("an event of the candidate"),
-            Trigger::Stored => {
-                (has_storage && plan.workload != Workload::Register).then_some("an event of the storage")
-            }
+            Trigger::Stored => (has_role(HostRole::Storage) && plan.workload != Workload::Register)
+                .then_some("an event of the storage"),
             Trigger::Resumed | Trigger::Restarted | Trigger::Reconnected => Some("the confirmation of the environment"),
         };
-        let known = Trigger::ALL.map(|trigger| Some((trigger, source(trigger)?)));
+        let known = Trigger::ALL.map(|trigger| {
+            let line = self.known_lines(plan).iter().find(|(event, _)| *event == trigger);
+            let line = line.map(|(_, regex)| format!("the log line '{regex}' of a server"));
+            Some((trigger, line.or(source(trigger).map(str::to_string))?))
+        });
         known.into_iter().flatten().collect()
     }
 

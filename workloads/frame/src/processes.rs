@@ -111,3 +111,13 @@ pub fn host_number(hosts: &[Name], host: Name) -> usize {
 pub fn path_text(path: &Path) -> String {
     path.to_str().expect("the paths of a site are UTF-8").to_string()
 }
+
+/// Returns a command that executes `argv`. At the first start after a replacement of the server, the command first
+/// deletes the folder `data`.
+pub fn discard_if_replaced(data: &Path, argv: Vec<String>) -> Vec<String> {
+    let marker = format!("$0.generation-${}", splitbrain_core::action::GENERATION_VARIABLE);
+    let discard = format!(r#"rm -rf "$0" && : >"{marker}" && sync "{marker}" "${{0%/*}}""#);
+    let script = format!(r#"[ -e "{marker}" ] || {{ {discard}; }} || exit; exec "$@""#);
+    let shell = ["/bin/sh", "-c", &script, &path_text(data)].map(str::to_string);
+    shell.into_iter().chain(argv).collect()
+}

@@ -16,6 +16,8 @@ pub struct Service {
     pub programs: &'static [RequiredProgram],
     /// Names and descriptions of the options of the servers.
     pub options: &'static [(&'static str, &'static str)],
+    /// Log lines of the servers that report an event.
+    pub known_lines: crate::manifest::KnownLines,
     /// Returns an error if the servers cannot be started with this plan.
     pub check_plan: fn(&Plan) -> Result<(), String>,
     /// Returns the maximum time after the last fault until the servers answer requests.

@@ -28,6 +28,7 @@ use crate::transport::Transport;
 use crate::wal::{Wal, WalError};
 use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
+use splitbrain_core::action::GENERATION_VARIABLE;
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Name, Nanos, Outcome, seed};
 use splitbrain_protocols::storage::StoreReply;
@@ -60,8 +61,11 @@ pub struct NodeConfig {
 ///
 /// # Errors
 /// Returns an error if the address cannot be bound, or the log cannot be read or written.
-pub fn run(config: NodeConfig) -> Result<()> {
+pub fn run(mut config: NodeConfig) -> Result<()> {
     process_start();
+    if let Ok(text) = std::env::var(GENERATION_VARIABLE) {
+        config.node.generation = text.parse().with_context(|| format!("invalid {GENERATION_VARIABLE}"))?;
+    }
     crate::runtime()?.block_on(async {
         let name = config.node.name;
         let address = config.addresses.get(&name);

@@ -32,6 +32,7 @@ fn start_member(
     let options = [("election-timeout", "1s"), ("snapshot-every", "8")];
     let config = NodeConfig {
         node: NodeSpec {
+            generation: 0,
             protocol: ProtocolKind::Raft,
             role: HostRole::Member,
             name,

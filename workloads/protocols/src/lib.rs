@@ -127,6 +127,9 @@ pub struct NodeSpec {
     /// Options of the protocol, as text from the plan.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
+    /// Number of the membership change that has added this node as a replacement, or 0 for an original node.
+    #[serde(skip)]
+    pub generation: u32,
     /// Name of the planted bug, or `None` for a correct node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,

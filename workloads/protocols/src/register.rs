@@ -19,6 +19,17 @@ pub enum Command {
         /// New value.
         to: u64,
     },
+    /// Change the members of the cluster.
+    Configure(Membership),
+}
+
+/// Configuration of a cluster. By default, all hosts are members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    /// Number of the change that has created this configuration.
+    pub change: u32,
+    /// Host that is not a member.
+    pub removed: Option<Name>,
 }
 
 /// A log entry.
@@ -41,6 +52,8 @@ pub struct AppliedState {
     pub digest: u64,
     /// Value of the register.
     pub value: Option<u64>,
+    /// Configuration of the cluster.
+    pub membership: Membership,
 }
 
 impl Default for AppliedState {
@@ -50,6 +63,7 @@ impl Default for AppliedState {
             term: 0,
             digest: 0xcbf2_9ce4_8422_2325, // initial value of the hash function FNV
             value: None,
+            membership: Membership::default(),
         }
     }
 }
@@ -74,6 +88,7 @@ impl AppliedState {
             Command::Set(value) => [1, 0, value],
             Command::Cas { from: None, to } => [2, 0, to],
             Command::Cas { from: Some(from), to } => [3, from, to],
+            Command::Configure(membership) => [4, 0, membership.change.into()],
         };
         for byte in [self.index, self.term]
             .into_iter()
@@ -84,6 +99,10 @@ impl AppliedState {
         }
         match entry.command {
             Command::Noop => true,
+            Command::Configure(membership) => {
+                self.membership = membership;
+                true
+            }
             Command::Set(value) => {
                 self.value = Some(value);
                 true

@@ -11,6 +11,7 @@
 //! Caveat: autopilot does not remove failed servers, so that all servers remain voters.
 use anyhow::Result;
 use serde_json::json;
+use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
@@ -50,6 +51,7 @@ pub(crate) const SERVICE: Service = Service {
         SERVER.path_option,
         "path of the consul binary on every host (default: the fetched binary)",
     )],
+    known_lines: &[(Trigger::ServerElected, "entering leader state")],
     check_plan: |plan| options::program(plan, &SERVER).map(drop),
     recovery_time: |_| RECOVERY,
     timer: |_, _| None,

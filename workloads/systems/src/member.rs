@@ -2,7 +2,7 @@
 //!
 //! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
 use crate::{Manifest, ParticipantKind, System};
-use splitbrain_core::script::Trigger;
+use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
 use splitbrain_frame::Ports;
 use splitbrain_frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
@@ -30,11 +30,12 @@ impl MemberSystem {
             .filter(|host| host.role != HostRole::Storage);
         let peers: BTreeMap<Name, HostRole> = hosts.map(|host| (host.name, host.role)).collect();
         let mut options = plan.options.clone();
-        if plan.triggers().contains(&Trigger::Vote) {
+        if plan.conditions().contains(&Condition::Event(Trigger::Vote)) {
             options.insert(VOTES_OPTION.to_string(), "true".to_string());
         }
         let node = |(&name, &role)| {
             let spec = NodeSpec {
+                generation: 0,
                 protocol: self.0,
                 role,
                 name,

@@ -69,6 +69,7 @@ pub(crate) const SERVICE: Service = Service {
         SERVER_OPTION,
         "path of the nats-server binary on every host (default: the first 'nats-server' on the PATH)",
     )],
+    known_lines: &[],
     check_plan: |plan| options::program(plan, &SERVER).map(drop),
     recovery_time: |_| RECOVERY,
     timer: |_, _| None,

@@ -401,7 +401,7 @@ impl HostBackend for Fleet {
                 Action::Shape { links, .. } => self.verify_rules(&links.to_vec()),
                 other => self.send_same(other.hosts(), &HostCommand::Verify(other.clone())),
             },
-            Action::Start { .. } => unreachable!("processes are started by launch"),
+            Action::Start { .. } | Action::Reconfigure { .. } => unreachable!("the live world executes this action"),
         }
     }
 

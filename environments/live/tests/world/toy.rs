@@ -112,6 +112,7 @@ fn answer(op: Op, all: &[IpAddr], received: &Received) -> Option<Outcome> {
         | Op::Release
         | Op::Insert { .. }
         | Op::Scan
+        | Op::Reconfigure { .. }
         | Op::Fenced { .. }
         | Op::Digest => panic!("no test sends this request"),
         // The request `Cas` makes the candidate print a long line. The field `to` is the approximate length in bytes.

@@ -1,6 +1,7 @@
 //! Starts runs in all environments, and cleans up after killed runs.
 use super::{HealScope, Healed};
 use crate::exit::Failure;
+use crate::fault_inputs;
 use crate::uploads::Uploads;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::fault::FaultKind;
@@ -14,10 +15,10 @@ use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::{Mount, command_mounts, program_mounts};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
-use splitbrain_live::{LiveWorld, preflight};
+use splitbrain_live::{LiveWorld, StartOptions, preflight};
 use splitbrain_local::{LocalCluster, LocalConfig};
 use splitbrain_protocols::complexity::COUNT_OPTION;
-use splitbrain_protocols::registry;
+use splitbrain_protocols::{NodeSpec, registry};
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_sim::{SimConfig, SimWorld};
 use splitbrain_systems::System;
@@ -74,6 +75,20 @@ impl RunStartInput<'_> {
         self.plan.fault_kinds().contains(&FaultKind::Disk) && !self.system.manifest().supports_disk_faults
     }
 
+    fn upgraded_plan(&self) -> Option<Plan> {
+        fault_inputs::upgraded_plan(self.plan, self.system).expect("the plan was checked")
+    }
+
+    /// Returns the requirements of the system, before and after an upgrade.
+    fn requirements(&self) -> Requirements {
+        let mut all = self.system.requirements(self.plan);
+        let mut upgraded =
+            Vec::from_iter((self.upgraded_plan().iter()).flat_map(|plan| self.system.requirements(plan).programs));
+        upgraded.retain(|program| !all.programs.contains(program));
+        all.programs.extend(upgraded);
+        all
+    }
+
     fn log_config(&self) -> LogConfig {
         LogConfig {
             limit_mb: self.plan.hosts.log_limit,
@@ -107,10 +122,13 @@ impl RunStartInput<'_> {
                 problems.join("\n  ")
             )));
         }
-        let processes = self
-            .system
-            .process_specs(self.plan, self.header.seed, hosts.cluster_layout());
-        let world = Box::new(LiveWorld::start(hosts, processes)?);
+        let processes = |plan: &Plan| (self.system).process_specs(plan, self.header.seed, hosts.cluster_layout());
+        let options = StartOptions {
+            log_patterns: fault_inputs::log_patterns(self.plan, self.system).map_err(Failure::usage_error)?,
+            upgraded: self.upgraded_plan().as_ref().map(processes).unwrap_or_default(),
+        };
+        let processes = processes(self.plan);
+        let world = Box::new(LiveWorld::start_with_options(hosts, processes, options)?);
         Ok(StartedRun { world, versions })
     }
 }
@@ -130,9 +148,13 @@ pub fn simulator(plan: &Plan, header: &Header, bypass: Option<FaultBypass>) -> S
     config.fenced = plan.storage == Storage::Fenced;
     config.ordered_links = plan.options.contains_key(COUNT_OPTION);
     config.bypass = bypass;
-    let build = move |name, records, incarnation| {
+    let build = move |name, records, incarnation, generation| {
         let rng = splitbrain_core::seed::rng_for_label(seed, &format!("{name}/{incarnation}"));
-        registry::build_node(&nodes[&name], records, rng)
+        let node = NodeSpec {
+            generation,
+            ..nodes[&name].clone()
+        };
+        registry::build_node(&node, records, rng)
     };
     SimWorld::new(config, Box::new(build))
 }
@@ -150,7 +172,7 @@ fn this_program() -> Result<PathBuf, Failure> {
 pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
     // Local hosts have a new network without a firewall, and share their programs.
     let mut requirements = Requirements::default();
-    for (host, program) in launch.system.requirements(launch.plan).programs {
+    for (host, program) in launch.requirements().programs {
         if requirements.programs.iter().all(|(_, known)| *known != program) {
             requirements.programs.push((host, program));
         }
@@ -208,7 +230,7 @@ pub fn start_remote(
     connect: impl Fn(&HostBackendConfig) -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Failure> {
     let random = std::collections::hash_map::RandomState::new().build_hasher().finish();
-    let requirements = launch.system.requirements(launch.plan);
+    let requirements = launch.requirements();
     let mut settings = launch.plan.hosts.clone();
     if launch.plan.environment == Environment::Docker {
         settings.mounts.extend(fetched_folders(&requirements));

@@ -261,7 +261,7 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
         promises(system).into_iter().map(row),
     );
     let triggers = system.triggers(&Plan::new(manifest.name, Environment::Local));
-    let row = |(trigger, source): (Trigger, &str)| vec![trigger.name().to_string(), source.to_string()];
+    let row = |(trigger, source): (Trigger, String)| vec![trigger.name().to_string(), source];
     text += &table(&["trigger", "source"], triggers.into_iter().map(row));
     if !manifest.options.is_empty() {
         let row = |(name, what): &(&str, &str)| vec![name.to_string(), what.to_string()];

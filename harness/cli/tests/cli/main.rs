@@ -7,6 +7,7 @@ mod example_protocol;
 mod follow;
 mod foreign;
 mod list;
+mod membership;
 mod outcomes;
 mod protocols;
 mod search;

@@ -66,7 +66,14 @@ fn a_fault_starts_after_its_event() {
             }
         };
     }
-    let cases: [(&str, &str, &str, usize, Select); 9] = [
+    let cases: [(&str, &str, &str, usize, Select); 10] = [
+        (
+            "raft",
+            KILL_LEADER,
+            "when = 'server-elected', target = 'raft-leader'",
+            1,
+            host_of!(Elected, host),
+        ),
         (
             "raft",
             KILL_LEADER,
@@ -177,6 +184,9 @@ fn impossible_entries_are_refused() {
         ),
         ("bully", "target = 'voter'", "needs the event vote"),
         ("raft", "when = 'renewed'", "use one of elected, deposed, vote, stored"),
+        ("raft", "when = 'log:x'", "simulated processes write no logs"),
+        ("raft", "when = 'often'", "server-elected, log:REGEX"),
+        ("raft", "upgrade = true", "set --upgrade-to"),
         ("raft", "delay = '1s'", "`delay` needs the key `when`"),
         (
             "raft",
@@ -231,13 +241,13 @@ fn check_replay(run: &Path) {
 fn a_schedule_repeats_its_run() {
     let all = "--faults partition,kill,pause,packet,clock,disk";
     let variants = [
-        "--every 300ms",
-        "--system lease-server --stonith",
-        "--targets voter,old-leader,leader --every 1s",
+        ",membership --every 300ms",
+        " --system lease-server --stonith",
+        " --targets voter,old-leader,leader,follower --every 1s",
     ];
     for (flags, seed) in variants.iter().cycle().zip(1..=9) {
         let bench = Bench::new();
-        bench.run(&format!("run --env sim --name test {all} {flags} --seed {seed}"));
+        bench.run(&format!("run --env sim --name test {all}{flags} --seed {seed}"));
         check_replay(&bench.latest("test"));
     }
 }

@@ -79,6 +79,10 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
             let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../workloads/examples/");
             let samples = concat!(env!("CARGO_MANIFEST_DIR"), "/../../checkers/samples/");
             let rest = rest
+                .replace(
+                    "~/.cache/splitbrain",
+                    &splitbrain_systems::cache_folder().display().to_string(),
+                )
                 .replace("nemesis/plans/", plans)
                 .replace("checkers/samples/", samples)
                 .replace("workloads/examples/", examples);

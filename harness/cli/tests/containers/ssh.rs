@@ -56,7 +56,7 @@ fn all_faults_work_over_ssh() {
         .collect();
     assert_eq!(
         acted,
-        FaultKind::ALL.into_iter().collect(),
+        FaultKind::of_environment().collect(),
         "each kind acted and was proven"
     );
     assert!(elections(&history) >= 1);

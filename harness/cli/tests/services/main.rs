@@ -9,6 +9,8 @@ mod etcd;
 mod etcd_recipes;
 mod etcd_workloads;
 mod junit_schemas;
+mod log_triggers;
+mod membership;
 mod nats;
 mod ovsdb;
 mod protocol_libraries;

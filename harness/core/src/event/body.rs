@@ -139,6 +139,15 @@ pub enum Body {
         /// Host that was stopped.
         target: Name,
     },
+    /// [`crate::Op::Reconfigure`].
+    Reconfigure {
+        /// Host that received the request.
+        host: Name,
+        /// Server that is added or removed.
+        server: Name,
+        /// Whether the new configuration contains the server.
+        is_member: bool,
+    },
     /// A host started to believe that it is the leader.
     Elected {
         /// Host that is the new leader.
@@ -169,6 +178,15 @@ pub enum Body {
         candidate: Name,
         /// Epoch of the election.
         epoch: Epoch,
+    },
+    /// A process wrote a log line that a fault of the plan depends on.
+    Logged {
+        /// Host of the process.
+        host: Name,
+        /// Condition that the line satisfies.
+        when: crate::trigger::Condition,
+        /// Start of the line.
+        line: String,
     },
     /// A member applied a committed log entry.
     Applied {
@@ -351,6 +369,7 @@ impl Body {
             | Body::Insert { host, .. }
             | Body::Scan { host }
             | Body::Fenced { host, .. }
+            | Body::Reconfigure { host, .. }
             | Body::Rows { host, .. }
             | Body::FenceRequest { host, .. }
             | Body::Renewed { host, .. }
@@ -360,6 +379,7 @@ impl Body {
             | Body::Elected { host, .. }
             | Body::Deposed { host, .. }
             | Body::Voted { host, .. }
+            | Body::Logged { host, .. }
             | Body::Applied { host, .. }
             | Body::Started { host, .. }
             | Body::Ready { host }
@@ -392,6 +412,7 @@ impl Body {
                 | Body::Insert { .. }
                 | Body::Scan { .. }
                 | Body::Fenced { .. }
+                | Body::Reconfigure { .. }
         )
     }
 }

@@ -345,9 +345,11 @@ impl Event {
                 | Body::Insert { .. }
                 | Body::Scan { .. }
                 | Body::Fenced { .. }
+                | Body::Reconfigure { .. }
                 | Body::Rows { .. }
                 | Body::FenceRequest { .. }
                 | Body::Voted { .. }
+                | Body::Logged { .. }
                 | Body::Renewed { .. }
                 | Body::Expired { .. }
                 | Body::KeyMissing { .. }

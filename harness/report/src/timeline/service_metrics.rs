@@ -34,14 +34,13 @@ pub struct Bins {
 const MAX_BINS: u64 = 240;
 
 /// Returns the operations for the charts, and their name (`operations` or `writes`). If the run has writes, the charts
-/// show only writes. If the run has no writes, the charts show all operations except `observe`.
+/// show only writes. If the run has no writes, the charts show the other operations of the workload, except `observe`.
 pub fn operations_to_chart(timeline: &Timeline) -> (Vec<&OperationSpan>, &'static str) {
     let writes: Vec<&OperationSpan> = timeline.ops.iter().filter(|op| op.name_index == WRITE_INDEX).collect();
     if writes.is_empty() {
-        return (
-            timeline.ops.iter().filter(|op| op.name_index != 0).collect(),
-            "operations",
-        );
+        let others = ["observe", "campaign", "resign", "reconfigure"];
+        let is_shown = |op: &&OperationSpan| !others.contains(&super::OPERATIONS[usize::from(op.name_index)]);
+        return (timeline.ops.iter().filter(is_shown).collect(), "operations");
     }
     (writes, "writes")
 }

@@ -5,9 +5,10 @@
 //!
 //! Caveat: if a rule is removed and restored between two verifications, the change is not detected.
 use super::Loop;
+use super::reconfiguration::PendingStep;
 use crate::run_state::{ActionPurpose, PendingAction};
 use splitbrain_core::event::FaultStep;
-use splitbrain_core::{Action, Body, Kind, Nanos, Process, Proof};
+use splitbrain_core::{Action, Kind, Nanos, Process, Proof};
 
 /// Time between two verifications of an active fault.
 const VERIFY_INTERVAL: Nanos = Nanos::secs(2);
@@ -26,13 +27,18 @@ impl Loop<'_> {
                 self.input.world.now(),
                 Process::Nemesis,
                 Kind::Invoke,
-                body(&pending),
+                pending.body(),
                 None,
             ),
         }
-        let id = self.state.next_id();
-        self.input.world.start_action(id, &action);
-        self.state.actions.insert(id, pending);
+        match PendingStep::new(pending) {
+            Ok(step) => self.reconfiguration = Some(step),
+            Err(pending) => {
+                let id = self.state.next_id();
+                self.input.world.start_action(id, &action);
+                self.state.actions.insert(id, *pending);
+            }
+        }
     }
 
     pub(super) fn heal(&mut self, step: FaultStep) {
@@ -76,7 +82,7 @@ impl Loop<'_> {
                         .insert(fault, (pending.fault_step.clone(), time + VERIFY_INTERVAL));
                 }
                 pending.fault_step.proofs = proofs;
-                self.record(time, Process::Nemesis, Kind::Ok, body(&pending), None);
+                self.record(time, Process::Nemesis, Kind::Ok, pending.body(), None);
                 if let Action::Kill { hosts, .. } = &pending.fault_step.action {
                     hosts
                         .iter()
@@ -84,7 +90,7 @@ impl Loop<'_> {
                 }
             }
             Err(why) => {
-                self.record(time, Process::Nemesis, Kind::Fail, body(&pending), Some(why.clone()));
+                self.record(time, Process::Nemesis, Kind::Fail, pending.body(), Some(why.clone()));
                 let fault = &pending.fault_step.description;
                 self.fail(match pending.purpose {
                     ActionPurpose::Inject => format!("failed to inject '{fault}': {why}"),
@@ -93,14 +99,5 @@ impl Loop<'_> {
                 });
             }
         }
-    }
-}
-
-fn body(pending: &PendingAction) -> Body {
-    let step = pending.fault_step.clone();
-    match pending.purpose {
-        ActionPurpose::Inject => Body::Fault(step),
-        ActionPurpose::Verify => Body::Verify(step),
-        ActionPurpose::Heal => Body::Heal(step),
     }
 }

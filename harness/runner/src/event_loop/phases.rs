@@ -55,8 +55,10 @@ impl Loop<'_> {
                 self.enter(if cut_short { RunPhase::End } else { RunPhase::Recovery });
             }
             RunPhase::Heal if over => {
+                let step = self.reconfiguration.as_ref();
                 self.fail(format!(
-                    "faults still open {timeout} after the healing began",
+                    "faults still open {timeout} after the healing began{reason}",
+                    reason = step.map_or(String::new(), |step| format!(": {}", step.describe())),
                     timeout = self.input.limits.heal_timeout
                 ));
                 self.enter(RunPhase::End);

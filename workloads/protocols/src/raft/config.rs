@@ -12,6 +12,8 @@ pub struct Config {
     pub name: Name,
     /// Names of all members, including this one.
     pub members: Vec<Name>,
+    /// Number of the membership change that has added this member as a replacement, or 0.
+    pub generation: u32,
     /// Timeouts and boolean options of the member.
     pub tuning: Tuning,
     /// Planted bug of the member. `None` if the member is correct.
@@ -27,6 +29,7 @@ impl Config {
         Ok(Config {
             name: spec.name,
             members: spec.peers.keys().copied().collect(),
+            generation: spec.generation,
             tuning: Tuning::new(&spec.options)?,
             mutant: spec.mutant.as_deref().and_then(Mutant::from_name),
         })
@@ -144,4 +147,8 @@ mutants! {
         "a new leader answers reads before it has committed an entry of its term";
     EarlyReply = "early-reply", "linearizable", "--workload register", "a leader confirms a write before its commit";
     NoCheckQuorum = "no-check-quorum", "step-down", "", "a leader never checks whether a quorum still responds";
+    JoinWithoutState = "join-without-state", "applied-agreement", "--faults membership,kill",
+        "a new server stores the leader's snapshot, but starts with an empty state machine";
+    RemovedQuorum = "removed-quorum", "leader-per-epoch", "--nodes 5 --faults membership,partition,kill",
+        "after the removal of one of five servers, half of the servers are a quorum";
 }

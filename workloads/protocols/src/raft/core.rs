@@ -1,9 +1,10 @@
 //! State, timers and role changes of the Raft state machine.
 //!
-//! The modules `election`, `follower` and `leader` contain the other methods of [`Raft`].
-use crate::raft::log::{AppliedState, Entry, Log};
+//! The modules `election`, `follower`, `leader` and `membership` contain the other methods of [`Raft`].
+use crate::raft::log::{AppliedState, Command, Entry, Log};
 use crate::raft::message::{AppendResult, Body, Message, PersistentState, Record};
 use crate::raft::{Completion, Config, Effect, Event, Mutant, Tuning};
+use crate::register::Membership;
 use rand::RngExt as _;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Name, Nanos};
@@ -55,6 +56,22 @@ pub(super) struct Progress {
     pub last_response: Nanos,
     /// Newest heartbeat round that the follower has answered.
     pub last_answered_round: u64,
+    /// Replies to earlier heartbeat rounds are ignored.
+    pub first_round: u64,
+}
+
+impl Progress {
+    /// Creates the state of a follower whose log is unknown.
+    pub fn new(now: Nanos, next_index: u64, first_round: u64) -> Progress {
+        Progress {
+            match_index: 0,
+            next_index,
+            probing: true,
+            last_response: now,
+            last_answered_round: 0,
+            first_round,
+        }
+    }
 }
 
 /// A read that waits until a quorum has confirmed the leadership (thesis 6.4).
@@ -81,8 +98,11 @@ pub(super) struct Transfer {
 #[derive(Clone, Debug)]
 pub struct Raft {
     pub(super) name: Name,
-    /// Names of the other members.
+    /// Names of the other hosts, including a removed one.
     pub(super) peers: Vec<Name>,
+    /// Newest configuration in the log.
+    pub(super) membership: Membership,
+    pub(super) generation: u32,
     pub(super) tuning: Tuning,
     pub(super) mutant: Option<Mutant>,
     rng: Rng,
@@ -106,7 +126,9 @@ pub struct Raft {
 impl Raft {
     /// Creates a member. `durable` is the state on disk.
     pub fn new(config: Config, durable: PersistentState, rng: Rng) -> Raft {
-        let PersistentState { term, vote, mut log } = durable;
+        // A replacement does not use the disk of the old server.
+        let durable = Some(durable).filter(|durable| durable.log.snapshot().membership.change >= config.generation);
+        let PersistentState { term, vote, mut log } = durable.unwrap_or_default();
         if config.mutant == Some(Mutant::ForgetLog) {
             log.replace_after(log.last_index().saturating_sub(1).max(log.snapshot().index), &[]);
         }
@@ -118,6 +140,8 @@ impl Raft {
         Raft {
             name: config.name,
             peers,
+            membership: log.membership(),
+            generation: config.generation,
             tuning: config.tuning,
             mutant: config.mutant,
             rng,
@@ -225,6 +249,9 @@ impl Raft {
     fn receive(&mut self, now: Nanos, from: Name, message: Message) {
         if !self.peers.contains(&from) {
             return;
+        }
+        if self.is_joining() {
+            return self.receive_while_joining(now, from, message);
         }
         let Message { term, body } = message;
         if self.is(Mutant::StaleLeader) && self.is_leader() {
@@ -351,13 +378,21 @@ impl Raft {
     }
 
     pub(super) fn quorum(&self) -> usize {
-        let members = self.peers.len() + 1;
-        members / 2 + 1
+        let members = self.peers.len() + usize::from(self.membership.removed.is_none());
+        match self.is(Mutant::RemovedQuorum) && self.membership.removed.is_some() {
+            true => members.div_ceil(2),
+            false => members / 2 + 1,
+        }
     }
 
     /// Replaces all entries after the index `prev` with `entries`, in memory and on disk.
     pub(super) fn store(&mut self, prev: u64, entries: &[Entry]) {
+        let is_change = |entry: &Entry| matches!(entry.command, Command::Configure(_));
+        let may_change_members = prev < self.log.last_index() || entries.iter().any(is_change);
         self.log.replace_after(prev, entries);
+        if may_change_members {
+            self.membership = self.log.membership();
+        }
         let entries = entries.to_vec();
         self.emit(Effect::Persist(Record::Append { prev, entries }));
     }
@@ -394,6 +429,7 @@ impl Raft {
 
     /// Replaces all records on disk with the current state.
     pub(super) fn save_all(&mut self) {
+        self.membership = self.log.membership();
         let snapshot = *self.log.snapshot();
         let (term, vote) = (self.term, self.vote);
         let mut records = vec![Record::Snapshot(snapshot), Record::Vote { term, vote }];

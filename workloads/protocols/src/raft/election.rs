@@ -13,7 +13,9 @@ impl Raft {
     /// Starts an election. With the option `pre-vote`, the election begins with a pre-vote.
     pub(super) fn campaign(&mut self, now: Nanos) {
         self.leader = None;
-        if self.tuning.pre_vote {
+        if !self.is_voter(self.name) || self.is_joining() {
+            self.reset_election_timer(now);
+        } else if self.tuning.pre_vote {
             self.role = Role::PreCandidate(self.votes(now, false));
             self.reset_election_timer(now);
             self.request_votes(now);
@@ -45,6 +47,7 @@ impl Raft {
     /// Sends vote requests to all members that have not answered yet.
     pub(super) fn request_votes(&mut self, now: Nanos) {
         let (last_index, last_term) = (self.log.last_index(), self.log.last_term());
+        let mut silent = self.voting_peers();
         let (term, votes, body) = match &mut self.role {
             Role::PreCandidate(votes) => (self.term + 1, votes, Body::PreVote { last_index, last_term }),
             Role::Candidate(votes) => {
@@ -59,7 +62,6 @@ impl Raft {
             Role::Follower | Role::Leader(_) => return,
         };
         votes.vote_resend_time = now + self.tuning.heartbeat_interval.max(Nanos(1));
-        let mut silent = self.peers.clone();
         silent.retain(|peer| !votes.granted.contains(peer) && !votes.refused.contains(peer));
         for peer in silent {
             self.send_in(peer, term, body.clone());
@@ -70,9 +72,10 @@ impl Raft {
     /// the leader.
     fn count_votes(&mut self, now: Nanos) {
         let quorum = self.quorum() - usize::from(self.is(Mutant::SmallQuorum));
+        let has_won = |votes: &Votes| votes.granted.iter().filter(|voter| self.is_voter(**voter)).count() >= quorum;
         match &self.role {
-            Role::PreCandidate(votes) if votes.granted.len() >= quorum => self.start_election(now, false),
-            Role::Candidate(votes) if votes.granted.len() >= quorum => self.become_leader(now),
+            Role::PreCandidate(votes) if has_won(votes) => self.start_election(now, false),
+            Role::Candidate(votes) if has_won(votes) => self.become_leader(now),
             _ => {}
         }
     }

@@ -23,16 +23,10 @@ impl Raft {
     /// A new leader appends an entry, because it can commit older entries only together with an entry of its own term.
     pub(super) fn become_leader(&mut self, now: Nanos) {
         let last = self.log.last_index();
-        let progress = Progress {
-            match_index: 0,
-            next_index: last + 1,
-            probing: true,
-            last_response: now,
-            last_answered_round: 0,
-        };
+        let progress = Progress::new(now, last + 1, 0);
         self.leader = Some(self.name);
         self.role = Role::Leader(LeaderState {
-            followers: self.peers.iter().map(|peer| (*peer, progress)).collect(),
+            followers: self.voting_peers().into_iter().map(|peer| (peer, progress)).collect(),
             next_heartbeat_time: now,
             heartbeat_round: 0,
             proposals: BTreeMap::new(),
@@ -76,6 +70,11 @@ impl Raft {
     }
 
     pub(super) fn propose(&mut self, now: Nanos, id: u64, command: Command) {
+        if let Command::Configure(proposed) = command
+            && let Some(result) = self.check_change(proposed).filter(|_| self.is_leader())
+        {
+            return self.complete(id, result);
+        }
         let last = self.log.last_index();
         let Some(leader_state) = self.leader_state() else {
             return self.reject(id, "not-leader");
@@ -89,10 +88,13 @@ impl Raft {
         leader_state.proposals.insert(last + 1, id);
         let term = self.term;
         self.store(last, &[Entry { term, command }]);
+        if matches!(command, Command::Configure(_)) {
+            self.update_followers(now);
+        }
         if self.is(Mutant::EarlyReply) && matches!(command, Command::Set(_)) {
             self.complete(id, Completion::Applied);
         }
-        for peer in self.peers.clone() {
+        for peer in self.voting_peers() {
             self.send_new_entries(peer);
         }
         self.advance_commit(now);
@@ -141,12 +143,13 @@ impl Raft {
     fn finish_reads(&mut self) {
         let quorum = if self.is(Mutant::LocalRead) { 1 } else { self.quorum() };
         let state = self.state;
+        if self.leader_state().is_none_or(|leader| leader.reads.is_empty()) {
+            return;
+        }
+        let confirmed = self.quorum_value(quorum, u64::MAX, |progress| progress.last_answered_round);
         let Some(leader_state) = self.leader_state() else {
             return;
         };
-        let mut rounds: Vec<u64> = leader_state.followers.values().map(|p| p.last_answered_round).collect();
-        rounds.push(u64::MAX);
-        let confirmed = nth_highest(rounds, quorum);
         let is_done = |read: &mut PendingRead| read.commit_index_and_round.is_some_and(|(_, round)| round <= confirmed);
         let done: Vec<PendingRead> = leader_state.reads.extract_if(.., is_done).collect();
         for PendingRead {
@@ -227,15 +230,14 @@ impl Raft {
 
     /// Returns the time at which the leader steps down if a quorum does not respond (check-quorum).
     pub(super) fn quorum_timeout(&self) -> Nanos {
-        let Role::Leader(leader_state) = &self.role else {
-            return Nanos::MAX;
-        };
-        if !self.tuning.check_quorum || self.is(Mutant::StaleLeader) || self.is(Mutant::NoCheckQuorum) {
+        if !self.is_leader()
+            || !self.tuning.check_quorum
+            || self.is(Mutant::StaleLeader)
+            || self.is(Mutant::NoCheckQuorum)
+        {
             return Nanos::MAX;
         }
-        let mut last_response: Vec<Nanos> = leader_state.followers.values().map(|p| p.last_response).collect();
-        last_response.push(Nanos::MAX);
-        nth_highest(last_response, self.quorum()) + self.tuning.election_timeout
+        self.quorum_value(self.quorum(), Nanos::MAX, |progress| progress.last_response) + self.tuning.election_timeout
     }
 
     /// Starts a heartbeat round. Each follower receives a message with the entries that it lacks.
@@ -245,7 +247,7 @@ impl Raft {
             leader_state.next_heartbeat_time = due;
             leader_state.heartbeat_round += 1;
         }
-        for peer in self.peers.clone() {
+        for peer in self.voting_peers() {
             self.send_append(peer);
         }
     }
@@ -299,10 +301,18 @@ impl Raft {
         let Some(leader_state) = self.leader_state() else {
             return;
         };
-        let progress = leader_state
-            .followers
-            .get_mut(&from)
-            .expect("the leader tracks every peer");
+        let progress = leader_state.followers.get_mut(&from);
+        let Some(progress) = progress.filter(|progress| round >= progress.first_round) else {
+            return;
+        };
+        if result == AppendResult::Joining {
+            // Until the addition is applied, the follower would refuse the snapshot.
+            if self.state.membership == self.membership {
+                let state = self.state;
+                self.send(from, Body::InstallSnapshot { state, round });
+            }
+            return;
+        }
         // The follower confirms the leadership even if it reports a conflict.
         progress.last_response = now;
         progress.last_answered_round = progress.last_answered_round.max(round);
@@ -336,7 +346,7 @@ impl Raft {
                     self.send_append(from);
                 }
             }
-            AppendResult::Stale => {}
+            AppendResult::Stale | AppendResult::Joining => {}
         }
         self.finish_reads();
     }
@@ -356,18 +366,29 @@ impl Raft {
     /// can still be lost after a quorum has stored it (thesis 3.6.2, figure 3.7; paper, figure 8).
     fn advance_commit(&mut self, now: Nanos) {
         let quorum = (self.quorum() - usize::from(self.is(Mutant::MinorityCommit))).max(1);
-        let last = self.log.last_index();
-        let Some(leader_state) = self.leader_state() else {
+        if !self.is_leader() {
             return;
-        };
-        let mut matched: Vec<u64> = leader_state.followers.values().map(|p| p.match_index).collect();
-        matched.push(last);
-        let stored = nth_highest(matched, quorum);
+        }
+        let stored = self.quorum_value(quorum, self.log.last_index(), |progress| progress.match_index);
         if stored > self.commit && (self.log.term(stored) == Some(self.term) || self.is(Mutant::CommitOldTerm)) {
             self.commit = stored;
             self.apply();
             self.start_reads(now);
+            if !self.is_voter(self.name) && self.state.membership == self.membership {
+                self.step_down(now, "was removed");
+            }
         }
+    }
+
+    /// Returns the highest value that `quorum` members have reached. `own` is the value of this leader.
+    fn quorum_value<T: Ord + Copy>(&self, quorum: usize, own: T, value: impl Fn(&Progress) -> T) -> T {
+        let Role::Leader(leader_state) = &self.role else {
+            return own;
+        };
+        let own = self.is_voter(self.name).then_some(own);
+        let mut values = Vec::from_iter(leader_state.followers.values().map(value).chain(own));
+        values.sort_unstable();
+        values[values.len() - quorum]
     }
 
     /// Implements the mutant `stale-leader`, which never steps down. When any message arrives, the leader considers all
@@ -382,10 +403,4 @@ impl Raft {
             self.finish_reads();
         }
     }
-}
-
-/// At least `n` values are greater than or equal to the result.
-fn nth_highest<T: Ord + Copy>(mut values: Vec<T>, n: usize) -> T {
-    values.sort_unstable();
-    values[values.len() - n]
 }

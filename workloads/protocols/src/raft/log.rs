@@ -1,7 +1,7 @@
 //! Log of a Raft member.
 //!
 //! A snapshot is a copy of the [`AppliedState`], and the log contains only later entries.
-pub use crate::register::{AppliedState, Command, Entry};
+pub use crate::register::{AppliedState, Command, Entry, Membership};
 
 /// Log of a member: a snapshot and the entries after the snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,6 +54,15 @@ impl Log {
             .checked_sub(self.snapshot.index)
             .expect("the index is not before the snapshot");
         self.entries.get(from as usize..).unwrap_or(&[])
+    }
+
+    /// Returns the newest configuration of the cluster.
+    pub fn membership(&self) -> Membership {
+        let configured = self.entries.iter().rev().find_map(|entry| match entry.command {
+            Command::Configure(membership) => Some(membership),
+            _ => None,
+        });
+        configured.unwrap_or(self.snapshot.membership)
     }
 
     /// Appends an entry and returns its index.

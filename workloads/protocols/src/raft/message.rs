@@ -98,6 +98,8 @@ pub enum AppendResult {
     },
     /// The follower has a higher term than the leader, so the leader must step down.
     Stale,
+    /// The follower replaces a removed server, and needs a snapshot of the leader's current state.
+    Joining,
 }
 
 /// A record of the log on disk.

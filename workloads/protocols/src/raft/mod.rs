@@ -11,7 +11,7 @@
 //! up-to-date as its own (3.6.1). A new leader therefore has all committed entries.
 //!
 //! Extensions: pre-vote (9.6), check-quorum (6.2), leader stickiness (4.2.3), leadership transfer (3.10), ReadIndex
-//! (6.4) and snapshots (5).
+//! (6.4), snapshots (5) and membership changes (4.1).
 //!
 //! **Layers.** [`Raft`] implements the algorithm with typed messages and records. [`Member`] adds the binary
 //! encoding, the candidate protocol and the writes to the storage.
@@ -20,9 +20,9 @@
 //! disk before it replies to the leader. The commit index is not persistent. After a restart, a member learns the
 //! commit index from the leader, and applies the entries after the last snapshot again.
 //!
-//! **Caveats.** Membership changes (4) are not supported. A snapshot is sent in one message, because it contains only
-//! one register. Reads do not use leases (6.4.1), because leases are unsafe if a clock is wrong. A leader counts itself
-//! in a quorum only after it has written the entry to its own disk.
+//! **Caveats.** A snapshot is sent in one message, because it contains only one register. Reads do not use leases
+//! (6.4.1), because leases are unsafe if a clock is wrong. A leader counts itself in a quorum only after it has written
+//! the entry to its own disk.
 //!
 //! The options `pre-vote` and `check-quorum` should be set together. If neither option is set, a partitioned member
 //! increases its term and disrupts the cluster when the partition ends. If only `pre-vote` is set, a leader that can
@@ -36,6 +36,7 @@ mod follower;
 mod leader;
 pub mod log;
 mod member;
+mod membership;
 pub mod message;
 
 pub use config::{Config, Mutant, Tuning};

@@ -97,6 +97,7 @@ impl Cluster {
         *self = Cluster::default();
         for (&name, &role) in &peers {
             let spec = NodeSpec {
+                generation: 0,
                 protocol: registry::find_protocol(protocol).unwrap(),
                 role,
                 name,

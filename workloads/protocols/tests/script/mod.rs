@@ -5,6 +5,8 @@
 //! cluster n1 n2 n3 [pre-vote=no] [check-quorum=no] [snapshot-every=N] [mutant=NAME]
 //! disk n1 term=7 [vote=n2] log=1*2,4   set the persistent state of n1 and restart it
 //! campaign n1 | transfer n1 | read n1 | propose n1 set 5 | propose n1 cas - 5
+//! propose n1 change 2 n3         propose the configuration number 2, without n3 (-: with all members)
+//! replace n3 3                   restart n3 as the new server of the configuration number 3
 //! elect n1                       campaign, then deliver all messages
 //! deliver [n1>n2 ...]            deliver all messages on these links (default: all links)
 //! drop [n1>n2 ...]               discard the messages on these links
@@ -22,7 +24,7 @@ pub mod any_protocol;
 mod show;
 
 use splitbrain_core::{Name, Nanos, seed};
-use splitbrain_protocols::raft::log::{Command, Entry};
+use splitbrain_protocols::raft::log::{Command, Entry, Membership};
 use splitbrain_protocols::raft::message::{AppendResult, Body, Message, PersistentState, Record};
 use splitbrain_protocols::raft::{Config, Effect, Event, Raft, Tuning};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -33,6 +35,7 @@ struct Host {
     raft: Option<Raft>,
     disk: Vec<Record>,
     incarnation: u32,
+    generation: u32,
 }
 
 /// State of a running script.
@@ -94,6 +97,10 @@ impl Cluster {
                 self.host(first()).raft = None;
                 self.start(first());
             }
+            "replace" => {
+                self.host(first()).generation = words[1].parse().expect("a number");
+                self.command(&format!("restart {}", words[0]));
+            }
             "status" => self.status(&words),
             _ => panic!("unknown command: {line}"),
         }
@@ -116,6 +123,7 @@ impl Cluster {
         }
         let members: Vec<Name> = names.into_iter().map(name).collect();
         self.config = Some(Config {
+            generation: 0,
             name: members[0],
             members: members.clone(),
             tuning,
@@ -177,6 +185,11 @@ impl Cluster {
             (_, ["cas", from, to]) => {
                 let (from, to) = (from.parse().ok(), to.parse().expect("a value"));
                 let command = Command::Cas { from, to };
+                Event::Propose { id, command }
+            }
+            (_, ["change", change, removed]) => {
+                let (change, removed) = (change.parse().expect("a number"), removed.parse().ok());
+                let command = Command::Configure(Membership { change, removed });
                 Event::Propose { id, command }
             }
             _ => panic!("invalid proposal: {words:?}"),
@@ -253,6 +266,7 @@ impl Cluster {
         config.name = member;
         let host = self.host(member);
         host.incarnation += 1;
+        config.generation = host.generation;
         let durable = PersistentState::recover(host.disk.clone()).expect("valid records");
         let rng = seed::rng_for_label(1, &format!("{member}/{}", host.incarnation));
         host.raft = Some(Raft::new(config, durable, rng));

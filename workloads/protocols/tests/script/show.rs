@@ -55,6 +55,7 @@ fn message(Message { term, body }: &Message) -> String {
             AppendResult::Matched(index) => format!("stored to {index} round {round}"),
             AppendResult::Conflict { prev, hint } => format!("conflict at {prev} hint {hint} round {round}"),
             AppendResult::Stale => "stale".into(),
+            AppendResult::Joining => "joining".into(),
         },
         Body::TimeoutNow => "campaign now".into(),
     };
@@ -65,6 +66,7 @@ fn entries(prev: u64, entries: &[Entry]) -> String {
     let show = |(index, entry): (u64, &Entry)| {
         let command = match entry.command {
             Command::Noop => "noop".into(),
+            Command::Configure(membership) => format!("without {}", or_nobody(membership.removed)),
             Command::Set(value) => format!("set {value}"),
             Command::Cas { from, to } => format!("cas {} {to}", value(from)),
         };

@@ -242,6 +242,7 @@ impl World {
         host.incarnation += 1;
         let durable = PersistentState::recover(host.disk.clone())?;
         let config = Config {
+            generation: 0,
             name: host.name,
             members: (1..=self.conditions.members)
                 .map(|n| Name::with_number("n", n))

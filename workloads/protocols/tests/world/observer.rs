@@ -69,7 +69,7 @@ impl Observer {
             Effect::Persist(Record::Append { entries, .. }) => {
                 let ids = entries.iter().filter_map(|e| match e.command {
                     Command::Set(id) | Command::Cas { to: id, .. } => Some(id),
-                    Command::Noop => None,
+                    Command::Noop | Command::Configure(_) => None,
                 });
                 self.stored.extend(ids);
                 match self.stored.intersection(&self.refused).next() {

@@ -112,6 +112,7 @@ impl Library {
             operations: &["observe", "write", "read", "next", "run", "campaign", "resign"],
             options: options.collect::<Vec<_>>().leak(),
             has_selectable_servers: true,
+            known_lines: service.map_or(&[], |service| service.known_lines),
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
         Ok(Library {

@@ -29,7 +29,7 @@ use splitbrain_core::{
     ClusterLayout, FaultKind, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise,
 };
 use splitbrain_frame::client_system::{self, WORK_OPTION};
-use splitbrain_frame::manifest::cluster_requirements;
+use splitbrain_frame::manifest::{KnownLines, cluster_requirements};
 use splitbrain_frame::options;
 use splitbrain_frame::promises::{promise, recovery, set_promise, storage_promises};
 use splitbrain_frame::service::Service;
@@ -113,6 +113,10 @@ impl System for CustomSystem {
             }
             (None, None) => Ok(()),
         }
+    }
+
+    fn known_lines(&self, plan: &Plan) -> KnownLines {
+        built_in_servers(plan).map_or(&[], |selection| selection.service.known_lines)
     }
 
     fn requirements(&self, plan: &Plan) -> Requirements {

@@ -12,6 +12,7 @@
 //!
 //! If a new leader is paused before it logs its election, the observer reports this leader late. Two leaders with
 //! different terms do not violate a promise of Raft.
+mod membership;
 mod register;
 pub(crate) mod server;
 
@@ -49,8 +50,9 @@ impl ObservedSystem for EtcdSystem {
         belief_source: "each member's log line 'became ROLE at term N', confirmed by its status",
         required_programs: server::NEEDS,
         ports: server::PORTS,
-        operations: &["observe", "get", "set", "cas", "digest"],
+        operations: &["observe", "get", "set", "cas", "digest", "reconfigure"],
         options: &[server::BINARY_OPTION],
+        known_lines: &[server::VOTE_LINE],
         helpers: &[EtcdSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };
@@ -106,7 +108,7 @@ struct EtcdMember {
     client: EtcdClient,
     /// Member id of the leader in the current term. `None` if the leader is unknown.
     leader: Cell<Option<u64>>,
-    /// Maps the id of each member to its name. The members never change during a run.
+    /// Maps the id of each member to its name. A replacement has a new id.
     names: RefCell<BTreeMap<u64, Name>>,
 }
 
@@ -157,7 +159,7 @@ impl LogSource for EtcdMember {
     async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
         let status = self.client.call("/v3/maintenance/status", &json!({}), TIMEOUT).await;
         let status = status.map_err(|error| outcome_from_error(&error, RequestEffect::Read))?;
-        if self.leader.get().is_some() && self.names.borrow().is_empty() {
+        if self.leader.get().is_some() && self.logged_leader().is_none() {
             self.request_names().await;
         }
         let leader = parse_u64(&status["leader"]).filter(|id| *id != 0);
@@ -179,6 +181,9 @@ impl LogSource for EtcdMember {
             Op::Get => register::get(&self.client).await,
             Op::Set { value } => register::set(&self.client, value).await,
             Op::Cas { from, to } => register::cas(&self.client, from, to).await,
+            Op::Reconfigure { server, is_member, .. } => {
+                membership::reconfigure(&self.client, self.settings.addresses[&server], is_member).await
+            }
             other => unsupported(other),
         }
     }

@@ -4,10 +4,11 @@
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
 use crate::etcd_json::parse_u64;
 use anyhow::{Context, Result};
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_core::script::Trigger;
+use splitbrain_core::{ClusterLayout, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::log_pipe;
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::processes::{discard_if_replaced, installed_process, path_text};
 use splitbrain_frame::replicas::ServerStates;
 use splitbrain_frame::service::Service;
 use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
@@ -32,6 +33,8 @@ pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     path_option: BINARY_OPTION.0,
 }];
 
+pub(crate) const VOTE_LINE: (Trigger, &str) = (Trigger::Vote, "cast MsgVote for");
+
 pub(crate) const SERVICE: Service = Service {
     name: "etcd",
     default_count: 3,
@@ -39,6 +42,7 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[BINARY_OPTION],
+    known_lines: &[(Trigger::ServerElected, "became leader at term"), VOTE_LINE],
     check_plan: check,
     recovery_time: |_| Nanos::secs(10),
     timer: |_, _| None,
@@ -98,9 +102,25 @@ pub(crate) fn process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name:
 /// Like [`process`], but the server writes its log to a named pipe, which the observer reads.
 pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
     let dir = &site.host_locations[&name].dir;
-    let argv = argv(plan, site, servers, name, &path_text(&log_pipe::path(dir)));
+    let mut argv = argv(plan, site, servers, name, &path_text(&log_pipe::path(dir)));
+    if plan.fault_kinds().contains(&FaultKind::Membership) {
+        let data = dir.join("etcd");
+        let shell = ["/bin/sh", "-c", JOIN, &path_text(&data)].map(str::to_string);
+        argv = discard_if_replaced(&data, shell.into_iter().chain(argv).collect());
+    }
     installed_process(name, "etcd", log_pipe::create_and_exec(dir, argv))
 }
+
+/// Shell script that starts a server. A replacement joins the existing cluster. It exits if it cannot reach a member,
+/// so the script repeats the start until the server has created its log.
+const JOIN: &str = r#"[ -n "$SPLITBRAIN_GENERATION" ] || exec "$@"
+set -- "$@" --initial-cluster-state existing
+until [ -d "$0/member/wal" ]; do
+    "$@"; code=$?
+    [ ! -d "$0/member/wal" ] || exit $code
+    rm -rf "$0"; sleep 0.5
+done
+exec "$@""#;
 
 fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &str) -> Vec<String> {
     let place = &site.host_locations[&name];

@@ -120,6 +120,7 @@ impl System for Recipe {
             belief_source: "each candidate's own answer, which depends on whether its session has ended",
             required_programs: server::NEEDS,
             ports: server::PORTS,
+            known_lines: server::SERVICE.known_lines,
             storages: &[Storage::Fenced, Storage::Unfenced, Storage::Guarded],
             options: &[TTL_OPTION, WORK_OPTION, server::BINARY_OPTION],
             helpers: &[candidate::HELPER, mirror::HELPER],

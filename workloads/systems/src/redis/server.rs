@@ -36,6 +36,7 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[BINARY_OPTION],
+    known_lines: &[],
     check_plan: check,
     recovery_time: |_| Nanos::secs(5),
     timer: |_, _| None,

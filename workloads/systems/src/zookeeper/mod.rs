@@ -69,7 +69,7 @@ impl ObservedSystem for ZookeeperSystem {
                         srvr command",
         required_programs: server::NEEDS,
         ports: server::PORTS,
-        operations: &["observe", "get", "set", "cas", "digest"],
+        operations: &["observe", "get", "set", "cas", "digest", "reconfigure"],
         options: &[server::TICK_OPTION, server::JAVA_OPTION, server::CLASSPATH_OPTION],
         helpers: &[ZookeeperSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
@@ -242,6 +242,11 @@ impl LogSource for ZabServer {
             Op::Get => self.register.get().await,
             Op::Set { value } => self.register.set(value).await,
             Op::Cas { from, to } => self.register.cas(from, to).await,
+            Op::Reconfigure { server, is_member, .. } => {
+                let (id, ip) = (server.number(), self.settings.addresses[&server]);
+                let entry = format!("{};{}", server::member_entry(id, ip), server::client_address(ip));
+                self.register.reconfigure(id, &entry, is_member).await
+            }
             other => unsupported(other),
         }
     }

@@ -59,6 +59,7 @@ impl System for ZookeeperRecipe {
             belief_source: "each candidate's own answer, which depends on its recipe and the state of its session",
             required_programs: server::NEEDS,
             ports: server::PORTS,
+            known_lines: server::SERVICE.known_lines,
             options: OPTIONS,
             operations: client_system::OPERATIONS_WITH_DIGEST,
             helpers: &[candidate::HELPER],

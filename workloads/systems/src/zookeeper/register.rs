@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteError, SessionState};
+use zookeeper_client::{Acls, Client, CreateMode, EnsembleUpdate, Error, MultiWriteError, SessionState};
 
 const PATH: &str = "/splitbrain-register";
 /// Timeout of an operation, including the time to open a session.
@@ -103,6 +103,31 @@ impl Register {
                 }
             }
             Ok(changed_too_often())
+        })
+        .await
+    }
+
+    /// Adds or removes the server `id`, whose line in the configuration is `entry` (ZooKeeper Dynamic Reconfiguration).
+    /// The request contains the version of the configuration, so a delayed request has no effect.
+    pub(super) async fn reconfigure(&self, id: usize, entry: &str, is_member: bool) -> Outcome {
+        self.with_client(async |client| {
+            let (config, _) = client.get_config().await?;
+            let config = String::from_utf8_lossy(&config).into_owned();
+            let version = config
+                .lines()
+                .find_map(|line| i64::from_str_radix(line.strip_prefix("version=")?, 16).ok());
+            let number = id.to_string();
+            let update = EnsembleUpdate::Incremental {
+                joinings: is_member.then_some(entry).into_iter(),
+                leavings: (!is_member).then_some(number.as_str()).into_iter(),
+            };
+            let (config, _) = client.update_ensemble(update, version).await?;
+            Ok(
+                match String::from_utf8_lossy(&config).contains(&format!("server.{id}=")) == is_member {
+                    true => Outcome::Ok(Answer::Done),
+                    false => Outcome::Info("the configuration does not show the change".to_string()),
+                },
+            )
         })
         .await
     }

@@ -11,10 +11,11 @@
 //!
 //! **Jars.** Debian's `zookeeper.jar` loads all required jars except a logger. This module adds the logger
 //! slf4j-simple, which writes complete lines without a buffer ([`super`]).
-use splitbrain_core::{ClusterLayout, Environment, Name, Nanos, Plan, ProcessSpec};
+use splitbrain_core::script::Trigger;
+use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::log_pipe;
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_text};
+use splitbrain_frame::processes::{discard_if_replaced, installed_process, path_text};
 use splitbrain_frame::programs::JAVA;
 use splitbrain_frame::service::Service;
 use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
@@ -61,6 +62,7 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[TICK_OPTION, JAVA_OPTION, CLASSPATH_OPTION],
+    known_lines: &[(Trigger::ServerElected, "LEADING - LEADER ELECTION TOOK")],
     check_plan: check,
     recovery_time: recovery_bound,
     timer: |plan, name| tick(plan).ok().filter(|_| name == TICK_OPTION.0),
@@ -120,7 +122,10 @@ pub(crate) fn process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name:
 /// invalid.
 pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
     let dir = &site.host_locations[&name].dir;
-    let argv = argv(plan, site, servers, name, &path_text(&log_pipe::path(dir)));
+    let mut argv = argv(plan, site, servers, name, &path_text(&log_pipe::path(dir)));
+    if plan.fault_kinds().contains(&FaultKind::Membership) {
+        argv = discard_if_replaced(&dir.join("zookeeper"), argv);
+    }
     installed_process(name, "zookeeper", log_pipe::create_and_exec(dir, argv))
 }
 
@@ -142,12 +147,16 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     let most = format!("-Dzookeeper.fastleader.maxNotificationInterval={}", tick * 30);
     let log = format!("-Dorg.slf4j.simpleLogger.logFile={log}");
     let zoo_cfg = path_text(&dir.join("zoo.cfg"));
+    let mut config = config(site, servers, name, &path_text(&dir), tick);
+    if plan.fault_kinds().contains(&FaultKind::Membership) {
+        config += "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes\n";
+    }
     let words = [
         "/bin/sh",
         "-c",
         SCRIPT,
         &path_text(&dir),
-        &config(site, servers, name, &path_text(&dir), tick),
+        &config,
         &id.to_string(),
         &options::command(plan, &JAVA),
         // The memory limits are small, because several servers may run on one machine.
@@ -169,10 +178,6 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
 }
 
 fn config(site: &ClusterLayout, servers: &[Name], name: Name, dir: &str, tick: u64) -> String {
-    let host = |ip: IpAddr| match ip {
-        IpAddr::V4(ip) => ip.to_string(),
-        IpAddr::V6(ip) => format!("[{ip}]"),
-    };
     let own = site.host_locations[&name].ip;
     let mut config = format!(
         "tickTime={tick}\ninitLimit=10\nsyncLimit={SYNC_LIMIT}\ndataDir={dir}\n\
@@ -180,8 +185,12 @@ fn config(site: &ClusterLayout, servers: &[Name], name: Name, dir: &str, tick: u
          4lw.commands.whitelist=srvr,hash\n"
     );
     for (n, server) in servers.iter().enumerate() {
-        let at = host(site.host_locations[server].ip);
-        config += &format!("server.{}={at}:{QUORUM_PORT}:{ELECTION_PORT}\n", n + 1);
+        config += &(member_entry(n + 1, site.host_locations[server].ip) + "\n");
     }
     config
+}
+
+/// Returns the line of a server in the configuration.
+pub(crate) fn member_entry(id: usize, ip: IpAddr) -> String {
+    format!("server.{id}={}:{ELECTION_PORT}", SocketAddr::new(ip, QUORUM_PORT))
 }

@@ -12,6 +12,7 @@ use crate::leadership::{Leadership, take_due};
 use crate::raft::log::Command;
 use crate::raft::message::{Message, PersistentState, Record};
 use crate::raft::{Completion, Config, Effect, Event, Mutant, Raft};
+use crate::register::Membership;
 use crate::{Input, Output, Protocol};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::wire::Request;
@@ -108,6 +109,15 @@ impl Member {
             }
             Op::Cas { from, to } => {
                 let command = Command::Cas { from, to };
+                self.submit(now, Event::Propose { id, command }, id, false, out);
+            }
+            Op::Reconfigure {
+                server,
+                is_member,
+                change,
+            } => {
+                let removed = (!is_member).then_some(server);
+                let command = Command::Configure(Membership { change, removed });
                 self.submit(now, Event::Propose { id, command }, id, false, out);
             }
             _ => self.leadership.handle_request(now, request, out),

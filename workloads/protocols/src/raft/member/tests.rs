@@ -21,6 +21,7 @@ fn name(n: usize) -> Name {
 
 fn config(members: usize) -> Config {
     Config {
+        generation: 0,
         name: name(1),
         members: (1..=members).map(name).collect(),
         tuning: Tuning {

@@ -1,0 +1,70 @@
+//! Derives the inputs that some faults need from the plan: patterns of log lines, and the plan after an upgrade.
+use splitbrain_core::script::{Condition, Trigger};
+use splitbrain_core::{Environment, Plan};
+use splitbrain_live::LogPattern;
+use splitbrain_systems::{ParticipantKind, System};
+
+/// Returns the plan with the program of `upgrade-to`, or `None` if the plan has no upgrade.
+///
+/// # Errors
+/// Returns an error if the servers of the system cannot be upgraded.
+pub fn upgraded_plan(plan: &Plan, system: &dyn System) -> Result<Option<Plan>, String> {
+    let Some(path) = &plan.upgrade_to else { return Ok(None) };
+    let manifest = system.manifest();
+    let option = manifest
+        .required_programs
+        .first()
+        .map_or("", |program| program.path_option);
+    if manifest.participant_kind != ParticipantKind::Server || option.is_empty() {
+        return Err(format!(
+            "{} does not support --upgrade-to: select a system with observed servers, such as etcd or zookeeper",
+            plan.system
+        ));
+    }
+    let mut upgraded = plan.clone();
+    upgraded.options.insert(option.to_string(), path.clone());
+    Ok(Some(upgraded))
+}
+
+/// Returns the patterns of the log lines that the faults of a plan depend on.
+///
+/// # Errors
+/// Returns an error if a pattern is invalid, or if a fault depends on an event that the system cannot report.
+pub fn log_patterns(plan: &Plan, system: &dyn System) -> Result<Vec<LogPattern>, String> {
+    let mut patterns = Vec::new();
+    for condition in plan.conditions() {
+        let regex = match &condition {
+            Condition::Log(_) if plan.environment == Environment::Sim => {
+                return Err(format!(
+                    "when = \"{condition}\" needs an environment with hosts: simulated processes write no logs"
+                ));
+            }
+            Condition::Log(regex) => Some(regex.as_str()),
+            Condition::Event(trigger) => {
+                check_trigger(*trigger, plan, system)?;
+                let line = system.known_lines(plan).iter().find(|(event, _)| event == trigger);
+                line.map(|(_, regex)| *regex)
+            }
+        };
+        let pattern = regex.map(|regex| LogPattern::new(condition.clone(), regex));
+        patterns.extend(pattern.transpose()?);
+    }
+    Ok(patterns)
+}
+
+fn check_trigger(trigger: Trigger, plan: &Plan, system: &dyn System) -> Result<(), String> {
+    let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
+    let (event, system, list) = (trigger.name(), &plan.system, known.join(", "));
+    match plan
+        .named_targets()
+        .find(|target| target.needed_event() == Some(trigger))
+    {
+        _ if known.contains(&event) => Ok(()),
+        Some(target) => Err(format!(
+            "target {target} needs the event {event}, which {system} does not report in this run: use another target"
+        )),
+        None => Err(format!(
+            "a fault needs the event {event}, which {system} does not report in this run: use one of {list}"
+        )),
+    }
+}

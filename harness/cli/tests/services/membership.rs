@@ -1,0 +1,56 @@
+//! Tests of membership changes, rolling upgrades and resignations with real servers.
+use crate::common::{Bench, elections, verdict};
+use splitbrain_core::Event;
+use splitbrain_core::action::Reconfiguration;
+
+#[test]
+fn a_leader_is_replaced_during_a_partition() {
+    for system in ["raft", "etcd", "zookeeper"] {
+        let bench = Bench::new();
+        let plan = "environment = 'local'\nnodes = 3\nworkload = 'register'\ntime-limit = '5s'\nscript = [\
+                    { at = '1s', lasting = '2s', fault = 'membership', target = 'leader' },\
+                    { at = '2s', lasting = '2s', fault = 'partition', target = 'follower' }]";
+        std::fs::write(
+            bench.dir.path().join("plan.toml"),
+            format!("system = '{system}'\n{plan}"),
+        )
+        .unwrap();
+        bench.run("run plan.toml --seed 7").exits(0);
+        let history = bench.history(system);
+        assert_eq!(history.events.iter().filter_map(Event::reconfiguration).count(), 4);
+        assert!(elections(&history) >= 2);
+        assert_eq!(verdict(&bench.verdicts(system), "linearizable")["validity"], "valid");
+        let folder = bench.latest(system).join("hosts");
+        let markers = glob::glob(&format!("{}/*/{system}.generation-3", folder.display())).unwrap();
+        assert_eq!(markers.count(), usize::from(system != "raft"));
+    }
+}
+
+#[test]
+fn each_server_is_upgraded() {
+    let bench = Bench::new();
+    let new = splitbrain_systems::cache_folder().join("nats/2.12.3/bin/nats-server");
+    let flags = format!("--upgrade-to {} --faults none --time-limit 20s --seed 7", new.display());
+    bench.run(&format!("run --system nats {flags}")).exits(0);
+    let history = bench.history("nats");
+    let steps = history.events.iter().filter_map(Event::reconfiguration);
+    let steps = Vec::from_iter(steps.map(|(_, step)| step));
+    assert_eq!(steps, [Reconfiguration::Upgrade, Reconfiguration::Await].repeat(3));
+    assert!(history.header.versions["nats-server"].contains("2.12.3"));
+    for host in ["n1", "n2", "n3"] {
+        let log = std::fs::read_to_string(bench.latest("nats").join(format!("logs/{host}-observer.log"))).unwrap();
+        let versions = Vec::from_iter(log.lines().filter(|line| line.contains("Version:")));
+        assert!(
+            !versions[0].ends_with("2.12.3") && versions[1].ends_with("2.12.3"),
+            "{versions:?}"
+        );
+    }
+}
+
+#[test]
+fn a_client_resigns_and_campaigns_again() {
+    let bench = Bench::new();
+    let flags = "--candidates 2 --faults resign --every 1s --lasting 300ms --time-limit 6s --seed 7";
+    bench.run(&format!("run --system etcd-election {flags}")).exits(0);
+    assert!(elections(&bench.history("etcd-election")) >= 3);
+}

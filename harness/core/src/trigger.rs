@@ -1,0 +1,63 @@
+//! Names of the events that can start a fault.
+use crate::named::named_enum;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Value of the key `when`: the name of a trigger, or `log:REGEX`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Condition {
+    /// The system reports this event.
+    Event(Trigger),
+    /// A process writes a log line that matches this regular expression.
+    Log(String),
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Condition::Event(trigger) => f.write_str(trigger.name()),
+            Condition::Log(regex) => write!(f, "log:{regex}"),
+        }
+    }
+}
+
+impl From<Condition> for String {
+    fn from(condition: Condition) -> String {
+        condition.to_string()
+    }
+}
+
+impl TryFrom<String> for Condition {
+    type Error = String;
+    fn try_from(text: String) -> Result<Condition, String> {
+        match text.strip_prefix("log:") {
+            Some(regex) => Ok(Condition::Log(regex.to_string())),
+            None => (text.parse().map(Condition::Event)).map_err(|error| format!("{error}, log:REGEX")),
+        }
+    }
+}
+
+named_enum! {
+    /// Event that can start a fault.
+    pub enum Trigger: "trigger" {
+        /// A host was elected.
+        Elected = "elected",
+        /// A host stopped leading.
+        Deposed = "deposed",
+        /// A host granted its vote to another host.
+        Vote = "vote",
+        /// The lease or session of a host was renewed.
+        Renewed = "renewed",
+        /// The storage accepted a write of a host.
+        Stored = "stored",
+        /// A paused host continued.
+        Resumed = "resumed",
+        /// The processes of a host started again.
+        Restarted = "restarted",
+        /// A partition of a host was healed.
+        Reconnected = "reconnected",
+        /// The servers of the candidates elected one of themselves, for example a new Raft leader of etcd.
+        ServerElected = "server-elected",
+    }
+}

@@ -1,0 +1,152 @@
+//! Executes the steps of a membership change or a resignation that are requests to the tested system.
+//!
+//! **Problem.** A membership change needs a leader and a quorum, and other faults are active at the same time. The
+//! outcome of a request is therefore often unknown.
+//!
+//! **Mechanism.** The requests are idempotent. The loop repeats a request at different hosts until it succeeds. The
+//! next request waits for the answer to the previous one, even after the timeout. Otherwise, a paused host could
+//! execute an old request after a newer change. A resignation is requested only once.
+//!
+//! Caveat: the loop does not verify later that a removed server is still outside the configuration.
+use super::Loop;
+use crate::run_state::PendingAction;
+use splitbrain_core::action::Reconfiguration;
+use splitbrain_core::{
+    Action, Answer, Body, ClientKind, Command, Event, Kind, Name, Nanos, Op, Outcome, Process, Proof,
+};
+
+const RETRY_DELAY: Nanos = Nanos::millis(100);
+
+/// A step that has not succeeded yet.
+pub(super) struct PendingStep {
+    action: PendingAction,
+    server: Name,
+    op: Op,
+    attempts: usize,
+    /// Id and host of the request that has no answer yet.
+    request: Option<(u64, Name)>,
+    retry_at: Nanos,
+    last_error: String,
+}
+
+impl PendingStep {
+    /// Returns the step, or the unchanged action if the environment must execute it.
+    pub(super) fn new(action: PendingAction) -> Result<PendingStep, Box<PendingAction>> {
+        let Action::Reconfigure { host: server, step } = action.fault_step.action else {
+            return Err(action.into());
+        };
+        let reconfigure = |change, is_member| Op::Reconfigure {
+            server,
+            is_member,
+            change,
+        };
+        let op = match step {
+            Reconfiguration::Remove(change) => reconfigure(change, false),
+            Reconfiguration::Add(change) => reconfigure(change, true),
+            Reconfiguration::Await => Op::Observe,
+            Reconfiguration::Resign => Op::Resign,
+            Reconfiguration::Campaign => Op::Campaign,
+            Reconfiguration::Replace(_) | Reconfiguration::Upgrade => return Err(action.into()),
+        };
+        Ok(PendingStep {
+            action,
+            server,
+            op,
+            attempts: 0,
+            request: None,
+            retry_at: Nanos::ZERO,
+            last_error: "no host has answered".to_string(),
+        })
+    }
+
+    /// A request gets no answer if its host ends.
+    pub(super) fn apply_event(&mut self, event: &Event) {
+        let has_ended = |name: Name| {
+            event.dead_hosts().contains(&name) || matches!(event.body, Body::Started { host, .. } if host == name)
+        };
+        self.request.take_if(|(_, host)| has_ended(*host));
+    }
+
+    /// Explains why the step has not succeeded.
+    pub(super) fn describe(&self) -> String {
+        let goal = match self.op {
+            Op::Reconfigure { is_member: true, .. } => "was not added",
+            Op::Reconfigure { .. } => "was not removed",
+            Op::Resign => "has not resigned",
+            Op::Campaign => "has not started to campaign",
+            _ => "has not joined the cluster",
+        };
+        format!("{} {goal} ({})", self.server, self.last_error)
+    }
+}
+
+impl Loop<'_> {
+    /// Sends the next request of the pending step. Ends the step if the run was aborted.
+    pub(super) fn advance_reconfiguration(&mut self, now: Nanos) {
+        let is_aborted = self.failure.is_some() || self.interrupted;
+        if let Some(step) = self.reconfiguration.take_if(|_| is_aborted) {
+            let why = Some("the run was aborted".to_string());
+            return self.record(now, Process::Nemesis, Kind::Info, step.action.body(), why);
+        }
+        let is_due = |step: &&mut PendingStep| step.request.is_none() && step.retry_at <= now;
+        let Some(step) = self.reconfiguration.as_mut().filter(is_due) else {
+            return;
+        };
+        let (view, lane) = (&self.state.view, ClientKind::Reconfiguration);
+        // A restarted host does not lead, and campaigns without a request.
+        if matches!(step.op, Op::Resign | Op::Campaign) && !view.ready_hosts.contains(&step.server) {
+            let proof = Proof::new(step.server, Proof::NO_PROCESS);
+            return self.confirm_reconfiguration(now, proof);
+        }
+        let is_paused = |host: Name| {
+            let mut actions = self.active_faults.values().map(|(fault, _)| &fault.action);
+            actions.any(|action| matches!(action, Action::Pause { hosts } if hosts.contains(&host)))
+        };
+        let mut hosts = Vec::from_iter(self.state.hosts_accepting_operations());
+        hosts.retain(|&host| view.can_invoke(host, lane) && !is_paused(host));
+        if !matches!(step.op, Op::Reconfigure { .. }) {
+            hosts.retain(|host| *host == step.server);
+        } else if step.attempts % 2 == 0 && hosts.iter().any(|host| view.leads(*host)) {
+            // Some systems accept a change only at their leader.
+            hosts.retain(|host| view.leads(*host));
+        }
+        let Some(&host) = hosts.get(step.attempts / 2 % hosts.len().max(1)) else {
+            return;
+        };
+        step.attempts += 1;
+        step.request = Some((self.state.peek_id(), host));
+        let op = step.op;
+        self.execute(Command::Invoke { host, lane, op });
+    }
+
+    /// Completes the pending step if `outcome` shows its success.
+    pub(super) fn reconfiguration_answered(&mut self, time: Nanos, id: u64, outcome: &Outcome) {
+        let Some(step) = &mut self.reconfiguration else { return };
+        let Some((_, host)) = step.request.take_if(|(request, _)| *request == id) else {
+            return;
+        };
+        let result = match (outcome, step.op) {
+            // The servers of some systems, for example keepalived, do not know the leader.
+            (Outcome::Ok(Answer::Status(_)), _) if !self.state.has_named_leader => Ok("reports its role".to_string()),
+            (Outcome::Ok(Answer::Status(status)), _) => {
+                let leader = status.leader.ok_or("it knows no leader");
+                leader.map(|leader| format!("reports the leader {leader}"))
+            }
+            (Outcome::Ok(_), Op::Reconfigure { is_member: true, .. }) => Ok(format!("added {}", step.server)),
+            (Outcome::Ok(_), Op::Reconfigure { .. }) => Ok(format!("removed {}", step.server)),
+            (Outcome::Ok(_), op) => Ok(format!("confirmed the request {}", op.name())),
+            (_, Op::Resign) => Ok(Proof::NOT_RESIGNED.to_string()),
+            (Outcome::Fail(why) | Outcome::Info(why), _) => Err(why.as_str()),
+        };
+        match result {
+            Err(why) => (step.last_error, step.retry_at) = (format!("{host}: {why}"), time + RETRY_DELAY),
+            Ok(observed) => self.confirm_reconfiguration(time, Proof::new(host, observed)),
+        }
+    }
+
+    fn confirm_reconfiguration(&mut self, time: Nanos, proof: Proof) {
+        let mut action = self.reconfiguration.take().expect("a step is pending").action;
+        action.fault_step.proofs = vec![proof];
+        self.record(time, Process::Nemesis, Kind::Ok, action.body(), None);
+    }
+}

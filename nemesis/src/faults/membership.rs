@@ -1,0 +1,52 @@
+//! Implements membership changes. A server is removed from the configuration of the cluster, and is replaced later.
+//!
+//! The removed server keeps running, so it can disturb the elections (Raft thesis, 4.2.3). The healing kills it, adds a
+//! server with the same address, starts this server with an empty disk, and waits until it follows a leader.
+//!
+//! Caveat: only one server is outside the configuration at a time.
+use super::{Fault, InjectionSupport, Platform, Strike};
+use crate::applicability::FaultScope;
+use crate::ledger::OpenEffect;
+use splitbrain_core::action::Reconfiguration;
+use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::{Action, HostRole, UnsyncedWrites};
+
+pub(super) struct Membership;
+
+impl Fault for Membership {
+    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+        vec![FaultScope {
+            roles: &[HostRole::Member, HostRole::Server],
+            min_hosts: 3,
+            has_one_target: true,
+            targets: &[Target::Leader, Target::One, Target::NonLeader],
+            ..FaultScope::of_hosts(FaultKind::Membership)
+        }]
+    }
+
+    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+        let &host = strike.targets.first()?;
+        let step = |step| Action::Reconfigure { host, step };
+        // The numbers of the changes increase during the run.
+        let change = 2 * strike.ledger.peek_number();
+        let (hosts, unsynced) = (vec![host], UnsyncedWrites::Kept);
+        Some(OpenEffect {
+            kind: FaultKind::Membership,
+            what: format!("remove and replace {}", strike.names()),
+            targets: vec![host],
+            injection: step(Reconfiguration::Remove(change)),
+            healing: vec![
+                Action::Kill { hosts, unsynced },
+                step(Reconfiguration::Add(change + 1)),
+                step(Reconfiguration::Replace(change + 1)),
+                Action::Start { hosts: vec![host] },
+                step(Reconfiguration::Await),
+            ],
+            silences: true,
+        })
+    }
+
+    fn injection_support(&self, _: Platform) -> InjectionSupport {
+        InjectionSupport::AllSystems("requests to the servers")
+    }
+}

@@ -1,0 +1,47 @@
+//! Implements resignations. The leader is asked to end its reign.
+//!
+//! A Raft leader transfers its leadership (Raft thesis, 3.10). A client releases its lock or its lease. If the host
+//! refuses the request, the fault has no effect. A client may campaign again immediately, or wait for the healing.
+use super::{Fault, InjectionSupport, Platform, Strike};
+use crate::applicability::FaultScope;
+use crate::ledger::OpenEffect;
+use splitbrain_core::action::Reconfiguration;
+use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::{Action, HostRole};
+
+pub(super) struct Resign;
+
+impl Fault for Resign {
+    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+        vec![FaultScope {
+            roles: &[HostRole::Member, HostRole::Candidate],
+            min_hosts: 2,
+            has_one_target: true,
+            targets: &[Target::Leader],
+            default_target: Target::Leader,
+            ..FaultScope::of_hosts(FaultKind::Resign)
+        }]
+    }
+
+    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+        let &host = strike.targets.first()?;
+        let step = |step| Action::Reconfigure { host, step };
+        // A request to campaign would make a Raft member start an election.
+        let healing = match strike.topology.role(host) {
+            Some(HostRole::Candidate) => Reconfiguration::Campaign,
+            _ => Reconfiguration::Await,
+        };
+        Some(OpenEffect {
+            kind: FaultKind::Resign,
+            what: format!("resign {}", strike.names()),
+            targets: vec![host],
+            injection: step(Reconfiguration::Resign),
+            healing: vec![step(healing)],
+            silences: false,
+        })
+    }
+
+    fn injection_support(&self, _: Platform) -> InjectionSupport {
+        InjectionSupport::AllSystems("a request to the leader")
+    }
+}

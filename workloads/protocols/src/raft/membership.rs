@@ -1,0 +1,79 @@
+//! Membership changes, one server at a time (thesis 4.1).
+//!
+//! A member uses the newest configuration in its log, even if this entry is not committed. A leader accepts a change
+//! only after it has committed the previous change and an entry of its own term. A leader that removes itself does not
+//! count itself in a quorum, and steps down when the change is committed (4.2.2).
+//!
+//! **Replacement.** A new server has the name of a removed server, but not its votes and entries. It must therefore not
+//! support members that still count the old server. The new server is *joining* until a leader sends a snapshot that
+//! contains its addition. A joining member does not vote and stores no entries.
+//!
+//! Caveats: the set of hosts is fixed, and at most one of them is outside the configuration. A new server counts in the
+//! quorum before it has caught up (4.2.1).
+use crate::raft::core::{Progress, Raft, Role};
+use crate::raft::log::Log;
+use crate::raft::message::{AppendResult, Body, Message};
+use crate::raft::{Completion, Mutant};
+use crate::register::Membership;
+use splitbrain_core::{Name, Nanos};
+
+impl Raft {
+    pub(super) fn is_voter(&self, member: Name) -> bool {
+        self.membership.removed != Some(member)
+    }
+
+    /// Returns the other members of the configuration.
+    pub(super) fn voting_peers(&self) -> Vec<Name> {
+        let mut peers = self.peers.clone();
+        peers.retain(|peer| self.is_voter(*peer));
+        peers
+    }
+
+    pub(super) fn is_joining(&self) -> bool {
+        self.log.snapshot().membership.change < self.generation
+    }
+
+    /// Returns the result of a proposed change, or `None` if the leader must append it.
+    pub(super) fn check_change(&self, proposed: Membership) -> Option<Completion> {
+        let applied = self.state.membership;
+        let is_ready = applied == self.membership && self.log.term(self.commit) == Some(self.term);
+        match applied.change >= proposed.change {
+            true => Some(Completion::Applied),
+            false => (!is_ready).then_some(Completion::Refused("an earlier entry is not committed")),
+        }
+    }
+
+    /// Adapts the followers of a leader to a new configuration.
+    pub(super) fn update_followers(&mut self, now: Nanos) {
+        let (peers, last) = (self.voting_peers(), self.log.last_index());
+        let Role::Leader(leader) = &mut self.role else { return };
+        leader.followers.retain(|peer, _| peers.contains(peer));
+        // The replies of the removed server may still be in the network.
+        let progress = Progress::new(now, last, leader.heartbeat_round + 1);
+        for peer in peers {
+            leader.followers.entry(peer).or_insert(progress);
+        }
+    }
+
+    /// Handles a message while this member is joining.
+    pub(super) fn receive_while_joining(&mut self, now: Nanos, from: Name, message: Message) {
+        let (round, result) = match message.body {
+            Body::InstallSnapshot { state, round } if state.membership.change >= self.generation => {
+                // The old server may have voted in this term, so the new server votes only for the leader.
+                (self.term, self.vote) = (message.term, Some(from));
+                (self.log, self.state, self.commit) = (Log::from_snapshot(state), state, state.index);
+                if self.is(Mutant::JoinWithoutState) {
+                    (self.state.value, self.state.digest) = (None, 0);
+                }
+                // This write also removes the records of the old server.
+                self.save_all();
+                self.follow_leader(now, from);
+                (round, AppendResult::Matched(state.index))
+            }
+            // A reply to an old snapshot would request the same snapshot again.
+            Body::AppendEntries { round, .. } => (round, AppendResult::Joining),
+            _ => return,
+        };
+        self.send_in(from, message.term, Body::AppendReply { round, result });
+    }
+}
