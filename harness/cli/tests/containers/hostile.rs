@@ -41,8 +41,9 @@ fn check(bench: &Bench, attack: &str, flags: &str) -> String {
     );
     fs::write(dir.join("plan.toml"), plan).unwrap();
     fs::write(dir.join("candidate.pl"), include_str!("hostile/candidate.pl")).unwrap();
-    // The candidate writes no values, so the verdicts about the storage are unknown.
-    bench.run(&format!("run plan.toml {flags}")).exits(3);
+    // The attack runs during the setup, which may last as long as the recovery. The candidate writes no values, so the
+    // verdicts about the storage are unknown.
+    bench.run(&format!("run plan.toml -o recovery=5m {flags}")).exits(3);
     for checker in ["leader-per-epoch", "coverage"] {
         assert_eq!(verdict(&bench.verdicts("candidate"), checker)["validity"], "valid");
     }
@@ -130,7 +131,8 @@ fn too_many_events_end_the_run() {
         include_str!("hostile/candidate.pl"),
     )
     .unwrap();
-    let mut command = bench.command("run --candidates 8 --faults none --time-limit 1s --file candidate.pl --candidate");
+    let flags = "--candidates 8 --faults none --time-limit 1s -o recovery=5m --file candidate.pl";
+    let mut command = bench.command(&format!("run {flags} --candidate"));
     let error = Ran::of(command.arg("perl candidate.pl reigns").output().unwrap()).err;
     assert!(error.contains("more than 1000000 events"), "{error}");
 }
