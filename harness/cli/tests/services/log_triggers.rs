@@ -1,50 +1,51 @@
 //! Tests of the triggers and targets that depend on the logs of real servers.
 use crate::common::Bench;
-use splitbrain_core::{Body, Event, Kind, Name};
+use splitbrain_core::{Body, Event, FaultKind, Kind, Name};
 
 fn run_script(system: &str, script: &str) -> Vec<Event> {
     let bench = Bench::new();
-    let plan = format!("system = '{system}'\nenvironment = 'local'\ntime-limit = '12s'\nscript = [{script}]");
+    let plan = format!("system = '{system}'\nenvironment = 'local'\ntime-limit = '16s'\nscript = [{script}]");
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     bench.run("run plan.toml --seed 7").exits(0);
     bench.history(system).events
 }
 
 /// Returns the target of a fault, and the host of the last earlier log line that satisfies the condition `name`.
-fn target_and_logger(events: &[Event], fault: u32, name: &str) -> (Name, Name) {
+fn target_and_logger(events: &[Event], kind: FaultKind, name: &str) -> (Name, Name) {
     let mut logger = None;
     for event in events {
         match &event.body {
             Body::Logged { host, when, .. } if when.to_string() == name => logger = Some(*host),
-            Body::Fault(step) if step.fault == fault && event.kind == Kind::Invoke => {
+            Body::Fault(step) if step.kind == kind && event.kind == Kind::Invoke => {
                 return (step.targets[0], logger.expect("a line was logged"));
             }
             _ => {}
         }
     }
-    panic!("fault {fault} was not injected")
+    panic!("no fault of the kind {kind:?} was injected")
 }
 
 #[test]
 fn faults_follow_the_election_of_the_servers() {
     for system in ["etcd-election", "zk-sequential", "consul-lock-go"] {
-        let script = "{ at = '1s', lasting = '8s', fault = 'kill', target = 'raft-leader' },\
+        let script = "{ at = '1s', lasting = '14s', fault = 'kill', target = 'raft-leader' },\
                       { at = '1s', when = 'server-elected', lasting = '1s', fault = 'packet', target = 'follower' }";
         let events = run_script(system, script);
-        let (killed, first_leader) = target_and_logger(&events, 1, "server-elected");
-        let (follower, second_leader) = target_and_logger(&events, 2, "server-elected");
+        let (killed, first_leader) = target_and_logger(&events, FaultKind::Kill, "server-elected");
+        let (follower, second_leader) = target_and_logger(&events, FaultKind::Packet, "server-elected");
         assert!(killed == first_leader && second_leader != first_leader && follower != second_leader);
     }
 }
 
 #[test]
 fn faults_follow_votes_and_other_log_lines() {
-    let script = "{ at = '1s', lasting = '8s', fault = 'kill', target = 'leader' },\
+    let script = "{ at = '1s', lasting = '14s', fault = 'kill', target = 'leader' },\
                   { at = '1s', when = 'vote', lasting = '100ms', fault = 'pause', target = 'voter' },\
                   { at = '1s', when = 'log:became l.ader', lasting = '1s', fault = 'packet', target = 'event-host' }";
     let events = run_script("etcd", script);
-    for (fault, name) in [(2, "vote"), (3, "log:became l.ader")] {
-        let (target, logger) = target_and_logger(&events, fault, name);
+    // The lines of two hosts can arrive in any order, so the numbers of the faults are not fixed.
+    for (kind, name) in [(FaultKind::Pause, "vote"), (FaultKind::Packet, "log:became l.ader")] {
+        let (target, logger) = target_and_logger(&events, kind, name);
         assert_eq!(target, logger);
     }
 }
