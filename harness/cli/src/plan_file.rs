@@ -19,7 +19,7 @@ const MAX_PLAN_BYTES: u64 = 1 << 20;
 
 /// Flags of the command `run`. Each entry contains the name of a flag and the plan key that the flag sets.
 /// [`replay_command`] uses the flags in this order.
-const FLAGS: [(&str, &str); 16] = [
+const FLAGS: [(&str, &str); 17] = [
     ("--system", "system"),
     ("--env", "environment"),
     ("--candidate", "deploy.candidate.command"),
@@ -36,6 +36,7 @@ const FLAGS: [(&str, &str); 16] = [
     ("--storage", "storage"),
     ("--stonith", "stonith"),
     ("--mutant", "mutant"),
+    ("--upgrade-to", "upgrade-to"),
 ];
 
 /// Creates the plan for `run`.
@@ -339,6 +340,7 @@ mod tests {
     #[test]
     fn replay_command_gives_the_same_plan() {
         check_replay("splitbrain run");
+        check_replay("splitbrain run --system etcd --upgrade-to /opt/etcd");
         check_replay("splitbrain run --workload jobs --storage guarded");
         check_replay("splitbrain run --name nightly --system etcd-election --faults none --ttl 3s --time-limit 1m");
         check_replay(
