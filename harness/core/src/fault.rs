@@ -165,7 +165,7 @@ pub enum Target {
     Voter,
     /// The host of the event that has triggered the fault.
     EventHost,
-    /// The server that the servers have elected most recently. Without separate candidates, this is the leader.
+    /// The most recent leader of the servers. Without separate candidates, this is the leader of the system.
     RaftLeader,
     /// A random server that is not the [`Target::RaftLeader`].
     Follower,
@@ -184,7 +184,7 @@ impl Target {
                                           event-host, raft-leader, follower, role:ROLE, host:NAME, \
                                           process:NAME@HOST, process:NAME@leader";
 
-    /// Returns the event that determines the host of this target, unless all systems report this event.
+    /// Returns the event that this target needs. Returns `None` if the target works with all systems.
     pub fn needed_event(self) -> Option<Trigger> {
         match self {
             Target::Voter => Some(Trigger::Vote),

@@ -57,7 +57,7 @@ named_enum! {
         Restarted = "restarted",
         /// A partition of a host was healed.
         Reconnected = "reconnected",
-        /// The servers of the candidates elected one of themselves, for example a new Raft leader of etcd.
+        /// The servers elected a leader, for example the Raft leader of etcd in the system `etcd-election`.
         ServerElected = "server-elected",
     }
 }

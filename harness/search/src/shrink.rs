@@ -212,7 +212,7 @@ impl Shrinker<'_> {
         };
         let mut plans = plans[..plans.len().min(allowed as usize)].to_vec();
         for plan in &mut plans {
-            // With this key, a script without upgrades would upgrade all servers.
+            // If `upgrade-to` is set and the script has no upgrade, the run upgrades all servers.
             plan.upgrade_to
                 .take_if(|_| !plan.script.iter().any(|fault| fault.upgrade));
         }

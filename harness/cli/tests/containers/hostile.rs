@@ -41,8 +41,8 @@ fn check(bench: &Bench, attack: &str, flags: &str) -> String {
     );
     fs::write(dir.join("plan.toml"), plan).unwrap();
     fs::write(dir.join("candidate.pl"), include_str!("hostile/candidate.pl")).unwrap();
-    // The attack runs during the setup, which may last as long as the recovery. The candidate writes no values, so the
-    // verdicts about the storage are unknown.
+    // The attack runs during the setup. The option `recovery` also extends the time limit of the setup. The candidate
+    // writes no values, so the verdicts about the storage are unknown.
     bench.run(&format!("run plan.toml -o recovery=5m {flags}")).exits(3);
     for checker in ["leader-per-epoch", "coverage"] {
         assert_eq!(verdict(&bench.verdicts("candidate"), checker)["validity"], "valid");

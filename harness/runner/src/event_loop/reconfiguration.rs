@@ -1,4 +1,4 @@
-//! Executes the steps of a membership change or a resignation that are requests to the tested system.
+//! Sends the requests of a membership change or a resignation to the tested system.
 //!
 //! **Problem.** A membership change needs a leader and a quorum, and other faults are active at the same time. The
 //! outcome of a request is therefore often unknown.
