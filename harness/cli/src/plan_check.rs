@@ -71,7 +71,10 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)?;
-    upgraded_plan(plan, system)?.map_or(Ok(()), |upgraded| system.check_plan(&upgraded))?;
+    if let Some(upgraded) = upgraded_plan(plan, system)? {
+        let result = system.check_plan(&upgraded);
+        result.map_err(|why| format!("invalid --upgrade-to: {why}"))?;
+    }
     log_patterns(plan, system)?;
     check_process_targets(plan, system)
 }
