@@ -9,8 +9,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Kind, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::op::{Role, Status};
-use splitbrain_core::{Action, Body, Epoch, Event, Name, Reign};
-use std::collections::BTreeMap;
+use splitbrain_core::{Action, Body, Epoch, Event, Name, Reign, SmallMap};
 
 /// Leadership that a host has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +37,9 @@ struct Watched {
 /// Stores which hosts report that they lead, and monitors the targets of new faults.
 #[derive(Default)]
 pub(crate) struct LeaderTargeting {
-    claims: BTreeMap<Name, Claim>,
-    answers: BTreeMap<Name, String>,
+    claims: SmallMap<Name, Claim>,
+    /// Last status of each host, as a verb and its epoch.
+    answers: SmallMap<Name, (&'static str, Epoch)>,
     watched: Vec<Watched>,
     expected_exits: ExpectedExits,
 }
@@ -60,7 +60,7 @@ impl LeaderTargeting {
     }
 
     pub(crate) fn leads(&self, host: Name) -> bool {
-        self.claims.contains_key(&host)
+        self.claims.get(&host).is_some()
     }
 
     fn describe_answers(&self) -> String {
@@ -70,7 +70,10 @@ impl LeaderTargeting {
         let words: Vec<String> = self
             .answers
             .iter()
-            .map(|(host, what)| format!("{host} {what}"))
+            .map(|(host, (verb, epoch))| match *verb {
+                "elected" => format!("{host} elected{}", in_epoch(*epoch)),
+                _ => format!("{host} {verb}{}", of_epoch(*epoch)),
+            })
             .collect();
         words.join(", ")
     }
@@ -118,13 +121,13 @@ impl LeaderTargeting {
                     reign: *reign,
                 };
                 self.claims.insert(*host, claim);
-                self.answers.insert(*host, format!("elected{}", in_epoch(*epoch)));
+                self.answers.insert(*host, ("elected", *epoch));
                 self.claimed(*host, claim);
             }
             (Body::Deposed { host, reign, .. }, _) => {
                 if self.claims.get(host).is_some_and(|claim| claim.reign <= *reign) {
                     self.claims.remove(host);
-                    self.answers.insert(*host, "deposed".to_string());
+                    self.answers.insert(*host, ("deposed", Epoch::NONE));
                 }
                 self.lost(*host, |claim| claim.reign <= *reign, "was deposed");
             }
@@ -154,7 +157,7 @@ impl LeaderTargeting {
             (Body::Fault(step), Kind::Ok) => {
                 if let Action::Kill { hosts, .. } = &step.action {
                     // The target led until it was killed, so the result of this fault is *hit*.
-                    self.claims.retain(|host, _| !hosts.contains(host));
+                    self.claims.extract(|host, _| hosts.contains(host));
                 }
                 return self.confirmed(step.fault);
             }
@@ -184,12 +187,12 @@ impl LeaderTargeting {
             } else {
                 "follows"
             };
-            self.answers.insert(host, role.to_string());
+            self.answers.insert(host, (role, Epoch::NONE));
             self.lost(host, |_| true, "said that it does not lead");
             return;
         };
         self.claims.insert(host, claim);
-        self.answers.insert(host, format!("leads{}", of_epoch(claim.epoch)));
+        self.answers.insert(host, ("leads", claim.epoch));
         self.claimed(host, claim);
     }
 
@@ -261,231 +264,4 @@ fn in_epoch(epoch: Epoch) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use splitbrain_core::event::{FaultStep, Process};
-    use splitbrain_core::{Disk, FaultKind, Nanos, Token};
-
-    fn name(s: &str) -> Name {
-        s.parse().unwrap()
-    }
-
-    fn event(kind: Kind, body: Body) -> Event {
-        Event {
-            index: 0,
-            time: Nanos::ZERO,
-            process: Process::Control,
-            kind,
-            body,
-            error: None,
-        }
-    }
-
-    fn answer(host: &str, leads: Option<(u64, u64)>) -> Event {
-        let status = Status {
-            role: if leads.is_some() { Role::Leader } else { Role::Follower },
-            epoch: leads.map(|l| Epoch(l.0)),
-            token: leads.map(|l| Token(l.0)),
-            reign: leads.map(|l| Reign(l.1)),
-            leader: None,
-        };
-        let host = name(host);
-        let answer = Some(status);
-        event(Kind::Ok, Body::Observe { host, answer })
-    }
-
-    fn elected(host: &str, epoch: u64, reign: u64) -> Event {
-        let body = Body::Elected {
-            host: name(host),
-            epoch: Epoch(epoch),
-            token: None,
-            reign: Reign(reign),
-        };
-        event(Kind::Info, body)
-    }
-
-    fn deposed(host: &str, reign: u64) -> Event {
-        let body = Body::Deposed {
-            host: name(host),
-            reign: Reign(reign),
-            why: "lease lost".to_string(),
-        };
-        event(Kind::Info, body)
-    }
-
-    fn started(host: &str) -> Event {
-        let body = Body::Started {
-            host: name(host),
-            incarnation: 2,
-        };
-        event(Kind::Info, body)
-    }
-
-    /// Tests a fault whose target is the leader n1 (epoch 5, reign 2). The `events` occur between the selection of the
-    /// target and the injection. `want` is the expected result: hit or moved.
-    fn check(events: &[Event], want: TargetMatch, words: &str) {
-        let mut leaders = LeaderTargeting::default();
-        leaders.notify(&answer("n1", Some((5, 2))));
-        leaders.notify(&answer("n2", None));
-        let all = [name("n1"), name("n2"), name("n3")];
-        let (leader, claim) = leaders.leader(&all).unwrap();
-        assert_eq!(leader, name("n1"));
-        leaders.watch(1, Target::Leader, leader, Some(claim));
-        for event in events {
-            assert_eq!(leaders.notify(event), None);
-        }
-        let step = FaultStep {
-            fault: 1,
-            kind: FaultKind::Pause,
-            description: String::new(),
-            targets: vec![leader],
-            action: Action::Pause { hosts: vec![leader] },
-            proofs: vec![],
-        };
-        let Some(Body::Aim { hit, why, .. }) = leaders.notify(&event(Kind::Ok, Body::Fault(step))) else {
-            panic!("the confirmation returns the result");
-        };
-        let words = format!("{words}; earlier answers: n1 leads epoch 5, n2 follows");
-        assert_eq!((hit, why), (want, words));
-    }
-
-    #[test]
-    fn an_unchanged_leadership_is_a_hit() {
-        let led = "n1 led epoch 5 when the fault took effect";
-        check(&[], TargetMatch::Hit, led);
-        // None of the events below ends the leadership of n1.
-        check(&[deposed("n1", 1)], TargetMatch::Hit, led);
-        check(&[elected("n3", 4, 1), deposed("n3", 1)], TargetMatch::Hit, led);
-        check(
-            &[answer("n1", Some((5, 2))), answer("n2", None), started("n2")],
-            TargetMatch::Hit,
-            led,
-        );
-    }
-
-    #[test]
-    fn a_reign_that_a_power_cut_ends_is_a_hit() {
-        let step = FaultStep {
-            fault: 1,
-            kind: FaultKind::Disk,
-            description: String::new(),
-            targets: vec![name("n1")],
-            action: Action::Kill {
-                hosts: vec![name("n1")],
-                unsynced: splitbrain_core::UnsyncedWrites::Lost,
-            },
-            proofs: vec![],
-        };
-        let events = [event(Kind::Invoke, Body::Fault(step)), deposed("n1", 2)];
-        check(&events, TargetMatch::Hit, "n1 led epoch 5 when the fault took effect");
-    }
-
-    #[test]
-    fn finds_a_leader_without_an_epoch() {
-        let mut leaders = LeaderTargeting::default();
-        let mut leads = answer("n2", Some((0, 3)));
-        if let Body::Observe {
-            answer: Some(status), ..
-        } = &mut leads.body
-        {
-            status.epoch = None;
-        }
-        leaders.notify(&leads);
-        let all = [name("n1"), name("n2")];
-        let (leader, claim) = leaders.leader(&all).unwrap();
-        assert_eq!((leader, claim.epoch, claim.reign), (name("n2"), Epoch::NONE, Reign(3)));
-        assert_eq!(leaders.describe_answers(), "n2 leads");
-        leaders.notify(&elected("n1", 0, 1));
-        assert_eq!(leaders.describe_answers(), "n1 elected, n2 leads");
-    }
-
-    #[test]
-    fn a_leadership_that_ended_or_was_replaced_has_moved() {
-        let before = "before the fault took effect";
-        check(
-            &[deposed("n1", 2)],
-            TargetMatch::Moved,
-            &format!("n1 was deposed {before}"),
-        );
-        check(
-            &[started("n1")],
-            TargetMatch::Moved,
-            &format!("n1 was restarted {before}"),
-        );
-        check(
-            &[answer("n1", None)],
-            TargetMatch::Moved,
-            &format!("n1 said that it does not lead {before}"),
-        );
-        check(
-            &[elected("n2", 6, 1)],
-            TargetMatch::Moved,
-            &format!("n2 leads the newer epoch 6 {before}"),
-        );
-        check(
-            &[answer("n2", Some((6, 1)))],
-            TargetMatch::Moved,
-            &format!("n2 leads the newer epoch 6 {before}"),
-        );
-        check(
-            &[elected("n1", 7, 3)],
-            TargetMatch::Moved,
-            &format!("n1 was elected again in epoch 7 {before}"),
-        );
-    }
-
-    #[test]
-    fn a_process_exit_caused_by_the_fault_is_a_hit() {
-        let exited = || {
-            let (host, how) = (name("n1"), "member: exit status 1".to_string());
-            event(Kind::Info, Body::Exited { host, how, crash: true })
-        };
-        let injection = |full| {
-            let disk = Disk {
-                disk_full: full,
-                ..Disk::default()
-            };
-            let step = FaultStep {
-                fault: 1,
-                kind: FaultKind::Disk,
-                description: String::new(),
-                targets: vec![name("n1")],
-                action: Action::Disk {
-                    hosts: vec![name("n1")],
-                    disk,
-                },
-                proofs: vec![],
-            };
-            event(Kind::Invoke, Body::Fault(step))
-        };
-        check(
-            &[injection(true), exited()],
-            TargetMatch::Hit,
-            "n1 led epoch 5 when the fault took effect",
-        );
-        check(
-            &[injection(false), exited()],
-            TargetMatch::Moved,
-            "n1 ended by itself before the fault took effect",
-        );
-    }
-
-    #[test]
-    fn the_claim_with_the_highest_epoch_wins() {
-        let mut leaders = LeaderTargeting::default();
-        let all = [name("n1"), name("n2"), name("n3")];
-        for event in [
-            answer("n1", Some((5, 1))),
-            answer("n2", Some((7, 1))),
-            answer("n3", Some((6, 4))),
-        ] {
-            leaders.notify(&event);
-        }
-        assert_eq!(leaders.leader(&all).unwrap().0, name("n2"));
-        assert_eq!(leaders.leader(&[name("n1"), name("n3")]).unwrap().0, name("n3"));
-        leaders.notify(&deposed("n2", 1));
-        assert_eq!(leaders.leader(&all).unwrap().0, name("n3"));
-        leaders.reset();
-        assert_eq!(leaders.leader(&all), None);
-    }
-}
+mod tests;

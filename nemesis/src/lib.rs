@@ -93,6 +93,8 @@ pub struct Nemesis {
     /// Time for which the control process was stopped in the current phase. The schedule is delayed by this time.
     stalled: Nanos,
     notes: VecDeque<Body>,
+    /// Time before which no fault starts or ends, unless an event changes the state of the nemesis.
+    idle_until: Nanos,
 }
 
 impl Nemesis {
@@ -114,6 +116,7 @@ impl Nemesis {
             faults_start: None,
             stalled: Nanos::ZERO,
             notes: VecDeque::new(),
+            idle_until: Nanos::ZERO,
         })
     }
 
@@ -124,6 +127,7 @@ impl Nemesis {
         self.recorded.into_iter().map(|(entry, _)| entry).collect()
     }
 
+    #[inline(never)]
     fn faults(&mut self, now: Nanos, view: &RunView) -> NextCommand {
         if let Some(step) = self.ledger.heal_due(now) {
             return NextCommand::Execute(Command::Heal(step));
@@ -138,16 +142,23 @@ impl Nemesis {
             if at == self.pending.len() && self.pending.iter().all(can_overlap) {
                 let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
                 if due.is_some_and(|at| at <= now) {
-                    let mut covered = self.effects.effective_kinds();
-                    covered.extend(self.ledger.open_kinds());
-                    let planned = self.schedule.pop(&covered).expect("a due fault is scheduled");
+                    let covered = || {
+                        self.effects
+                            .effective_kinds()
+                            .into_iter()
+                            .chain(self.ledger.open_kinds())
+                            .collect()
+                    };
+                    let planned = self.schedule.pop(covered).expect("a due fault is scheduled");
                     self.begin(planned, now, view);
                 } else {
                     wake = wake.min(due.unwrap_or(Nanos::MAX));
                 }
             }
             if at == self.pending.len() {
-                return NextCommand::Wait(self.ledger.next_due().min(wake));
+                wake = self.ledger.next_due().min(wake);
+                self.idle_until = if at == 0 { wake } else { Nanos::ZERO };
+                return NextCommand::Wait(wake);
             }
             match self.advance(at, now) {
                 NextCommand::Wait(until) => (at, wake) = (at + 1, wake.min(until)),
@@ -210,6 +221,7 @@ impl Nemesis {
         self.pending.push(pending);
     }
 
+    #[inline(never)]
     fn heal(&mut self, now: Nanos, view: &RunView) -> NextCommand {
         self.pending.clear();
         if let Some(PlannedFault {
@@ -241,22 +253,15 @@ impl Nemesis {
             NextCommand::Wait(Nanos::MAX)
         }
     }
-}
 
-impl Generator for Nemesis {
-    fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand {
-        if let Some(note) = self.notes.pop_front() {
-            return NextCommand::Execute(Command::RecordInfo(note));
-        }
-        match view.phase {
-            None | Some(RunPhase::Setup) => NextCommand::Wait(Nanos::MAX),
-            Some(RunPhase::Faults) => self.faults(now, view),
-            Some(RunPhase::Heal) => self.heal(now, view),
-            Some(RunPhase::Recovery | RunPhase::Final | RunPhase::End) => NextCommand::Done,
-        }
+    /// Returns the time of an event in the schedule, or `None` outside of the faults phase.
+    fn elapsed(&self, event: &Event) -> Option<Nanos> {
+        self.faults_start.map(|start| event.time - start - self.stalled)
     }
 
-    fn notify(&mut self, event: &Event) {
+    #[inline(never)]
+    fn apply_event(&mut self, event: &Event) {
+        self.idle_until = Nanos::ZERO;
         self.ledger.notify(event);
         self.effects.apply_event(event);
         let elapsed = self.faults_start.map(|start| event.time - start);
@@ -278,9 +283,36 @@ impl Generator for Nemesis {
             }
             _ => {}
         }
-        self.triggers
-            .notify(event, elapsed.map(|time| time - self.stalled), &self.topology);
-        self.pending.iter_mut().for_each(|pending| pending.notify(event));
+        self.triggers.notify(event, self.elapsed(event), &self.topology);
         self.notes.extend(self.leaders.notify(event));
+    }
+}
+
+impl Generator for Nemesis {
+    fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand {
+        if now < self.idle_until {
+            return NextCommand::Wait(self.idle_until);
+        }
+        if let Some(note) = self.notes.pop_front() {
+            return NextCommand::Execute(Command::RecordInfo(note));
+        }
+        match view.phase {
+            None | Some(RunPhase::Setup) => NextCommand::Wait(Nanos::MAX),
+            Some(RunPhase::Faults) => self.faults(now, view),
+            Some(RunPhase::Heal) => self.heal(now, view),
+            Some(RunPhase::Recovery | RunPhase::Final | RunPhase::End) => NextCommand::Done,
+        }
+    }
+
+    fn notify(&mut self, event: &Event) {
+        // These events are frequent, and most parts of the nemesis do not depend on them.
+        match (&event.body, event.kind) {
+            (Body::Observe { .. }, Kind::Ok) => _ = self.leaders.notify(event),
+            (Body::Applied { .. }, _) => {}
+            (Body::Stored { .. }, _) if !self.triggers.is_waiting(self.elapsed(event)) => {}
+            (body, _) if body.is_operation() => {}
+            _ => return self.apply_event(event),
+        }
+        self.pending.iter_mut().for_each(|pending| pending.notify(event));
     }
 }

@@ -140,14 +140,14 @@ impl Schedule {
         scripted.into_iter().chain(self.random_due()).min()
     }
 
-    /// Removes the next fault. `covered` contains the kinds of fault that are active or had an effect.
-    pub(crate) fn pop(&mut self, covered: &BTreeSet<FaultKind>) -> Option<PlannedFault> {
+    /// Removes the next fault. `covered` returns the kinds of fault that are active or had an effect.
+    pub(crate) fn pop(&mut self, covered: impl Fn() -> BTreeSet<FaultKind>) -> Option<PlannedFault> {
         let random = self.random_due().unwrap_or(Nanos::MAX);
         if self.script.front().is_some_and(|planned| planned.entry.at <= random) {
             return self.script.pop_front();
         }
         self.random_due()?;
-        Some(self.random.as_mut()?.draw(covered))
+        Some(self.random.as_mut()?.draw(&covered()))
     }
 
     /// Delays the remaining random faults by `by`. Scripted faults keep their times.

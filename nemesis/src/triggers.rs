@@ -1,4 +1,4 @@
-//! Starts faults after events, and finds the hosts of the targets `old-leader`, `voter` and `raft-leader`.
+//! Starts faults after events, and finds the hosts of targets such as `old-leader` and `voter`.
 //!
 //! A trigger uses only the events of the history, so it works the same in all environments. On real hosts, the
 //! injection takes some milliseconds after the event.
@@ -7,6 +7,7 @@ use crate::topology::Topology;
 use splitbrain_core::fault::Target;
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Body, Event, HostRole, Name, Nanos};
+use std::collections::VecDeque;
 
 /// Hosts that most recently had a role in the election.
 #[derive(Clone, Copy, Default)]
@@ -57,7 +58,7 @@ fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topolo
 /// Faults that wait for an event, or for their delay after the event.
 pub(crate) struct Triggers {
     /// Faults in order of `at`, each with the number of missing events.
-    waiting: Vec<(PlannedFault, u32)>,
+    waiting: VecDeque<(PlannedFault, u32)>,
     /// Faults whose event has occurred, each with the time of its injection.
     fired: Vec<(PlannedFault, Nanos)>,
     pub(crate) roles: RecentRoles,
@@ -78,9 +79,6 @@ impl Triggers {
 
     /// `elapsed` is the time since the start of the faults phase, or `None` in other phases.
     pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology) {
-        if event.body.is_operation() {
-            return;
-        }
         let before = self.roles;
         self.roles.apply_event(event, topology);
         let Some(elapsed) = elapsed else { return };
@@ -106,8 +104,16 @@ impl Triggers {
                 continue;
             }
             let due = event.time + planned.entry.delay;
-            self.fired.push((self.waiting.remove(at).0, due));
+            self.fired
+                .extend(self.waiting.remove(at).map(|(planned, _)| (planned, due)));
         }
+    }
+
+    /// Returns `true` if a fault waits for an event at the time `elapsed`.
+    pub(crate) fn is_waiting(&self, elapsed: Option<Nanos>) -> bool {
+        self.waiting
+            .front()
+            .is_some_and(|(first, _)| Some(first.entry.at) <= elapsed)
     }
 
     /// Returns the time of the next injection.
@@ -123,7 +129,7 @@ impl Triggers {
 
     /// Removes a fault that has not started.
     pub(crate) fn pop_unused(&mut self) -> Option<PlannedFault> {
-        let waiting = self.waiting.pop().map(|(planned, _)| planned);
+        let waiting = self.waiting.pop_back().map(|(planned, _)| planned);
         waiting.or_else(|| self.fired.pop().map(|(planned, _)| planned))
     }
 }

@@ -12,11 +12,11 @@
 use crate::belief::{Belief, Claim};
 use crate::name::{self, Name};
 use crate::op::Role;
-use std::collections::BTreeMap;
+use crate::small_map::SmallMap;
 
 /// Stores the newest answer of each host to the operation `observe`.
 #[derive(Clone, Debug, Default)]
-pub struct Answers(BTreeMap<Name, Belief>);
+pub struct Answers(SmallMap<Name, Belief>);
 
 /// Specifies whether the newest answers of all hosts agree on one leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Agreement {
 impl Answers {
     /// Stores the answer of a host, unless the stored answer belongs to a newer request.
     pub fn insert(&mut self, belief: &Belief) {
-        let newest = self.0.entry(belief.host).or_insert(*belief);
+        let newest = self.0.get_or_insert(belief.host, || *belief);
         if newest.invoked_at < belief.invoked_at {
             *newest = *belief;
         }
@@ -50,7 +50,7 @@ impl Answers {
 
     /// Returns whether `hosts` agree on one leader, according to their newest answers.
     pub fn agreement(&self, hosts: impl IntoIterator<Item = Name>) -> Agreement {
-        let missing: Vec<Name> = hosts.into_iter().filter(|host| !self.0.contains_key(host)).collect();
+        let missing: Vec<Name> = hosts.into_iter().filter(|host| self.0.get(host).is_none()).collect();
         let leaders: Vec<(&Belief, Claim)> = self
             .iter()
             .filter_map(|belief| Some((belief, belief.claim()?)))

@@ -20,6 +20,7 @@ use crate::event::{Body, Event, Kind, Position, Process};
 use crate::ids::{Epoch, Reign, Token};
 use crate::name::Name;
 use crate::op::{Role, Status};
+use crate::small_map::{SmallMap, SmallSet};
 use std::collections::BTreeMap;
 
 /// A host's claim that it leads, with reign, epoch and fencing token.
@@ -51,6 +52,7 @@ pub struct Belief {
 
 impl Belief {
     /// Returns the reign, epoch and fencing token of the host, or `None` if the host does not report that it leads.
+    #[inline]
     pub fn claim(&self) -> Option<Claim> {
         match self.status {
             Status {
@@ -124,16 +126,27 @@ struct Incarnation {
 /// Determines when each host believes that it leads, based on the events of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Beliefs {
-    hosts: BTreeMap<Name, Incarnation>,
+    hosts: SmallMap<Name, Incarnation>,
+    /// Hosts that lead according to their newest status.
+    leaders: SmallSet<Name>,
     /// Pending operation of each client: the `invoke` event, the host, and the incarnation of the host.
-    pending: BTreeMap<u32, (Position, Name, u32)>,
+    pending: SmallMap<u32, (Position, Name, u32)>,
     reigns: Vec<ReignInterval>,
 }
 
 impl Beliefs {
     /// Processes the next event of the history. If a host reports its status in this event, the method returns the
     /// status.
+    #[inline]
     pub fn apply_event(&mut self, event: &Event) -> Option<Belief> {
+        match event.body {
+            Body::Observe { host, answer } => self.answer(event, host, answer).inspect(|belief| self.believe(belief)),
+            Body::Write { .. } | Body::Stored { .. } | Body::Applied { .. } | Body::Set { .. } => None,
+            _ => self.apply_rare_event(event),
+        }
+    }
+
+    fn apply_rare_event(&mut self, event: &Event) -> Option<Belief> {
         let at = event.position();
         for host in event.dead_hosts() {
             self.end(*host, at, ReignEndReason::Died, |_| true);
@@ -158,7 +171,7 @@ impl Beliefs {
                 token,
                 reign,
             } => {
-                let state = self.hosts.entry(host).or_default();
+                let state = self.hosts.get_or_insert(host, Default::default);
                 state.elected = Some((reign, epoch));
                 Some(Belief {
                     host,
@@ -168,7 +181,6 @@ impl Beliefs {
                     status: leader(host, epoch, token, reign),
                 })
             }
-            Body::Observe { host, answer } => self.answer(event, host, answer),
             Body::Acquire { host, reign, token } => {
                 let elected = self.hosts.get(&host).and_then(|state| state.elected);
                 let elected = elected.filter(|(newest, _)| Some(*newest) == reign);
@@ -177,10 +189,11 @@ impl Beliefs {
             }
             _ => None,
         }?;
-        self.believe(belief);
+        self.believe(&belief);
         Some(belief)
     }
 
+    #[inline(always)]
     fn answer(&mut self, event: &Event, host: Name, answer: Option<Status>) -> Option<Belief> {
         let Process::Client(client) = event.process else {
             return None;
@@ -201,10 +214,17 @@ impl Beliefs {
         })
     }
 
-    fn believe(&mut self, belief: Belief) {
-        let state = self.hosts.entry(belief.host).or_default();
-        state.current = Some(belief);
+    fn believe(&mut self, belief: &Belief) {
+        let state = self.hosts.get_or_insert(belief.host, Default::default);
+        state.current = Some(*belief);
+        match belief.status.role {
+            Role::Leader => self.leaders.insert(belief.host),
+            _ => _ = self.leaders.remove(&belief.host),
+        }
         let claim = belief.claim();
+        if claim.is_none() && state.open.is_empty() {
+            return;
+        }
         state.open.retain(|&index| {
             let reign = &mut self.reigns[index];
             let over = match (belief.invoked_at, claim) {
@@ -247,6 +267,7 @@ impl Beliefs {
         let claim = state.current.and_then(|belief| belief.claim());
         if claim.is_none_or(|claim| over(claim.reign)) {
             state.current = None;
+            self.leaders.remove(&host);
         }
         state.open.retain(|&index| {
             let reign = &mut self.reigns[index];
@@ -259,6 +280,7 @@ impl Beliefs {
     }
 
     /// Returns how often the processes of `host` have been started.
+    #[inline]
     pub fn incarnation(&self, host: Name) -> u32 {
         self.hosts.get(&host).map_or(0, |state| state.number)
     }
@@ -274,9 +296,14 @@ impl Beliefs {
     }
 
     /// Returns `true` if `host` leads according to its newest status.
+    #[inline]
     pub fn leads(&self, host: Name) -> bool {
-        let current = self.hosts.get(&host).and_then(|state| state.current.as_ref());
-        current.is_some_and(|belief| belief.status.role == Role::Leader)
+        self.leaders.contains(&host)
+    }
+
+    /// Returns all hosts that lead according to their newest status.
+    pub fn leaders(&self) -> &SmallSet<Name> {
+        &self.leaders
     }
 
     /// Returns the current leader. Hosts for which `filter` returns `false` are ignored. If several hosts claim to

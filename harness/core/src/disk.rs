@@ -131,6 +131,7 @@ impl ExpectedExits {
                     && let Some(open) = self.hosts.get_mut(&step.fault)
                 {
                     open.retain(|host| !hosts.contains(host));
+                    self.hosts.retain(|_, open| !open.is_empty());
                 }
             }
             _ => {}

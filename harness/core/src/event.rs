@@ -191,6 +191,7 @@ impl Event {
     }
 
     /// Returns the host and the step if this event confirms a step of a membership change or an upgrade.
+    #[inline]
     pub fn reconfiguration(&self) -> Option<(Name, Reconfiguration)> {
         match &self.body {
             Body::Fault(fault) | Body::Heal(fault) if self.kind == Kind::Ok => match fault.action {
@@ -202,6 +203,7 @@ impl Event {
     }
 
     /// Returns the hosts whose processes ended because of this event.
+    #[inline]
     pub fn dead_hosts(&self) -> &[Name] {
         match &self.body {
             // To heal a clock fault, the environment may kill and restart processes. A `Heal` event can therefore

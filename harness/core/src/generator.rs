@@ -7,8 +7,8 @@ use crate::event::{Body, Event, FaultStep, RunPhase};
 use crate::host::HostSpec;
 use crate::name::Name;
 use crate::op::Op;
+use crate::small_map::SmallSet;
 use crate::time::Nanos;
-use std::collections::BTreeSet;
 
 /// Client that invokes operations on a candidate. Each client has at most one pending operation. Each candidate has
 /// several clients, so that a slow write does not delay an `observe` operation.
@@ -80,23 +80,25 @@ pub struct RunView {
     /// All hosts of the run.
     pub hosts: Vec<HostSpec>,
     /// Host and client of each pending operation.
-    pub busy_clients: BTreeSet<(Name, ClientKind)>,
+    pub busy_clients: SmallSet<(Name, ClientKind)>,
     /// Hosts whose processes have reported that they can accept operations (`ready`).
-    pub ready_hosts: BTreeSet<Name>,
+    pub ready_hosts: SmallSet<Name>,
     /// Status of all hosts, derived from the history.
     pub beliefs: Beliefs,
     /// New leaders that must not write yet, because STONITH has not stopped the old leader.
-    pub waiting_leaders: BTreeSet<Name>,
+    pub waiting_leaders: SmallSet<Name>,
 }
 
 impl RunView {
     /// Returns `true` if the client `lane` can invoke an operation on `host`. The host must be ready, and the client
     /// must have no pending operation.
+    #[inline]
     pub fn can_invoke(&self, host: Name, lane: ClientKind) -> bool {
         self.ready_hosts.contains(&host) && !self.busy_clients.contains(&(host, lane))
     }
 
     /// Returns `true` if `host` is ready, believes that it leads, and does not wait for STONITH.
+    #[inline]
     pub fn leads(&self, host: Name) -> bool {
         self.beliefs.leads(host) && self.ready_hosts.contains(&host) && !self.waiting_leaders.contains(&host)
     }

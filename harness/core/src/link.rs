@@ -19,7 +19,9 @@ pub struct Link {
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}>{}", self.src, self.dst)
+        [self.src.as_str(), ">", self.dst.as_str()]
+            .into_iter()
+            .try_for_each(|part| f.write_str(part))
     }
 }
 
@@ -102,6 +104,9 @@ impl LinkSet {
 
 impl From<Vec<Link>> for LinkSet {
     fn from(list: Vec<Link>) -> LinkSet {
+        if list.len() * 2 <= LARGE_CLUSTER {
+            return LinkSet(Links::List(list));
+        }
         let mut hosts = BTreeSet::new();
         hosts.extend(list.iter().flat_map(|link| [link.src, link.dst]));
         if hosts.len() <= LARGE_CLUSTER {

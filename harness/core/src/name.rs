@@ -6,7 +6,8 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Name of a host: 1 to 15 bytes of `[a-z0-9-]`, starting with a letter (`n1`, `c2`, `storage`).
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Eq)]
+#[repr(C)]
 pub struct Name {
     bytes: [u8; 15],
     len: u8,
@@ -46,6 +47,13 @@ impl Name {
             .iter()
             .filter(|byte| byte.is_ascii_digit());
         digits.fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
+    }
+
+    /// Returns a hash that is the same on every machine. The high bits are the most random ones.
+    #[inline(always)]
+    pub fn fingerprint(self) -> u64 {
+        let Packed(bits) = self.packed();
+        (bits as u64 ^ (bits >> 64) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
     /// Returns a key that sorts names with the same prefix by their numbers, for example `n9` before `n10`.
@@ -125,6 +133,19 @@ const IN_NAMES: [bool; 256] = {
     }
     table
 };
+
+impl PartialEq for Name {
+    #[inline(always)]
+    fn eq(&self, other: &Name) -> bool {
+        self.packed() == other.packed()
+    }
+}
+
+impl std::hash::Hash for Name {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.packed().0.hash(state);
+    }
+}
 
 /// Names are sorted alphabetically.
 impl Ord for Name {

@@ -35,8 +35,7 @@ use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
-use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand};
-use std::collections::BTreeMap;
+use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand, SmallMap};
 
 /// Time limits of the event loop, measured by the clock of the environment.
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +111,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         last_tick: setup.world.now(),
         last_stall: None,
         phase_extension: Nanos::ZERO,
-        active_faults: BTreeMap::new(),
+        active_faults: SmallMap::default(),
         input: setup,
         state,
         checks: ProtocolChecks::default(),
@@ -160,7 +159,7 @@ struct Loop<'a> {
     /// Whether the nemesis and the workload have returned their last commands.
     generators_done: bool,
     /// Injected faults whose healing has not started, each with the time of its next verification.
-    active_faults: BTreeMap<u32, (FaultStep, Nanos)>,
+    active_faults: SmallMap<u32, (FaultStep, Nanos)>,
     /// Time at which the loop last read the clock to detect a stall.
     last_tick: Nanos,
     /// End and length of the last stall.
@@ -182,11 +181,17 @@ impl Loop<'_> {
         if self.failure.is_some() && self.phase() < RunPhase::Heal {
             self.enter(RunPhase::Heal);
         }
-        self.advance_stonith(now);
-        self.advance_fence_requests(now);
+        if self.input.fencing_device.is_some() {
+            self.advance_stonith(now);
+        }
+        if self.input.accepts_fence_requests {
+            self.advance_fence_requests(now);
+        }
         let wake = self.run_generators(now);
         self.generators_done = wake.is_none();
-        self.advance_reconfiguration(now);
+        if self.reconfiguration.is_some() {
+            self.advance_reconfiguration(now);
+        }
         self.verify_due_faults(now);
         self.restart_crashed_host(now);
         self.time_out(now);
@@ -207,22 +212,28 @@ impl Loop<'_> {
     }
 
     /// Records a stall if the loop has not run for some time. Returns the current time.
+    #[inline]
     fn detect_stall(&mut self) -> Nanos {
         let now = self.input.world.now();
         let duration = now - std::mem::replace(&mut self.last_tick, now);
         if duration >= MIN_STALL {
-            self.record(now, Process::Control, Kind::Info, Body::Stalled { duration }, None);
-            self.phase_extension += duration;
-            let limit = self.input.limits.dead_man;
-            if duration > limit {
-                self.fail(format!(
-                    "the control process was stopped for {duration}, longer than the dead-man time of {limit}: \
-                     keep the process running, or increase --dead-man"
-                ));
-            }
-            self.last_stall = Some((now, duration));
+            self.record_stall(now, duration);
         }
         now
+    }
+
+    #[cold]
+    fn record_stall(&mut self, now: Nanos, duration: Nanos) {
+        self.record(now, Process::Control, Kind::Info, Body::Stalled { duration }, None);
+        self.phase_extension += duration;
+        let limit = self.input.limits.dead_man;
+        if duration > limit {
+            self.fail(format!(
+                "the control process was stopped for {duration}, longer than the dead-man time of {limit}: \
+                     keep the process running, or increase --dead-man"
+            ));
+        }
+        self.last_stall = Some((now, duration));
     }
 
     fn phase(&self) -> RunPhase {
@@ -232,31 +243,24 @@ impl Loop<'_> {
     /// Executes all current commands of the workload and the nemesis. Returns the time at which this function must be
     /// called again, or `None` if workload and nemesis have finished.
     fn run_generators(&mut self, now: Nanos) -> Option<Nanos> {
-        let mut wake = None;
         loop {
-            let (nemesis, workload) = (&mut self.input.nemesis, &mut self.input.workload);
-            let mut take = |next: NextCommand| match next {
-                NextCommand::Execute(command) => Some(command),
-                NextCommand::Wait(at) => {
-                    wake = Some(wake.unwrap_or(Nanos::MAX).min(at.max(now + Nanos(1))));
-                    None
+            let nemesis = match self.input.nemesis.next(now, &self.state.view) {
+                NextCommand::Execute(command) => {
+                    self.nemesis_done = false;
+                    self.execute(command);
+                    continue;
                 }
+                NextCommand::Wait(at) => Some(at.max(now + Nanos(1))),
                 NextCommand::Done => None,
             };
-            let next = nemesis.next(now, &self.state.view);
-            self.nemesis_done = next == NextCommand::Done;
-            let command = take(next);
-            let command = match command {
-                Some(command) => Some(command),
-                None if self.failure.is_some() || self.interrupted => None,
-                None => take(workload.next(now, &self.state.view)),
-            };
-            match command {
-                Some(command) => {
-                    wake = None;
-                    self.execute(command);
-                }
-                None => return wake,
+            self.nemesis_done = nemesis.is_none();
+            if self.failure.is_some() || self.interrupted {
+                return nemesis;
+            }
+            match self.input.workload.next(now, &self.state.view) {
+                NextCommand::Execute(command) => self.execute(command),
+                NextCommand::Wait(at) => return Some(at.max(now + Nanos(1)).min(nemesis.unwrap_or(Nanos::MAX))),
+                NextCommand::Done => return nemesis,
             }
         }
     }
@@ -284,10 +288,13 @@ impl Loop<'_> {
     /// Records `info` (unknown outcome) for each operation whose timeout has expired.
     fn time_out(&mut self, now: Nanos) {
         let timeout = self.input.limits.operation_timeout;
-        while let Some((&id, open)) = self.state.operations.first_key_value() {
-            if now < open.invoked_at + timeout {
-                break;
-            }
+        while self.state.deadline(timeout) <= now {
+            let (&id, open) = self
+                .state
+                .operations
+                .iter()
+                .next()
+                .expect("an operation has a deadline");
             self.checks.record_timeout(open.host);
             self.complete(now, id, Outcome::Info(format!("no answer within {timeout}")));
         }
@@ -305,12 +312,12 @@ impl Loop<'_> {
             }
             outcome => outcome,
         };
-        let (kind, error) = match &outcome {
-            Outcome::Ok(_) => (Kind::Ok, None),
-            Outcome::Fail(why) => (Kind::Fail, Some(why.clone())),
-            Outcome::Info(why) => (Kind::Info, Some(why.clone())),
-        };
         let body = run_state::body(open.host, open.op, Some(&outcome));
+        let (kind, error) = match outcome {
+            Outcome::Ok(_) => (Kind::Ok, None),
+            Outcome::Fail(why) => (Kind::Fail, Some(why)),
+            Outcome::Info(why) => (Kind::Info, Some(why)),
+        };
         self.record(time, Process::Client(open.process), kind, body, error);
     }
 

@@ -16,14 +16,13 @@
 //! The run also fails if a candidate does not answer after all faults are healed.
 use splitbrain_core::op::{Answer, Role, Status};
 use splitbrain_core::world::UnsolicitedEvent;
-use splitbrain_core::{Name, Nanos, Reign, RunView};
-use std::collections::BTreeMap;
+use splitbrain_core::{Name, Nanos, Reign, RunView, SmallMap};
 
 /// Number of consecutive timeouts after which a host is reported as unresponsive.
 const MAX_TIMEOUTS: u32 = 3;
 
 #[derive(Default)]
-pub(crate) struct ProtocolChecks(BTreeMap<Name, HostState>);
+pub(crate) struct ProtocolChecks(SmallMap<Name, HostState>);
 
 /// State of the protocol checks for one host since its last start.
 #[derive(Default)]
@@ -49,7 +48,7 @@ impl ProtocolChecks {
 
     /// Checks an event that a candidate has sent. Returns an error if the event contradicts earlier lines.
     pub fn check_event(&mut self, host: Name, event: &UnsolicitedEvent) -> Result<(), String> {
-        let state = self.0.entry(host).or_default();
+        let state = self.0.get_or_insert(host, Default::default);
         match *event {
             UnsolicitedEvent::Ready if std::mem::replace(&mut state.ready, true) => {
                 Err("ready was sent twice without a restart".to_string())
@@ -79,7 +78,7 @@ impl ProtocolChecks {
 
     /// Checks an answer that a candidate has sent. Returns an error if the answer contradicts earlier lines.
     pub fn check_answer(&mut self, host: Name, now: Nanos, answer: Option<&Answer>) -> Result<(), String> {
-        let state = self.0.entry(host).or_default();
+        let state = self.0.get_or_insert(host, Default::default);
         (state.last_answer, state.timeouts) = (now, 0);
         match answer {
             Some(Answer::Status(Status {
@@ -94,7 +93,7 @@ impl ProtocolChecks {
 
     /// Records that an operation on `host` had no answer before its timeout.
     pub fn record_timeout(&mut self, host: Name) {
-        self.0.entry(host).or_default().timeouts += 1;
+        self.0.get_or_insert(host, Default::default).timeouts += 1;
     }
 
     /// Returns an error message if a host has not answered in the current phase, although it is ready.
@@ -202,7 +201,7 @@ mod tests {
         let mut checks = ProtocolChecks::default();
         let since = |seconds| RunView {
             phase_start: Nanos::secs(seconds),
-            ready_hosts: [host].into(),
+            ready_hosts: [host].into_iter().collect(),
             ..RunView::default()
         };
         checks.check_answer(host, Nanos::secs(3), None).unwrap();

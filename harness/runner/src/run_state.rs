@@ -9,7 +9,7 @@ use splitbrain_core::agreement::{Agreement, Answers};
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, RunPhase};
 use splitbrain_core::op::{Answer, Op, Outcome};
-use splitbrain_core::{Action, ClientKind, HostSpec, Name, Nanos, RunView};
+use splitbrain_core::{Action, ClientKind, HostSpec, Name, Nanos, RunView, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) struct PendingOperation {
@@ -25,10 +25,9 @@ pub(crate) struct PendingAction {
     pub purpose: ActionPurpose,
 }
 
-impl PendingAction {
-    pub fn body(&self) -> Body {
-        let step = self.fault_step.clone();
-        match self.purpose {
+impl ActionPurpose {
+    pub fn body(self, step: FaultStep) -> Body {
+        match self {
             ActionPurpose::Inject => Body::Fault(step),
             ActionPurpose::Verify => Body::Verify(step),
             ActionPurpose::Heal => Body::Heal(step),
@@ -46,9 +45,9 @@ pub(crate) enum ActionPurpose {
 /// State of a run, which the event loop updates with each event.
 pub(crate) struct RunState {
     pub view: RunView,
-    pub operations: BTreeMap<u64, PendingOperation>,
-    pub actions: BTreeMap<u64, PendingAction>,
-    /// Newest status of each host in the current phase.
+    pub operations: SmallMap<u64, PendingOperation>,
+    pub actions: SmallMap<u64, PendingAction>,
+    /// Newest status of each host in the current phase. The faults phase does not need these answers.
     phase_answers: Answers,
     /// Last error of an `observe` operation on each host.
     observe_errors: BTreeMap<Name, String>,
@@ -60,7 +59,7 @@ pub(crate) struct RunState {
     acknowledged: u64,
     /// Highest sequence number of all writes that the storage has reported.
     stored: u64,
-    processes: BTreeMap<(Name, ClientKind), u32>,
+    processes: SmallMap<(Name, ClientKind), u32>,
     next_process: u32,
     next_id: u64,
 }
@@ -72,15 +71,15 @@ impl RunState {
                 hosts: hosts.to_vec(),
                 ..RunView::default()
             },
-            operations: BTreeMap::new(),
-            actions: BTreeMap::new(),
+            operations: SmallMap::default(),
+            actions: SmallMap::default(),
             phase_answers: Answers::default(),
             observe_errors: BTreeMap::new(),
             expected_exits: ExpectedExits::default(),
             has_named_leader: false,
             acknowledged: 0,
             stored: 0,
-            processes: BTreeMap::new(),
+            processes: SmallMap::default(),
             next_process: 0,
             next_id: 1,
         }
@@ -109,7 +108,7 @@ impl RunState {
             "a generator invoked {op:?} on {host}, whose lane {lane:?} is not free"
         );
         self.view.busy_clients.insert((host, lane));
-        let process = *self.processes.entry((host, lane)).or_insert_with(|| {
+        let process = *self.processes.get_or_insert((host, lane), || {
             self.next_process += 1;
             self.next_process - 1
         });
@@ -163,7 +162,9 @@ impl RunState {
 
     /// Updates the state of the run with an event that was just recorded.
     pub fn apply_event(&mut self, event: &Event) {
-        self.expected_exits.apply_event(event);
+        if !event.body.is_operation() {
+            self.expected_exits.apply_event(event);
+        }
         let belief = self.view.beliefs.apply_event(event);
         match &event.body {
             Body::Ready { host } => {
@@ -171,11 +172,16 @@ impl RunState {
             }
             Body::Observe { host, answer } => {
                 self.has_named_leader |= answer.is_some_and(|status| status.leader.is_some_and(|name| name != *host));
-                self.observe_errors
-                    .extend(event.error.clone().map(|error| (*host, error)));
+                if let Some(error) = &event.error {
+                    self.observe_errors.insert(*host, error.clone());
+                }
                 let began = self.view.phase_start;
-                let answer = belief.filter(|belief| belief.invoked_at.is_some_and(|invoked| invoked.time >= began));
-                answer.iter().for_each(|belief| self.phase_answers.insert(belief));
+                if let Some(belief) = &belief
+                    && self.view.phase != Some(RunPhase::Faults)
+                    && belief.invoked_at.is_some_and(|invoked| invoked.time >= began)
+                {
+                    self.phase_answers.insert(belief);
+                }
             }
             Body::Write { seq: Some(seq), .. } | Body::Run { seq: Some(seq), .. } => {
                 self.acknowledged = self.acknowledged.max(*seq);

@@ -318,11 +318,11 @@ impl Rig {
             Action::Signal { .. } => {}
             Action::Kill { hosts, .. } => {
                 self.dead.extend(hosts);
-                self.view.ready_hosts.retain(|h| !hosts.contains(h));
+                hosts.iter().for_each(|host| _ = self.view.ready_hosts.remove(host));
             }
             Action::Start { hosts } => {
                 self.dead.retain(|h| !hosts.contains(h));
-                self.view.ready_hosts.extend(hosts);
+                hosts.iter().for_each(|host| self.view.ready_hosts.insert(*host));
             }
             Action::Pause { hosts } => self.paused.extend(hosts),
             Action::Resume { hosts } => self.paused.retain(|h| !hosts.contains(h)),

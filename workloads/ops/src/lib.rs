@@ -26,7 +26,8 @@ use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{
-    Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView, plan,
+    Body, ClientKind, Command, Event, Generator, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView, SmallSet,
+    plan,
 };
 
 /// Time between two searches for due clients in a large cluster. A search after each event would be too slow.
@@ -34,10 +35,24 @@ const SEARCH_INTERVAL: Nanos = Nanos::millis(10);
 /// In a large cluster, the time between two observations of a follower is longer by this factor.
 const FOLLOWER_GAP_FACTOR: u64 = 10;
 
+#[derive(Clone, Copy)]
+struct Client {
+    /// Position of the host in [`PollSchedule::hosts`].
+    index: usize,
+    host: Name,
+    lane: ClientKind,
+    /// Mean time between two operations.
+    gap: Nanos,
+}
+
 /// Generator for the operations of one workload.
 pub struct Workload {
     schedule: PollSchedule,
     source: Box<dyn OperationSource>,
+    /// Clients that invoke operations in the current state of the run, in the order of their hosts.
+    active: Vec<Client>,
+    /// Phase and leaders for which `active` was computed. `None` if an event may have changed the list.
+    active_for: Option<(RunPhase, SmallSet<Name>, SmallSet<Name>)>,
     /// `None` if the system cannot report the state of its servers.
     digests: Option<digests::Digests>,
     /// `None` if the system has no rows.
@@ -62,7 +77,42 @@ impl Workload {
             next_search: (Nanos::ZERO, 0),
             schedule: PollSchedule::new(seed, hosts),
             digests: operations.contains(&Op::Digest.name()).then(Default::default),
+            active: Vec::new(),
+            active_for: None,
             source,
+        }
+    }
+
+    #[cold]
+    fn find_active_clients(&mut self, now: Nanos, phase: RunPhase, view: &RunView) {
+        self.active.clear();
+        self.active_for = Some((phase, view.beliefs.leaders().clone(), view.waiting_leaders.clone()));
+        let is_large = self.schedule.hosts.len() > LARGE_CLUSTER;
+        let hosts = self.schedule.hosts.iter().enumerate();
+        for (index, &host) in hosts.filter(|(_, host)| view.ready_hosts.contains(host)) {
+            let factor = if is_large && !view.leads(host) {
+                FOLLOWER_GAP_FACTOR
+            } else {
+                1
+            };
+            let mut add =
+                |lane, gap: Option<Nanos>| self.active.extend(gap.map(|gap| Client { index, host, lane, gap }));
+            add(
+                ClientKind::Observe,
+                poll_schedule::observation_gap(phase).map(|gap| gap * factor),
+            );
+            for &lane in self.source.client_kinds() {
+                add(
+                    lane,
+                    self.source.mean_interval(&Slot {
+                        now,
+                        phase,
+                        view,
+                        host,
+                        lane,
+                    }),
+                );
+            }
         }
     }
 }
@@ -89,45 +139,43 @@ impl Generator for Workload {
         if now < search_at {
             return NextCommand::Wait(search_at);
         }
-        for i in first..self.schedule.hosts.len() {
-            self.next_search = (now, i);
-            let host = self.schedule.hosts[i];
-            for l in 0..=self.source.client_kinds().len() {
-                let lane = l
-                    .checked_sub(1)
-                    .map_or(ClientKind::Observe, |l| self.source.client_kinds()[l]);
-                let due = self.schedule.due(i, lane);
-                if due >= wake {
-                    continue;
-                }
-                let slot = Slot {
-                    now,
-                    phase,
-                    view,
-                    host,
-                    lane,
-                };
-                let gap = match lane {
-                    ClientKind::Observe if is_large && !slot.leads() => {
-                        poll_schedule::observation_gap(phase).map(|gap| gap * FOLLOWER_GAP_FACTOR)
-                    }
-                    ClientKind::Observe => poll_schedule::observation_gap(phase),
-                    _ => self.source.mean_interval(&slot),
-                };
-                let Some(gap) = gap.filter(|_| view.can_invoke(host, lane)) else {
-                    continue;
-                };
-                if due > now {
-                    wake = due;
-                    continue;
-                }
-                self.schedule.advance(now, i, lane, gap);
-                let op = match lane {
-                    ClientKind::Observe => Op::Observe,
-                    _ => self.source.choose_op(&slot, &mut self.schedule.rng),
-                };
-                return NextCommand::Execute(Command::Invoke { host, lane, op });
+        let is_current = self.active_for.as_ref().is_some_and(|(known, leaders, waiting)| {
+            (*known, leaders, waiting) == (phase, view.beliefs.leaders(), &view.waiting_leaders)
+        });
+        if !is_current {
+            self.find_active_clients(now, phase, view);
+        }
+        let skipped = if first > 0 {
+            self.active.partition_point(|client| client.index < first)
+        } else {
+            0
+        };
+        for client in &self.active[skipped..] {
+            let due = self.schedule.due(client.index, client.lane);
+            if due >= wake || view.busy_clients.contains(&(client.host, client.lane)) {
+                continue;
             }
+            if due > now {
+                wake = due;
+                continue;
+            }
+            let Client { index, host, lane, gap } = *client;
+            self.next_search = (now, index);
+            self.schedule.advance(now, index, lane, gap);
+            let op = match lane {
+                ClientKind::Observe => Op::Observe,
+                _ => self.source.choose_op(
+                    &Slot {
+                        now,
+                        phase,
+                        view,
+                        host,
+                        lane,
+                    },
+                    &mut self.schedule.rng,
+                ),
+            };
+            return NextCommand::Execute(Command::Invoke { host, lane, op });
         }
         self.next_search = (now + SEARCH_INTERVAL, 0);
         NextCommand::Wait(wake)
@@ -135,6 +183,14 @@ impl Generator for Workload {
 
     fn notify(&mut self, event: &Event) {
         self.source.notify(event);
+        match event.body {
+            Body::Observe { .. } | Body::Write { .. } | Body::Get { .. } | Body::Set { .. } | Body::Cas { .. } => {
+                return;
+            }
+            Body::Applied { .. } | Body::Stored { .. } | Body::Verify(_) => return,
+            Body::Acquire { .. } if event.kind == Kind::Invoke => {}
+            _ => self.active_for = None,
+        }
         if let Body::Elected { host, .. } = event.body
             && self.schedule.hosts.len() > LARGE_CLUSTER
         {

@@ -11,7 +11,7 @@ pub(crate) trait OperationSource {
     }
 
     /// Returns the mean time between two operations of the client `slot`. Returns `None` if the client must not invoke
-    /// operations now.
+    /// operations now. The result must not depend on the time, or on events of `observe`, `write` and the register.
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos>;
 
     /// Returns the next operation of the client `slot`.

@@ -393,6 +393,7 @@ impl Body {
     }
 
     /// Returns `true` if the event belongs to a client operation.
+    #[inline]
     pub fn is_operation(&self) -> bool {
         matches!(
             self,

@@ -27,7 +27,7 @@ impl Loop<'_> {
                 self.input.world.now(),
                 Process::Nemesis,
                 Kind::Invoke,
-                pending.body(),
+                purpose.body(pending.fault_step.clone()),
                 None,
             ),
         }
@@ -82,15 +82,24 @@ impl Loop<'_> {
                         .insert(fault, (pending.fault_step.clone(), time + VERIFY_INTERVAL));
                 }
                 pending.fault_step.proofs = proofs;
-                self.record(time, Process::Nemesis, Kind::Ok, pending.body(), None);
-                if let Action::Kill { hosts, .. } = &pending.fault_step.action {
-                    hosts
-                        .iter()
-                        .for_each(|host| self.complete_all(time, *host, "the process was killed"));
+                let killed = match &pending.fault_step.action {
+                    Action::Kill { hosts, .. } => hosts.clone(),
+                    _ => Vec::new(),
+                };
+                self.record(
+                    time,
+                    Process::Nemesis,
+                    Kind::Ok,
+                    pending.purpose.body(pending.fault_step),
+                    None,
+                );
+                for host in killed {
+                    self.complete_all(time, host, "the process was killed");
                 }
             }
             Err(why) => {
-                self.record(time, Process::Nemesis, Kind::Fail, pending.body(), Some(why.clone()));
+                let body = pending.purpose.body(pending.fault_step.clone());
+                self.record(time, Process::Nemesis, Kind::Fail, body, Some(why.clone()));
                 let fault = &pending.fault_step.description;
                 self.fail(match pending.purpose {
                     ActionPurpose::Inject => format!("failed to inject '{fault}': {why}"),

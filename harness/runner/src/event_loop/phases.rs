@@ -5,6 +5,7 @@ use splitbrain_core::event::RunPhase;
 use splitbrain_core::replicas::COMMON_REVISION_TIMEOUT;
 
 impl Loop<'_> {
+    #[inline]
     pub(super) fn phase_end(&self) -> Nanos {
         let began = self.state.view.phase_start + self.phase_extension;
         match self.phase() {
@@ -42,7 +43,7 @@ impl Loop<'_> {
     /// Starts the next phase if the current phase has ended.
     pub(super) fn advance(&mut self, now: Nanos) -> bool {
         let over = now >= self.phase_end();
-        let idle = self.is_finished() && self.state.actions.is_empty();
+        let is_idle = || self.is_finished() && self.state.actions.is_empty();
         match self.phase() {
             RunPhase::Setup if self.state.view.has_leader() && self.state.hosts_not_ready().is_empty() => {
                 self.enter(RunPhase::Faults)
@@ -74,7 +75,7 @@ impl Loop<'_> {
             RunPhase::Recovery if self.state.hosts_agree(|host| self.restarts.is_abandoned(host)) => {
                 self.enter(RunPhase::Final)
             }
-            RunPhase::Final if over || (idle && self.state.is_settled()) => {
+            RunPhase::Final if over || (is_idle() && self.state.is_settled()) => {
                 self.enter(RunPhase::End);
             }
             _ => return false,

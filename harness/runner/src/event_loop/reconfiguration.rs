@@ -86,7 +86,8 @@ impl Loop<'_> {
         let is_aborted = self.failure.is_some() || self.interrupted;
         if let Some(step) = self.reconfiguration.take_if(|_| is_aborted) {
             let why = Some("the run was aborted".to_string());
-            return self.record(now, Process::Nemesis, Kind::Info, step.action.body(), why);
+            let body = step.action.purpose.body(step.action.fault_step);
+            return self.record(now, Process::Nemesis, Kind::Info, body, why);
         }
         let is_due = |step: &&mut PendingStep| step.request.is_none() && step.retry_at <= now;
         let Some(step) = self.reconfiguration.as_mut().filter(is_due) else {
@@ -147,6 +148,12 @@ impl Loop<'_> {
     fn confirm_reconfiguration(&mut self, time: Nanos, proof: Proof) {
         let mut action = self.reconfiguration.take().expect("a step is pending").action;
         action.fault_step.proofs = vec![proof];
-        self.record(time, Process::Nemesis, Kind::Ok, action.body(), None);
+        self.record(
+            time,
+            Process::Nemesis,
+            Kind::Ok,
+            action.purpose.body(action.fault_step),
+            None,
+        );
     }
 }

@@ -4,8 +4,7 @@
 //! fault may have caused the crashes, so the count starts again after each healing and in the recovery phase.
 use super::Loop;
 use splitbrain_core::event::{RunPhase, StonithStep};
-use splitbrain_core::{Action, Body, Event, Kind, Name, Nanos, Process};
-use std::collections::BTreeMap;
+use splitbrain_core::{Action, Body, Event, Kind, Name, Nanos, Process, SmallMap};
 
 const MAX_RESTARTS: u32 = 3;
 const FIRST_DELAY: Nanos = Nanos::millis(250);
@@ -17,9 +16,9 @@ const MIN_UPTIME: Nanos = Nanos::secs(3);
 #[derive(Default)]
 pub(super) struct Restarts {
     /// State and number of restarts of each host that has crashed or was restarted.
-    hosts: BTreeMap<Name, (HostState, u32)>,
+    hosts: SmallMap<Name, (HostState, u32)>,
     /// Action id and host of each restart that is in progress.
-    pub pending: BTreeMap<u64, Name>,
+    pub pending: SmallMap<u64, Name>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +32,7 @@ impl Restarts {
     pub fn apply_event(&mut self, event: &Event) {
         let crashed = HostState::CrashedAt(event.time);
         match (&event.body, event.kind) {
-            (Body::Exited { host, crash: true, .. }, _) => self.hosts.entry(*host).or_insert((crashed, 0)).0 = crashed,
+            (Body::Exited { host, crash: true, .. }, _) => self.hosts.get_or_insert(*host, || (crashed, 0)).0 = crashed,
             (
                 Body::Stonith {
                     host,
@@ -46,7 +45,7 @@ impl Restarts {
                     .insert(*host, (HostState::CrashedAt(event.time + STONITH_DELAY), 0)),
             ),
             (Body::Started { host, incarnation: 2.. }, _) => {
-                self.hosts.entry(*host).or_insert((crashed, 0)).0 = HostState::RunningSince(event.time)
+                self.hosts.get_or_insert(*host, || (crashed, 0)).0 = HostState::RunningSince(event.time)
             }
             (Body::Heal(_), Kind::Ok)
             | (
@@ -83,7 +82,9 @@ impl Restarts {
 impl Loop<'_> {
     /// Restarts or abandons one crashed host whose delay has passed.
     pub(super) fn restart_crashed_host(&mut self, now: Nanos) {
-        if !self.state.actions.is_empty() || !self.restarts.pending.is_empty() || self.failure.is_some() {
+        let has_crashed = (self.restarts.hosts.values()).any(|(state, _)| matches!(state, HostState::CrashedAt(_)));
+        if !has_crashed || !self.state.actions.is_empty() || !self.restarts.pending.is_empty() || self.failure.is_some()
+        {
             return;
         }
         // A restart would end a kill or a pause, and would fail on a broken disk.

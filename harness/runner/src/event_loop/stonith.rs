@@ -66,8 +66,9 @@ impl Stonith {
     /// `view` must already contain `event`.
     pub fn apply_event(&mut self, event: &Event, view: &mut RunView) {
         let reigns = view.beliefs.reigns();
-        view.waiting_leaders
-            .extend(reigns[self.known_reigns..].iter().map(|reign| reign.host));
+        for reign in &reigns[self.known_reigns..] {
+            view.waiting_leaders.insert(reign.host);
+        }
         self.waiting.extend(self.known_reigns..reigns.len());
         self.known_reigns = reigns.len();
         self.waiting

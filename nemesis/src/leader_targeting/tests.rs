@@ -1,0 +1,227 @@
+//! Tests of the results *hit* and *moved*.
+use super::*;
+use splitbrain_core::event::{FaultStep, Process};
+use splitbrain_core::{Disk, FaultKind, Nanos, Token};
+
+fn name(s: &str) -> Name {
+    s.parse().unwrap()
+}
+
+fn event(kind: Kind, body: Body) -> Event {
+    Event {
+        index: 0,
+        time: Nanos::ZERO,
+        process: Process::Control,
+        kind,
+        body,
+        error: None,
+    }
+}
+
+fn answer(host: &str, leads: Option<(u64, u64)>) -> Event {
+    let status = Status {
+        role: if leads.is_some() { Role::Leader } else { Role::Follower },
+        epoch: leads.map(|l| Epoch(l.0)),
+        token: leads.map(|l| Token(l.0)),
+        reign: leads.map(|l| Reign(l.1)),
+        leader: None,
+    };
+    let host = name(host);
+    let answer = Some(status);
+    event(Kind::Ok, Body::Observe { host, answer })
+}
+
+fn elected(host: &str, epoch: u64, reign: u64) -> Event {
+    let body = Body::Elected {
+        host: name(host),
+        epoch: Epoch(epoch),
+        token: None,
+        reign: Reign(reign),
+    };
+    event(Kind::Info, body)
+}
+
+fn deposed(host: &str, reign: u64) -> Event {
+    let body = Body::Deposed {
+        host: name(host),
+        reign: Reign(reign),
+        why: "lease lost".to_string(),
+    };
+    event(Kind::Info, body)
+}
+
+fn started(host: &str) -> Event {
+    let body = Body::Started {
+        host: name(host),
+        incarnation: 2,
+    };
+    event(Kind::Info, body)
+}
+
+/// Tests a fault whose target is the leader n1 (epoch 5, reign 2). The `events` occur between the selection of the
+/// target and the injection. `want` is the expected result: hit or moved.
+fn check(events: &[Event], want: TargetMatch, words: &str) {
+    let mut leaders = LeaderTargeting::default();
+    leaders.notify(&answer("n1", Some((5, 2))));
+    leaders.notify(&answer("n2", None));
+    let all = [name("n1"), name("n2"), name("n3")];
+    let (leader, claim) = leaders.leader(&all).unwrap();
+    assert_eq!(leader, name("n1"));
+    leaders.watch(1, Target::Leader, leader, Some(claim));
+    for event in events {
+        assert_eq!(leaders.notify(event), None);
+    }
+    let step = FaultStep {
+        fault: 1,
+        kind: FaultKind::Pause,
+        description: String::new(),
+        targets: vec![leader],
+        action: Action::Pause { hosts: vec![leader] },
+        proofs: vec![],
+    };
+    let Some(Body::Aim { hit, why, .. }) = leaders.notify(&event(Kind::Ok, Body::Fault(step))) else {
+        panic!("the confirmation returns the result");
+    };
+    let words = format!("{words}; earlier answers: n1 leads epoch 5, n2 follows");
+    assert_eq!((hit, why), (want, words));
+}
+
+#[test]
+fn an_unchanged_leadership_is_a_hit() {
+    let led = "n1 led epoch 5 when the fault took effect";
+    check(&[], TargetMatch::Hit, led);
+    // None of the events below ends the leadership of n1.
+    check(&[deposed("n1", 1)], TargetMatch::Hit, led);
+    check(&[elected("n3", 4, 1), deposed("n3", 1)], TargetMatch::Hit, led);
+    check(
+        &[answer("n1", Some((5, 2))), answer("n2", None), started("n2")],
+        TargetMatch::Hit,
+        led,
+    );
+}
+
+#[test]
+fn a_reign_that_a_power_cut_ends_is_a_hit() {
+    let step = FaultStep {
+        fault: 1,
+        kind: FaultKind::Disk,
+        description: String::new(),
+        targets: vec![name("n1")],
+        action: Action::Kill {
+            hosts: vec![name("n1")],
+            unsynced: splitbrain_core::UnsyncedWrites::Lost,
+        },
+        proofs: vec![],
+    };
+    let events = [event(Kind::Invoke, Body::Fault(step)), deposed("n1", 2)];
+    check(&events, TargetMatch::Hit, "n1 led epoch 5 when the fault took effect");
+}
+
+#[test]
+fn finds_a_leader_without_an_epoch() {
+    let mut leaders = LeaderTargeting::default();
+    let mut leads = answer("n2", Some((0, 3)));
+    if let Body::Observe {
+        answer: Some(status), ..
+    } = &mut leads.body
+    {
+        status.epoch = None;
+    }
+    leaders.notify(&leads);
+    let all = [name("n1"), name("n2")];
+    let (leader, claim) = leaders.leader(&all).unwrap();
+    assert_eq!((leader, claim.epoch, claim.reign), (name("n2"), Epoch::NONE, Reign(3)));
+    assert_eq!(leaders.describe_answers(), "n2 leads");
+    leaders.notify(&elected("n1", 0, 1));
+    assert_eq!(leaders.describe_answers(), "n1 elected, n2 leads");
+}
+
+#[test]
+fn a_leadership_that_ended_or_was_replaced_has_moved() {
+    let before = "before the fault took effect";
+    check(
+        &[deposed("n1", 2)],
+        TargetMatch::Moved,
+        &format!("n1 was deposed {before}"),
+    );
+    check(
+        &[started("n1")],
+        TargetMatch::Moved,
+        &format!("n1 was restarted {before}"),
+    );
+    check(
+        &[answer("n1", None)],
+        TargetMatch::Moved,
+        &format!("n1 said that it does not lead {before}"),
+    );
+    check(
+        &[elected("n2", 6, 1)],
+        TargetMatch::Moved,
+        &format!("n2 leads the newer epoch 6 {before}"),
+    );
+    check(
+        &[answer("n2", Some((6, 1)))],
+        TargetMatch::Moved,
+        &format!("n2 leads the newer epoch 6 {before}"),
+    );
+    check(
+        &[elected("n1", 7, 3)],
+        TargetMatch::Moved,
+        &format!("n1 was elected again in epoch 7 {before}"),
+    );
+}
+
+#[test]
+fn a_process_exit_caused_by_the_fault_is_a_hit() {
+    let exited = || {
+        let (host, how) = (name("n1"), "member: exit status 1".to_string());
+        event(Kind::Info, Body::Exited { host, how, crash: true })
+    };
+    let injection = |full| {
+        let disk = Disk {
+            disk_full: full,
+            ..Disk::default()
+        };
+        let step = FaultStep {
+            fault: 1,
+            kind: FaultKind::Disk,
+            description: String::new(),
+            targets: vec![name("n1")],
+            action: Action::Disk {
+                hosts: vec![name("n1")],
+                disk,
+            },
+            proofs: vec![],
+        };
+        event(Kind::Invoke, Body::Fault(step))
+    };
+    check(
+        &[injection(true), exited()],
+        TargetMatch::Hit,
+        "n1 led epoch 5 when the fault took effect",
+    );
+    check(
+        &[injection(false), exited()],
+        TargetMatch::Moved,
+        "n1 ended by itself before the fault took effect",
+    );
+}
+
+#[test]
+fn the_claim_with_the_highest_epoch_wins() {
+    let mut leaders = LeaderTargeting::default();
+    let all = [name("n1"), name("n2"), name("n3")];
+    for event in [
+        answer("n1", Some((5, 1))),
+        answer("n2", Some((7, 1))),
+        answer("n3", Some((6, 4))),
+    ] {
+        leaders.notify(&event);
+    }
+    assert_eq!(leaders.leader(&all).unwrap().0, name("n2"));
+    assert_eq!(leaders.leader(&[name("n1"), name("n3")]).unwrap().0, name("n3"));
+    leaders.notify(&deposed("n2", 1));
+    assert_eq!(leaders.leader(&all).unwrap().0, name("n3"));
+    leaders.reset();
+    assert_eq!(leaders.leader(&all), None);
+}
