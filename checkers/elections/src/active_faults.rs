@@ -3,12 +3,12 @@
 //! A fault counts as active from the start of its injection until its healing is confirmed.
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::{FaultStep, Position};
-use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link, Name};
+use splitbrain_core::{Action, Body, Event, HostSpec, Kind, Link, Name, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(crate) struct ActiveFaults {
-    injections: BTreeMap<u32, Action>,
+    injections: SmallMap<u32, Action>,
     /// Hosts whose processes were killed or have crashed.
     dead: BTreeSet<Name>,
     /// Last event that changed a fault or a process, or that shows a stopped control process.
@@ -109,12 +109,13 @@ impl ActiveFaults {
 
     /// Returns `true` if the links between `a` and `b` have no fault.
     pub fn are_connected(&self, a: Name, b: Name) -> bool {
-        !self.any(|action| match action {
-            Action::Block { links } | Action::Shape { links, .. } => {
-                links_between(a, b).iter().any(|link| links.contains(link))
-            }
-            _ => false,
-        })
+        a == b
+            || !self.any(|action| match action {
+                Action::Block { links } | Action::Shape { links, .. } => {
+                    links_between(a, b).iter().any(|link| links.contains(link))
+                }
+                _ => false,
+            })
     }
 
     /// Returns `true` if both links between `a` and `b` are blocked.

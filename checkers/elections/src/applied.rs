@@ -8,7 +8,7 @@
 //!
 //! A digest covers all earlier entries, so one wrong entry changes all later digests. The checker reports only the
 //! first of these differences.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
@@ -43,6 +43,10 @@ struct AppliedAgreement {
 }
 
 impl Checker for AppliedAgreement {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Applied]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         let Body::Applied {
             host,

@@ -1,7 +1,46 @@
 //! Defines the interface of a checker, and the [`Judge`], which runs all checkers on one history.
 use crate::findings::Findings;
 use crate::state::State;
-use splitbrain_core::{Anomaly, Event, Header, Verdict};
+use splitbrain_core::{Anomaly, Body, Event, Header, Verdict};
+
+/// Group of frequent events. Most checkers depend on only a few groups.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Topic {
+    /// An event of `observe` that contains no status, for example an invocation.
+    Query,
+    /// The answer to `observe` of a host that does not lead.
+    Follower,
+    /// The answer to `observe` of a leader.
+    Leader,
+    /// An event of `write`, or an accepted write.
+    Write,
+    /// An event of `get`, `set` or `cas`.
+    Register,
+    /// A host has applied a log entry.
+    Applied,
+    /// The injection, verification or healing of a fault.
+    Fault,
+}
+
+impl Topic {
+    const ALL: [Topic; 7] = {
+        use Topic::*;
+        [Query, Follower, Leader, Write, Register, Applied, Fault]
+    };
+
+    fn of_event(event: &Event, state: &State) -> Option<Topic> {
+        Some(match (&event.body, &state.belief_from_event) {
+            (Body::Observe { .. }, None) => Topic::Query,
+            (Body::Observe { .. }, Some(belief)) if belief.claim().is_none() => Topic::Follower,
+            (Body::Observe { .. }, Some(_)) => Topic::Leader,
+            (Body::Write { .. } | Body::Stored { .. }, _) => Topic::Write,
+            (Body::Get { .. } | Body::Set { .. } | Body::Cas { .. }, _) => Topic::Register,
+            (Body::Applied { .. }, _) => Topic::Applied,
+            (Body::Fault(_) | Body::Verify(_) | Body::Heal(_), _) => Topic::Fault,
+            _ => return None,
+        })
+    }
+}
 
 /// Checks one property of a history, event by event, and returns a verdict.
 pub(crate) trait Checker {
@@ -9,6 +48,11 @@ pub(crate) trait Checker {
     fn process_event(&mut self, event: &Event, state: &State);
 
     fn finish(&mut self, state: &State) -> Verdict;
+
+    /// Returns the frequent events that the checker must receive. It always receives the events without a topic.
+    fn topics(&self) -> &'static [Topic] {
+        &Topic::ALL
+    }
 
     /// Returns the violations and hazards found so far, so that they can be reported during the run. Returns `None` if
     /// the checker finds anomalies only at the end of the history.
@@ -33,6 +77,8 @@ pub struct CheckerInfo {
 pub struct Judge {
     state: State,
     checkers: Vec<(CheckerInfo, Box<dyn Checker>)>,
+    /// For each topic, the indexes of the checkers that receive its events.
+    receivers: [Vec<usize>; Topic::ALL.len()],
 }
 
 impl Judge {
@@ -43,17 +89,42 @@ impl Judge {
 
     pub(crate) fn with(header: &Header, checkers: &[CheckerInfo]) -> Judge {
         let applicable = checkers.iter().filter(|info| (info.applies)(header));
+        let checkers = Vec::from_iter(applicable.map(|info| (*info, (info.new)())));
+        let receivers = |topic| {
+            (0..checkers.len())
+                .filter(|n| checkers[*n].1.topics().contains(&topic))
+                .collect()
+        };
         Judge {
             state: State::new(header),
-            checkers: applicable.map(|info| (*info, (info.new)())).collect(),
+            receivers: Topic::ALL.map(receivers),
+            checkers,
         }
+    }
+
+    /// Creates a judge that passes all events to all checkers.
+    #[cfg(test)]
+    pub(crate) fn without_topics(header: &Header) -> Judge {
+        let mut judge = Judge::new(header);
+        judge.receivers.fill((0..judge.checkers.len()).collect());
+        judge
     }
 
     /// Passes the next event to all checkers.
     pub fn process_event(&mut self, event: &Event) {
         self.state.apply_event(event);
-        for (_, checker) in &mut self.checkers {
-            checker.process_event(event, &self.state);
+        let Judge {
+            state,
+            checkers,
+            receivers,
+        } = self;
+        match Topic::of_event(event, state) {
+            Some(topic) => receivers[topic as usize]
+                .iter()
+                .for_each(|n| checkers[*n].1.process_event(event, state)),
+            None => checkers
+                .iter_mut()
+                .for_each(|(_, checker)| checker.process_event(event, state)),
         }
     }
 

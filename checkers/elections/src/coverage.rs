@@ -9,7 +9,7 @@
 //! - A helper process exited, or a host violated the candidate protocol.
 //!
 //! The checker `coverage` never reports a violation.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::rate::RateMeter;
@@ -144,6 +144,10 @@ fn missing_election(state: &State) -> Option<String> {
 }
 
 impl Checker for Coverage {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Write, Topic::Register, Topic::Fault]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         self.rate.apply_event(event, &state.header.plan);
         self.may_end.apply_event(event);

@@ -9,7 +9,7 @@
 //! lower tokens. A *guarded* storage is a database, such as etcd, that accepts a write only while the leader's election
 //! key exists. With a guarded storage, a new leader reads the storage only after the old leader's key was deleted. The
 //! checker orders writes by the sequence numbers of the storage, so message delays do not matter.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -266,6 +266,10 @@ fn lost_updates(series: &Series) -> Anomaly {
 }
 
 impl Checker for Damage {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Write]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if state.unreliable_storage_reason().is_some() {
             return;

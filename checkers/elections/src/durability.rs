@@ -6,12 +6,12 @@
 //! An installed server may log a new term before it has synced the term to disk. For these servers, only an epoch in
 //! which the server led counts as durable. A single server needs no votes and may lead before the sync, so it is not
 //! checked. A replaced server has an empty disk, so it may report a lower epoch than the old server.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, Verdict};
+use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, SmallMap, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const REIGNS: CheckerInfo = CheckerInfo {
@@ -40,6 +40,10 @@ struct ReignPerEpoch {
 }
 
 impl Checker for ReignPerEpoch {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Leader]
+    }
+
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.claim().and_then(|claim| claim.epoch.to_option()) else {
@@ -75,11 +79,15 @@ impl Checker for ReignPerEpoch {
 #[derive(Default)]
 struct DurableEpochs {
     /// Highest durable epoch of each host, with the incarnation and the event that reported it.
-    highest: BTreeMap<Name, (Epoch, u32, Position)>,
+    highest: SmallMap<Name, (Epoch, u32, Position)>,
     findings: Findings,
 }
 
 impl Checker for DurableEpochs {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Follower, Topic::Leader, Topic::Fault]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if let Some((host, Reconfiguration::Replace(_))) = event.reconfiguration() {
             self.highest.remove(&host);

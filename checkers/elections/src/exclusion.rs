@@ -15,14 +15,14 @@
 //! An uninterrupted period with more than one leader is reported as one anomaly.
 //!
 //! Caveat: the checker can miss a split brain, because the belief of a host after its last answer is unknown.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::promise::Holds;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Process, Token, Verdict};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Process, SmallMap, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -42,13 +42,13 @@ struct StaleWrites {
 #[derive(Default)]
 struct Exclusion {
     /// Maps each client to its pending write: the invocation, the host, and the host's incarnation.
-    pending: BTreeMap<u32, (Position, Name, u32)>,
+    pending: SmallMap<u32, (Position, Name, u32)>,
     /// Maps each host, incarnation and token to the last write: its invocation and its completion.
     writes: BTreeMap<(Name, u32, Token), (Position, Position)>,
     highest: Token,
     stale: BTreeMap<(Name, Token), StaleWrites>,
     /// Maps each host to the index of its newest reign.
-    newest: BTreeMap<Name, usize>,
+    newest: SmallMap<Name, usize>,
     seen: usize,
     reported: BTreeSet<(usize, usize)>,
     early: Findings,
@@ -270,6 +270,10 @@ impl OverlapPeriod<'_> {
 }
 
 impl Checker for Exclusion {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Leader, Topic::Write]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
             Body::Write { host, token, .. } | Body::Run { host, token, .. } => self.write(event, host, token, state),

@@ -6,7 +6,7 @@
 //! If the hosts agreed before the final phase but their final answers contradict each other, the verdict is unknown. A
 //! new election may have changed the leader between the final answers. The verdict is unknown if a host did not answer,
 //! or if a fault was not healed.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
@@ -24,6 +24,10 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 struct FinalAgreement;
 
 impl Checker for FinalAgreement {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {

@@ -6,7 +6,7 @@
 //! The checker compares only claims of the same epoch, so the order and the time of the claims do not matter. An old
 //! leader may still claim to lead in an older epoch. The checker `reign-per-epoch` checks whether a restarted host
 //! leads in the same epoch again.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
@@ -30,6 +30,10 @@ struct LeaderPerEpoch {
 }
 
 impl Checker for LeaderPerEpoch {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Leader]
+    }
+
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(claim) = belief.claim().filter(|claim| !claim.epoch.is_none()) else {

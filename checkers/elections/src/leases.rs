@@ -5,7 +5,7 @@
 //! and slow links can only increase this time, so they cause no false violation.
 //!
 //! The second checker reports candidates that were elected after their own key was deleted.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
@@ -39,6 +39,10 @@ struct LeaseDuration {
 }
 
 impl Checker for LeaseDuration {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         let at = event.position();
         match event.body {
@@ -90,6 +94,10 @@ struct ElectionKey {
 }
 
 impl Checker for ElectionKey {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if let Body::KeyMissing { host, epoch } = event.body
             && let Some(reign) = state

@@ -8,13 +8,13 @@
 //!   operations are ignored, because they had no effect.
 //!
 //! If the check reaches its time or memory limit, the verdict is unknown.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, Verdict, name};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict, name};
 use splitbrain_linear::models::register::{NIL, Register, RegisterOp, merge_unobserved_values};
 use splitbrain_linear::{
     Call, Counterexample, Limits, Model, NEVER_COMPLETED, OnlineChecker, Outcome, find_counterexample, find_valid_order,
@@ -49,7 +49,7 @@ struct Operation {
 
 struct Linearizable {
     /// Maps each client to its pending operation, and to the number of this operation in `online`.
-    pending: BTreeMap<u32, (Operation, u32)>,
+    pending: SmallMap<u32, (Operation, u32)>,
     completed: Vec<Operation>,
     values: Values,
     online: OnlineChecker<'static, Register>,
@@ -86,7 +86,7 @@ impl Values {
 impl Linearizable {
     fn new() -> Linearizable {
         Linearizable {
-            pending: BTreeMap::new(),
+            pending: SmallMap::default(),
             completed: Vec::new(),
             values: Values::default(),
             online: OnlineChecker::new(&Register, &ONLINE_LIMITS),
@@ -268,6 +268,10 @@ fn invoked(event: &Event, values: &mut Values) -> Option<Operation> {
 }
 
 impl Checker for Linearizable {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Register]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         let (Process::Client(client), Some(operation)) = (event.process, invoked(event, &mut self.values)) else {
             return;

@@ -6,7 +6,7 @@
 //!
 //! After the storage has rejected a token, it rejects all later writes with this token. If the hosts do not agree on a
 //! leader in the final phase, the checker reports no violation.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
@@ -36,6 +36,10 @@ struct LockOut {
 }
 
 impl Checker for LockOut {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         let Body::Rejected { token, highest, by, .. } = event.body else {
             return;

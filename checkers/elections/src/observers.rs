@@ -5,12 +5,11 @@
 //! Concurrent operations may complete in any order, so the checker does not compare their answers. An `elected` event
 //! may arrive long after the election, so the checker does not compare it with earlier answers. A restarted process
 //! counts as a new observer, so it may report a lower epoch than before the restart.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Epoch, Event, Guarantee, Name, Verdict};
-use std::collections::BTreeMap;
+use splitbrain_core::{Epoch, Event, Guarantee, Name, SmallMap, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::EpochsPerObserver.name(),
@@ -22,17 +21,21 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 #[derive(Default)]
 struct EpochsPerObserver {
     /// Maps each host to its incarnation and the reported epochs.
-    reported: BTreeMap<Name, (u32, Vec<(Position, Epoch)>)>,
+    reported: SmallMap<Name, (u32, Vec<(Position, Epoch)>)>,
     answers: u64,
     findings: Findings,
 }
 
 impl Checker for EpochsPerObserver {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Follower, Topic::Leader]
+    }
+
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.status.epoch else { return };
         let (host, at) = (belief.host, belief.recorded_at);
-        let (incarnation, reported) = self.reported.entry(host).or_default();
+        let (incarnation, reported) = self.reported.get_or_insert(host, Default::default);
         if *incarnation != belief.incarnation {
             (*incarnation, *reported) = (belief.incarnation, Vec::new());
         }
@@ -69,7 +72,7 @@ impl Checker for EpochsPerObserver {
                 "no answer contained an epoch",
             );
         }
-        let hosts = count(self.reported.len() as u64, "host", "hosts");
+        let hosts = count(self.reported.values().len() as u64, "host", "hosts");
         let answers = count(self.answers, "answer", "answers");
         let summary = match self.findings.anomaly_count() {
             0 => format!("the epoch in the answers of a process never decreased ({answers} from {hosts})"),

@@ -10,14 +10,16 @@
 //!
 //! Caveats: the checker resets its timer if a host joins or leaves the majority. The search for a majority is greedy
 //! and may miss a majority. In the workload `lock`, the lock may be free, so the checker does not apply.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::{figure, percentiles};
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, HostRole, HostSpec, Name, Nanos, Severity, Verdict, name};
+use splitbrain_core::{
+    Anomaly, Body, Event, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Severity, Verdict, name,
+};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -38,6 +40,8 @@ struct Progress {
     is_reported: bool,
     /// Whether a fault or a process has changed since the last search for a majority.
     is_outdated: bool,
+    /// Longest time for which a connected majority had no leader.
+    longest: Nanos,
     anomalies: Vec<Anomaly>,
 }
 
@@ -131,9 +135,18 @@ impl Majority {
 }
 
 impl Checker for Progress {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Follower, Topic::Leader, Topic::Fault]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
-        self.is_outdated |= state.faults.last_change == Some(at) || matches!(event.body, Body::Phase { .. });
+        self.is_outdated |= match (&event.body, event.kind) {
+            // A fault is active from the start of its injection until its healing is confirmed.
+            (Body::Fault(_), Kind::Ok) | (Body::Heal(_), Kind::Invoke) => !event.dead_hosts().is_empty(),
+            (Body::Phase { .. }, _) => true,
+            _ => state.faults.last_change == Some(at),
+        };
         // Hundreds of hosts can start together. One search after the last start is enough.
         if state.header.hosts.len() > LARGE_CLUSTER && matches!(event.body, Body::Started { .. } | Body::Ready { .. }) {
             return;
@@ -150,10 +163,13 @@ impl Checker for Progress {
         let belief = state.belief_from_event.as_ref();
         let has_led =
             belief.is_some_and(|belief| belief.claim().is_some()) || matches!(event.body, Body::Deposed { .. });
+        if belief.is_some() && majority.candidates.contains(&host) {
+            self.longest = self.longest.max(at.time - since.time);
+        }
         if has_led && majority.reachable.contains(&host) {
             (self.since, self.late_answers, self.is_reported) = (Some(at), BTreeMap::new(), false);
         } else if let Some(invoked) = belief.and_then(|belief| belief.invoked_at)
-            && let Some(bound) = state.header.time_bound(Guarantee::Progress)
+            && let Some(bound) = state.failover_bound()
             && invoked.time > since.time + bound
             && majority.candidates.contains(&host)
             && self.late_answers.insert(host, at).is_none()
@@ -185,6 +201,9 @@ impl Checker for Progress {
         let mut verdict = Verdict::new(CHECKER.name, summary, std::mem::take(&mut self.anomalies));
         let mut times = times_to_election(state);
         verdict.measurements = percentiles("fault to election", &mut times);
+        verdict
+            .measurements
+            .push(figure("longest time without a leader", self.longest.as_secs_f64(), "s"));
         let timeout = state.header.promises.iter().find_map(|promise| promise.failure_timeout);
         if let (Some(longest), Some(timeout)) = (times.last(), timeout) {
             let ratio = longest.as_secs_f64() / timeout.as_secs_f64();

@@ -12,7 +12,7 @@
 //! An `elected` event does not show when the reign began, because a Raft candidate may learn late that it won. Raft
 //! therefore does not promise that epochs increase in real time. If a process gave no answer before its first reign,
 //! the checker ignores this reign.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::belief::{Belief, Claim};
@@ -195,6 +195,10 @@ impl Incarnation {
 }
 
 impl Checker for RealTime {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Follower, Topic::Leader, Topic::Write]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if let Some(belief) = &state.belief_from_event {
             return self.believe(belief);

@@ -12,7 +12,7 @@
 //! The verdict is unknown if an answer is missing, a fault was not healed, or the run was aborted. There is no
 //! violation if any host, even an old leader, claimed to lead within the promised time. The measurements are estimates,
 //! and no verdict depends on them.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::{figure, percentiles};
 use crate::final_agreement::in_epoch;
 use crate::findings::{Findings, anomaly};
@@ -140,6 +140,10 @@ impl Recovery {
 }
 
 impl Checker for Recovery {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Follower, Topic::Leader]
+    }
+
     fn process_event(&mut self, _: &Event, state: &State) {
         let (Some(belief), Some(began)) = (&state.belief_from_event, state.phases.get(&RunPhase::Recovery)) else {
             return;

@@ -2,7 +2,7 @@
 //!
 //! Violation: two servers reported different hashes for the same revision. Only the first difference is an anomaly,
 //! because it also changes all later hashes. The verdict is unknown if the servers reported no common revision.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
@@ -27,6 +27,10 @@ struct ReplicaAgreement {
 }
 
 impl Checker for ReplicaAgreement {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         self.revisions.apply_event(event);
         if let (Body::Digest { .. }, Some(error)) = (&event.body, &event.error) {

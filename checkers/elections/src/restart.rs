@@ -4,7 +4,7 @@
 //! hazard. All crashes of one host are one anomaly.
 //!
 //! A process may exit while its disk is full or its syncs fail. Such an exit is not an anomaly.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
@@ -27,6 +27,10 @@ struct Restart {
 }
 
 impl Checker for Restart {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Fault]
+    }
+
     fn process_event(&mut self, event: &Event, _: &State) {
         self.expected_exits.apply_event(event);
         if let Body::Exited { host, how, crash: true } = &event.body

@@ -64,9 +64,9 @@ impl Checker for Stability {
         if !state.faults.is_empty() || !state.phases.contains_key(&RunPhase::Faults) {
             return;
         }
-        let bound = || state.failover_bound().unwrap_or(Nanos::MAX);
+        let bound = state.failover_bound().unwrap_or(Nanos::MAX);
         let changes = match state.faults.last_change {
-            Some(healed) if event.time <= healed.time + bound() => &mut self.after_healing,
+            Some(healed) if event.time <= healed.time + bound => &mut self.after_healing,
             _ => &mut self.fault_free,
         };
         let change = belief.map(|belief| (belief.host, belief.recorded_at));

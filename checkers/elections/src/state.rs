@@ -31,6 +31,7 @@ pub(crate) struct State {
     pub faults: ActiveFaults,
     /// Hosts that the runner no longer restarts, each with the event of this decision.
     pub abandoned: BTreeMap<Name, Position>,
+    progress_bound: Option<Nanos>,
     attempted: BTreeSet<FaultKind>,
     unhealed: BTreeSet<u32>,
     storage: Option<Name>,
@@ -55,6 +56,7 @@ impl State {
             pauses: Pauses::default(),
             faults: ActiveFaults::default(),
             abandoned: BTreeMap::new(),
+            progress_bound: header.time_bound(Guarantee::Progress),
             attempted: BTreeSet::new(),
             unhealed: BTreeSet::new(),
             storage_starts: 0,
@@ -64,8 +66,22 @@ impl State {
     }
 
     pub fn apply_event(&mut self, event: &Event) {
+        self.last_position = Some(event.position());
+        if event.body.is_operation() || matches!(event.body, Body::Applied { .. } | Body::Stored { .. }) {
+            self.belief_from_event = self.beliefs.apply_event(event);
+        } else {
+            self.apply_change(event);
+        }
+        if let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
+            && belief.invoked_at.is_some_and(|invoked| invoked.index > began.index)
+        {
+            self.final_answers.insert(belief);
+        }
+    }
+
+    /// Applies an event that can change the phase, a fault or a process.
+    fn apply_change(&mut self, event: &Event) {
         let at = event.position();
-        self.last_position = Some(at);
         self.faults.apply_event(event, &self.beliefs, &self.header.hosts);
         self.belief_from_event = self.beliefs.apply_event(event);
         self.pauses.apply_event(event);
@@ -101,11 +117,6 @@ impl State {
             Body::Abandoned { host, .. } => drop(self.abandoned.insert(*host, at)),
             _ => {}
         }
-        if let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
-            && belief.invoked_at.is_some_and(|invoked| invoked.index > began.index)
-        {
-            self.final_answers.insert(belief);
-        }
     }
 
     /// Returns the hosts to which clients send status requests.
@@ -135,9 +146,7 @@ impl State {
 
     /// Returns the promised maximum duration of a failover, or else the promised recovery time.
     pub fn failover_bound(&self) -> Option<Nanos> {
-        self.header
-            .time_bound(Guarantee::Progress)
-            .or_else(|| self.max_recovery_time())
+        self.progress_bound.or_else(|| self.max_recovery_time())
     }
 
     /// Returns `true` during the faults phase.

@@ -7,14 +7,13 @@
 //! A leader can step down only while its process runs and its clock is correct. The checker therefore counts only
 //! uninterrupted series of fast answers from a healthy host. Packet faults also interrupt a series, because a delayed
 //! reply extends a leadership.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, Verdict};
-use std::collections::BTreeMap;
+use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, SmallMap, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
@@ -29,7 +28,7 @@ const TOLERANCE: Nanos = Nanos::millis(500);
 #[derive(Default)]
 struct StepDown {
     /// Newest reign of each host.
-    leaders: BTreeMap<Name, Leader>,
+    leaders: SmallMap<Name, Leader>,
     longest: Nanos,
     findings: Findings,
 }
@@ -62,6 +61,10 @@ impl StepDown {
 }
 
 impl Checker for StepDown {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Leader]
+    }
+
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(claim) = belief.claim() else { return };

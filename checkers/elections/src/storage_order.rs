@@ -14,7 +14,7 @@
 //! an unknown outcome may or may not be in the storage. A write that was answered with `fail` must never take effect.
 //! An acknowledged write counts as missing only if the storage reported later writes. The verdict is unknown if the
 //! storage lost its state, or if storage events are missing from the history.
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -243,6 +243,10 @@ impl StorageOrder {
 }
 
 impl Checker for StorageOrder {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Write]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if state.unreliable_storage_reason().is_some() {
             return;

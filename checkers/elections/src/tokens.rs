@@ -6,7 +6,7 @@
 //!
 //! A correct system derives each token from a value that only one leader can have, such as a term. The token of a write
 //! must belong to the writer's host, but the reign may already have ended. The checker ignores [`Token::NONE`].
-use crate::checker::{Checker, CheckerInfo};
+use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
@@ -77,6 +77,10 @@ impl TokenPerReign {
 }
 
 impl Checker for TokenPerReign {
+    fn topics(&self) -> &'static [Topic] {
+        &[Topic::Leader, Topic::Write]
+    }
+
     fn process_event(&mut self, event: &Event, state: &State) {
         if let Some(belief) = &state.belief_from_event {
             if let Some(claim) = belief.claim()

@@ -29,7 +29,6 @@ mod sound;
 mod storage;
 mod workloads;
 
-use super::judge;
 use splitbrain_core::event::{FaultStep, RunPhase, StonithStep, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::history::SCHEMA;
@@ -389,6 +388,14 @@ pub(super) fn verdict(header: &Header, checker: &str, text: &str) -> Verdict {
     verdicts.iter().for_each(|v| well_formed(v, &events));
     let found = verdicts.into_iter().find(|v| v.checker == checker);
     found.unwrap_or_else(|| panic!("{checker} does not apply"))
+}
+
+/// Judges a history. Asserts that no checker depends on an event outside of its topics.
+pub(super) fn judge(header: &Header, events: &[Event]) -> Vec<Verdict> {
+    let (verdicts, mut reference) = (super::judge(header, events), crate::Judge::without_topics(header));
+    events.iter().for_each(|event| reference.process_event(event));
+    assert_eq!(verdicts, reference.finish());
+    verdicts
 }
 
 /// Asserts that the evidence of each anomaly is sorted, and that the explanation refers only to this evidence.
