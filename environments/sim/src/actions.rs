@@ -49,7 +49,10 @@ impl SimWorld {
             Action::Signal { .. } => Err("signal a single process: a simulated host has only one".into()),
             Action::Block { links } => self.each_link("block", links, SimWorld::block),
             Action::Unblock { links } => self.each_link("unblock", links, SimWorld::unblock),
-            Action::Shape { links, shape } => self.each_link("shape", links, |world, link| world.shape(link, *shape)),
+            Action::Shape { links, shape } => {
+                let mut is_probed = false;
+                self.each_link("shape", links, |world, link| world.shape(link, *shape, &mut is_probed))
+            }
             Action::Clock { hosts, skew } => {
                 self.each_host("skew the clocks of", hosts, |world, name| world.skew(name, *skew))
             }
@@ -120,7 +123,7 @@ impl SimWorld {
         &mut self,
         verb: &str,
         links: &LinkSet,
-        execute: impl Fn(&mut SimWorld, Link) -> Result<String, String>,
+        mut execute: impl FnMut(&mut SimWorld, Link) -> Result<String, String>,
     ) -> Result<Vec<Proof>, String> {
         let links = links.to_vec();
         for link in &links {
@@ -243,19 +246,24 @@ impl SimWorld {
         Ok(format!("open, but its shape loses {MIN_PROBES} of {MIN_PROBES} probes"))
     }
 
-    fn shape(&mut self, link: Link, shape: TrafficShape) -> Result<String, String> {
+    /// All open links with the same shape behave the same, so only the first one is probed.
+    fn shape(&mut self, link: Link, shape: TrafficShape, is_probed: &mut bool) -> Result<String, String> {
         self.net.set_shape(link, shape);
         let actual = self.net.shape_of(link);
         if actual != shape {
             return Err(format!("its shape is {actual:?}"));
         }
+        if *is_probed {
+            return Ok("shape read back".to_string());
+        }
+        *is_probed = !self.net.is_blocked(link);
         shape_check::verify(&mut self.net, link, self.now)
     }
 }
 
 /// Returns all proofs, or one error that lists all failures.
 fn merge_results<P: Display>(verb: &str, results: Vec<(P, Result<String, String>)>) -> Result<Vec<Proof>, String> {
-    let (mut proofs, mut failures) = (Vec::new(), Vec::new());
+    let (mut proofs, mut failures) = (Vec::with_capacity(results.len()), Vec::new());
     for (place, result) in results {
         match result {
             Ok(saw) => proofs.push(Proof {

@@ -20,23 +20,36 @@ enum ClockKind {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HostClocks {
     skew: Skew,
+    is_skewed: bool,
     /// True time at which the current skew began.
     since: Nanos,
 }
 
 impl HostClocks {
     pub(crate) fn new(skew: Skew, since: Nanos) -> HostClocks {
-        HostClocks { skew, since }
+        HostClocks {
+            skew,
+            is_skewed: !skew.is_none(),
+            since,
+        }
     }
 
     /// Returns the monotonic time that the processes of the host read.
+    #[inline]
     pub(crate) fn monotonic(&self, now: Nanos) -> Nanos {
+        if !self.is_skewed {
+            return now;
+        }
         let time = Difference::from(now.0) + self.difference(ClockKind::Monotonic, now);
         Nanos(u64::try_from(time.max(0)).unwrap_or(u64::MAX))
     }
 
     /// Returns the real time that the processes of the host read, counted from 1970.
+    #[inline]
     pub(crate) fn realtime(&self, now: Nanos) -> Nanos {
+        if !self.is_skewed {
+            return START_DATE + now;
+        }
         let time = Difference::from((START_DATE + now).0) + self.difference(ClockKind::Realtime, now);
         Nanos(u64::try_from(time.max(0)).unwrap_or(u64::MAX))
     }
@@ -49,7 +62,7 @@ impl HostClocks {
     }
 
     fn difference(&self, clock: ClockKind, now: Nanos) -> Difference {
-        if self.skew.is_none() || !affects(self.skew, clock) {
+        if !self.is_skewed || !affects(self.skew, clock) {
             return 0;
         }
         let Skew {

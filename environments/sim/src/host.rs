@@ -1,9 +1,10 @@
 //! State of a simulated host: its records on disk and its process.
 use crate::clock::HostClocks;
-use splitbrain_core::{Disk, HostRole, Name, Nanos};
+use crate::message_patterns::MessagePattern;
+use splitbrain_core::{Disk, HostRole, Name, Nanos, SmallSet};
 use splitbrain_protocols::storage::{Storage, StoreRequest};
 use splitbrain_protocols::{Input, Output, Protocol};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// A simulated host.
 pub(crate) struct Host {
@@ -24,6 +25,8 @@ pub(crate) struct Host {
     pub(crate) last_line_at: Nanos,
     /// Time at which the last request arrives at this host.
     pub(crate) last_request_at: Nanos,
+    /// Kinds of the last messages that this host has received.
+    pub(crate) received: MessagePattern,
 }
 
 impl Host {
@@ -39,9 +42,11 @@ impl Host {
             process: None,
             last_line_at: Nanos::ZERO,
             last_request_at: Nanos::ZERO,
+            received: 0,
         }
     }
 
+    #[inline]
     pub(crate) fn state(&self) -> ProcessState {
         match &self.process {
             None => ProcessState::Dead,
@@ -106,7 +111,7 @@ pub(crate) struct Process {
     /// timer, the old timer event stays in the queue and is ignored.
     pub(crate) timer_at: Nanos,
     /// Ids of the runner's requests that the process has not answered yet.
-    pub(crate) requests: BTreeSet<u64>,
+    pub(crate) requests: SmallSet<u64>,
 }
 
 /// Data that a process writes to its disk in one write.
@@ -129,7 +134,7 @@ impl Process {
             outputs: VecDeque::new(),
             write: None,
             timer_at: Nanos::MAX,
-            requests: BTreeSet::new(),
+            requests: SmallSet::default(),
         }
     }
 

@@ -36,8 +36,10 @@ mod actions;
 mod clock;
 mod disk;
 mod host;
+mod message_patterns;
 mod name_map;
 mod net;
+mod processes;
 mod queue;
 mod shape_check;
 mod world;
@@ -46,6 +48,7 @@ mod writes;
 use splitbrain_core::{FaultBypass, HostSpec, Name, Nanos};
 use splitbrain_protocols::Protocol;
 
+pub use message_patterns::MessagePattern;
 pub use world::SimWorld;
 
 /// Configuration of the simulator.
@@ -64,6 +67,8 @@ pub struct SimConfig {
     /// Kind of fault whose injection is skipped. Tests use this field to check that the simulator detects faults that
     /// have no effect.
     pub bypass: Option<FaultBypass>,
+    /// Returns the kind of a message, for [`SimWorld::message_patterns`].
+    pub message_kind: fn(&[u8]) -> u8,
 }
 
 impl SimConfig {
@@ -76,6 +81,7 @@ impl SimConfig {
             fenced: true,
             latency: Nanos::millis(1),
             bypass: None,
+            message_kind: |_| 0,
             ordered_links: false,
         }
     }

@@ -1,48 +1,80 @@
 //! Map from host names to values. Each simulated message needs about ten lookups, so a tree would be too slow.
 use splitbrain_core::Name;
 
-const BUCKETS: usize = 1024;
+/// Number of slots for each entry. With many empty slots, most lookups need one comparison.
+const SLOTS_PER_ENTRY: usize = 16;
 
-/// Hash table whose hash is the number in a name.
-pub(crate) struct NameMap<T>(Vec<Vec<(Name, T)>>);
+/// Hash table with linear probing.
+pub(crate) struct NameMap<T> {
+    entries: Vec<(Name, T)>,
+    /// Indexes of `entries`. An empty slot has the value `u32::MAX`. The length is a power of two.
+    slots: Vec<u32>,
+}
 
 impl<T> Default for NameMap<T> {
     fn default() -> NameMap<T> {
-        NameMap((0..BUCKETS).map(|_| Vec::new()).collect())
+        NameMap {
+            entries: Vec::new(),
+            slots: vec![u32::MAX],
+        }
     }
 }
 
 impl<T> NameMap<T> {
+    /// Returns the index of the entry, or else the empty slot for `name`.
+    #[inline(always)]
+    fn find(&self, name: &Name) -> Result<usize, usize> {
+        let mut slot = (name.fingerprint() >> 48) as usize;
+        loop {
+            slot &= self.slots.len() - 1;
+            let index = self.slots[slot] as usize;
+            match self.entries.get(index) {
+                Some((key, _)) if key == name => return Ok(index),
+                Some(_) => slot += 1,
+                None => return Err(slot),
+            }
+        }
+    }
+
     /// Panics if the map already contains `name`.
     pub fn insert(&mut self, name: Name, value: T) {
         assert!(!self.contains_key(&name), "two hosts have the name {name}");
-        self.0[name.number() % BUCKETS].push((name, value));
+        let mut first = self.entries.len();
+        self.entries.push((name, value));
+        if self.slots.len() < self.entries.len() * SLOTS_PER_ENTRY {
+            self.slots = vec![u32::MAX; (self.entries.len() * SLOTS_PER_ENTRY).next_power_of_two()];
+            first = 0;
+        }
+        for index in first..self.entries.len() {
+            let slot = self.find(&self.entries[index].0).expect_err("the name has no slot yet");
+            self.slots[slot] = index as u32;
+        }
     }
 
+    #[inline(always)]
     pub fn get(&self, name: &Name) -> Option<&T> {
-        self.0[name.number() % BUCKETS]
-            .iter()
-            .find_map(|(key, value)| (key == name).then_some(value))
+        Some(&self.entries[self.find(name).ok()?].1)
     }
 
+    #[inline(always)]
     pub fn get_mut(&mut self, name: &Name) -> Option<&mut T> {
-        self.0[name.number() % BUCKETS]
-            .iter_mut()
-            .find_map(|(key, value)| (key == name).then_some(value))
+        let index = self.find(name).ok()?;
+        Some(&mut self.entries[index].1)
     }
 
     pub fn contains_key(&self, name: &Name) -> bool {
-        self.get(name).is_some()
+        self.find(name).is_ok()
     }
 
     pub fn len(&self) -> usize {
-        self.0.iter().map(Vec::len).sum()
+        self.entries.len()
     }
 }
 
 impl<T> std::ops::Index<&Name> for NameMap<T> {
     type Output = T;
 
+    #[inline(always)]
     fn index(&self, name: &Name) -> &T {
         self.get(name).expect("callers check that the host exists")
     }

@@ -6,7 +6,7 @@
 use crate::name_map::NameMap;
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::{Link, Nanos, TrafficShape};
+use splitbrain_core::{Link, Name, Nanos, TrafficShape};
 
 /// Maximum time that a packet waits on a link with limited bandwidth. Packets with a longer waiting time are dropped.
 const MAX_BACKLOG: Nanos = Nanos::secs(1);
@@ -47,18 +47,26 @@ struct LinkTable {
 }
 
 impl LinkTable {
+    #[inline(always)]
     fn get(&self, link: &Link) -> Option<&LinkState> {
         self.senders[*self.indexes.get(&link.src)?].get(*self.indexes.get(&link.dst)?)
     }
 
+    #[inline(always)]
+    fn index(&mut self, host: Name) -> usize {
+        self.indexes.get(&host).copied().unwrap_or_else(|| self.add(host))
+    }
+
+    #[cold]
+    fn add(&mut self, host: Name) -> usize {
+        self.indexes.insert(host, self.senders.len());
+        self.senders.push(Vec::new());
+        self.senders.len() - 1
+    }
+
+    #[inline(always)]
     fn get_mut(&mut self, link: Link) -> &mut LinkState {
-        let [src, dst] = [link.src, link.dst].map(|host| {
-            self.indexes.get(&host).copied().unwrap_or_else(|| {
-                self.indexes.insert(host, self.senders.len());
-                self.senders.push(Vec::new());
-                self.senders.len() - 1
-            })
-        });
+        let (src, dst) = (self.index(link.src), self.index(link.dst));
         let states = &mut self.senders[src];
         if dst >= states.len() {
             states.resize(dst + 1, LinkState::default());
@@ -70,6 +78,7 @@ impl LinkTable {
 pub(crate) struct Net {
     latency: Nanos,
     links: LinkTable,
+    blocked_links: usize,
     packets: Rng,
     /// Disables the effect of packet faults, for tests.
     ignores_shapes: bool,
@@ -83,6 +92,7 @@ impl Net {
         Net {
             latency,
             links: LinkTable::default(),
+            blocked_links: 0,
             ignores_shapes: false,
             packets: seed::rng_for_label(seed, "net"),
             probes: seed::rng_for_label(seed, "probe"),
@@ -138,12 +148,14 @@ impl Net {
         self.ignores_shapes = true;
     }
 
+    #[inline]
     pub(crate) fn is_blocked(&self, link: Link) -> bool {
-        self.links.get(&link).is_some_and(|state| state.blocked)
+        self.blocked_links > 0 && self.links.get(&link).is_some_and(|state| state.blocked)
     }
 
     pub(crate) fn set_blocked(&mut self, link: Link, blocked: bool) {
-        self.links.get_mut(link).blocked = blocked;
+        let was_blocked = std::mem::replace(&mut self.links.get_mut(link).blocked, blocked);
+        self.blocked_links = self.blocked_links + usize::from(blocked) - usize::from(was_blocked);
     }
 
     pub(crate) fn set_shape(&mut self, link: Link, shape: TrafficShape) {
@@ -190,6 +202,7 @@ fn send(state: &mut LinkState, latency: Nanos, bytes: usize, now: Nanos, ignores
     Fate::Delivered(first, second)
 }
 
+#[inline(always)]
 fn base_latency(mean: Nanos, rng: &mut Rng) -> Nanos {
     let usual = rng.random_range(mean.0 / 2..=mean.0 + mean.0 / 2);
     if occurs(rng, 10_000) {
@@ -199,6 +212,7 @@ fn base_latency(mean: Nanos, rng: &mut Rng) -> Nanos {
     }
 }
 
+#[inline(always)]
 fn shape_delay(shape: &TrafficShape, rng: &mut Rng) -> Nanos {
     if occurs(rng, shape.reorder_ppm) {
         return Nanos::ZERO;
@@ -208,6 +222,7 @@ fn shape_delay(shape: &TrafficShape, rng: &mut Rng) -> Nanos {
     Nanos(rng.random_range(least.0..=most.0))
 }
 
+#[inline(always)]
 fn occurs(rng: &mut Rng, ppm: u32) -> bool {
     // To save time, no random number is generated for a link without faults.
     ppm > 0 && rng.random_range(0..1_000_000) < ppm

@@ -1,86 +1,99 @@
 //! Event queue. The earliest event is returned first.
 use splitbrain_core::Nanos;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BTreeMap;
 
-/// If the heap has this many items, new items wait in buckets. A heap with a million items would be slow, because it
-/// does not fit in the processor cache.
-const SMALL_HEAP: usize = 256;
+/// If the sorted list has this many items, later items wait in buckets. An insertion into a long list would be slow.
+const SHORT_LIST: usize = 128;
 /// Length of the time interval of one bucket, in nanoseconds.
 const BUCKET_LENGTH: u64 = 8192;
 
+/// Number of bits in a [`Key`] for the index of the item.
+const INDEX_BITS: u32 = 26;
+
+/// Time of an item, number of earlier insertions and index of the item, from the highest to the lowest bits.
+type Key = u128;
+
 /// Queue that is ordered by time. Items with equal times are returned in the order of insertion.
 pub(crate) struct Queue<T> {
-    /// Contains the earliest item.
-    heap: BinaryHeap<Reverse<Entry<T>>>,
-    /// Buckets by their start time. The items in a bucket are not sorted.
-    buckets: BTreeMap<Nanos, Vec<Entry<T>>>,
+    /// Sorted keys. The last one is the key of the earliest item. The items are too large to be moved with their keys.
+    list: Vec<Key>,
+    /// Buckets by their start time. The keys in a bucket are not sorted.
+    buckets: BTreeMap<Nanos, Vec<Key>>,
+    items: Vec<Option<T>>,
+    /// Indexes of the empty elements of `items`.
+    free: Vec<usize>,
     inserted: u64,
 }
 
-struct Entry<T> {
-    at: Nanos,
-    sequence: u64,
-    item: T,
-}
-
-impl<T> Entry<T> {
-    fn key(&self) -> (Nanos, u64) {
-        (self.at, self.sequence)
-    }
-}
-
-impl<T> PartialEq for Entry<T> {
-    fn eq(&self, other: &Self) -> bool {
-        self.key() == other.key()
-    }
-}
-
-impl<T> Eq for Entry<T> {}
-
-impl<T> PartialOrd for Entry<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> Ord for Entry<T> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        self.key().cmp(&other.key())
-    }
+fn time_of(key: Key) -> Nanos {
+    Nanos((key >> 64) as u64)
 }
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Queue<T> {
         Queue {
-            heap: BinaryHeap::new(),
+            list: Vec::new(),
             buckets: BTreeMap::new(),
+            items: Vec::new(),
+            free: Vec::new(),
             inserted: 0,
         }
     }
 
+    #[inline(always)]
     pub(crate) fn push(&mut self, at: Nanos, item: T) {
-        let sequence = self.inserted;
+        let index = self.reserve(at);
+        self.items[index].get_or_insert(item);
+    }
+
+    /// Inserts a key for the time `at`. Returns the index of an empty element of `items`.
+    fn reserve(&mut self, at: Nanos) -> usize {
+        let index = self.free.pop().unwrap_or_else(|| {
+            assert!(self.items.len() < 1 << INDEX_BITS, "too many events are pending");
+            self.items.push(None);
+            self.items.len() - 1
+        });
+        let key = Key::from(at.0) << 64 | Key::from(self.inserted << INDEX_BITS | index as u64);
         self.inserted += 1;
-        let (entry, bucket) = (Entry { at, sequence, item }, Nanos(at.0 - at.0 % BUCKET_LENGTH));
-        if self.heap.len() >= SMALL_HEAP && self.next_at() < Some(bucket) {
-            self.buckets.entry(bucket).or_default().push(entry);
+        let bucket = Nanos(at.0 - at.0 % BUCKET_LENGTH);
+        if self.list.len() >= SHORT_LIST && self.next_at() < Some(bucket) {
+            self.buckets.entry(bucket).or_default().push(key);
         } else {
-            self.heap.push(Reverse(entry));
+            // Most new items are among the earliest ones.
+            let mut position = self.list.len();
+            self.list.push(key);
+            let list = self.list.as_mut_slice();
+            while position > 0 && time_of(list[position - 1]) <= at {
+                list[position] = list[position - 1];
+                position -= 1;
+            }
+            list[position] = key;
         }
+        index
+    }
+
+    /// Returns the number of items that were removed.
+    pub(crate) fn removed(&self) -> u64 {
+        self.inserted - (self.items.len() - self.free.len()) as u64
     }
 
     pub(crate) fn next_at(&self) -> Option<Nanos> {
-        self.heap.peek().map(|Reverse(entry)| entry.at)
+        self.list.last().copied().map(time_of)
     }
 
+    #[inline(always)]
     pub(crate) fn pop(&mut self) -> Option<(Nanos, T)> {
-        let Reverse(entry) = self.heap.pop()?;
-        let next = self.next_at().unwrap_or(Nanos::MAX);
-        if let Some(bucket) = self.buckets.first_entry().filter(|bucket| *bucket.key() <= next) {
-            self.heap.extend(bucket.remove().into_iter().map(Reverse));
+        let key = self.list.pop()?;
+        if !self.buckets.is_empty() {
+            let next = self.next_at().unwrap_or(Nanos::MAX);
+            if let Some(bucket) = self.buckets.first_entry().filter(|bucket| *bucket.key() <= next) {
+                self.list.extend(bucket.remove());
+                self.list.sort_by_key(|key| std::cmp::Reverse(*key));
+            }
         }
-        Some((entry.at, entry.item))
+        let index = key as usize % (1 << INDEX_BITS);
+        self.free.push(index);
+        Some((time_of(key), self.items[index].take().expect("each key has an item")))
     }
 }
 
@@ -91,7 +104,7 @@ mod tests {
     #[test]
     fn an_item_in_a_bucket_precedes_a_later_item_with_the_same_time() {
         let mut queue = Queue::new();
-        (0..SMALL_HEAP).for_each(|_| queue.push(Nanos::ZERO, "early"));
+        (0..SHORT_LIST).for_each(|_| queue.push(Nanos::ZERO, "early"));
         queue.push(Nanos(BUCKET_LENGTH), "first");
         queue.pop();
         queue.push(Nanos(BUCKET_LENGTH), "second");

@@ -1,21 +1,22 @@
 //! Event loop of the simulator.
 //!
-//! Further methods of [`SimWorld`] are in [`crate::actions`] and [`crate::writes`].
+//! Further methods of [`SimWorld`] are in [`crate::actions`], [`crate::processes`] and [`crate::writes`].
 use crate::disk::{self, PowerCut};
-use crate::host::{Host, Process, ProcessInput, ProcessState, Program, Write};
+use crate::host::{Host, Process, ProcessInput, Program, Write};
+use crate::message_patterns::{MessagePattern, MessagePatterns};
 use crate::name_map::NameMap;
 use crate::net::{Arrival, Fate, Net};
 use crate::queue::Queue;
 use crate::{ProtocolFactory, SimConfig};
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::wire::{CandidateLine, Request};
+use splitbrain_core::wire::Request;
 use splitbrain_core::{
     Action, FaultBypass, FaultKind, HostRole, HostSpec, Link, Name, Nanos, Op, Outcome, Proof, UnsolicitedEvent, World,
     WorldEvent,
 };
+use splitbrain_protocols::Input;
 use splitbrain_protocols::storage::{Storage, StoreReply, StoreRequest};
-use splitbrain_protocols::{Input, Output};
 
 /// Assumed size of a message to or from the storage, in bytes.
 const STORE_MESSAGE_BYTES: usize = 100;
@@ -34,7 +35,7 @@ pub(crate) enum ScheduledEvent {
     /// Timeout of a power cut: the host has written nothing for [`splitbrain_core::disk::POWER_CUT_DELAY`].
     PowerCutTimeout { host: Name, incarnation: u32 },
     /// An action that injects or heals a fault takes effect.
-    Action { id: u64, action: Action },
+    Action { id: u64, action: Box<Action> },
     /// The runner receives an event.
     Report(WorldEvent),
 }
@@ -55,9 +56,10 @@ pub struct SimWorld {
     pub(crate) power_cuts: Vec<PowerCut>,
     queue: Queue<ScheduledEvent>,
     control_rng: Rng,
-    storage: Option<Name>,
+    pub(crate) storage: Option<Name>,
     is_fenced: bool,
-    ordered_links: bool,
+    pub(crate) ordered_links: bool,
+    message_patterns: MessagePatterns,
     build: ProtocolFactory,
     /// Time at which the last action takes effect.
     last_action_at: Nanos,
@@ -95,9 +97,21 @@ impl SimWorld {
             storage,
             is_fenced: config.fenced,
             ordered_links: config.ordered_links,
+            message_patterns: MessagePatterns::new(config.message_kind),
             build,
             last_action_at: Nanos::ZERO,
         }
+    }
+
+    /// Returns the orders in which hosts have received messages, each with the time of its first occurrence.
+    pub fn message_patterns(&self) -> &[(MessagePattern, Nanos)] {
+        &self.message_patterns.found
+    }
+
+    /// Returns the number of events that the simulator has executed: messages, timers, disk writes, requests, fault
+    /// actions and reports to the runner.
+    pub fn executed_events(&self) -> u64 {
+        self.queue.removed()
     }
 
     /// Returns the event if its receiver is the runner.
@@ -180,7 +194,11 @@ impl SimWorld {
             return;
         }
         let input = match packet {
-            Packet::Peer(bytes) => ProcessInput::Protocol(Input::Message { from: link.src, bytes }),
+            Packet::Peer(bytes) => {
+                let host = self.hosts.get_mut(&link.dst).expect("the sender has checked the host");
+                self.message_patterns.add(&mut host.received, &bytes, self.now);
+                ProcessInput::Protocol(Input::Message { from: link.src, bytes })
+            }
             Packet::Store { incarnation, request } => ProcessInput::Store {
                 from: link.src,
                 incarnation,
@@ -228,110 +246,7 @@ impl SimWorld {
         }
     }
 
-    /// If the process cannot handle the input now, the input is queued. If no process runs, the input is lost.
-    fn deliver(&mut self, name: Name, input: ProcessInput) {
-        match self.hosts[&name].state() {
-            ProcessState::Dead => {}
-            ProcessState::Running => self.step(name, input),
-            ProcessState::Paused | ProcessState::WaitingForDisk => {
-                let process = self.running(name).expect("the process is not dead");
-                process.queue.push_back(input);
-            }
-        }
-    }
-
-    /// Handles the queued inputs of a process until the queue is empty or the process cannot continue.
-    pub(crate) fn handle_queue(&mut self, name: Name) {
-        self.carry_out_outputs(name);
-        while self.hosts[&name].state() == ProcessState::Running {
-            let Some(input) = self.running(name).and_then(|process| process.queue.pop_front()) else {
-                return;
-            };
-            self.step(name, input);
-        }
-    }
-
-    /// Returns the time of the host's monotonic clock. The result never decreases, even if the clock was set back.
-    fn process_time(&mut self, name: Name) -> Nanos {
-        let time = self.hosts[&name].clocks.monotonic(self.now);
-        let process = self.running(name).expect("only a running process reads its clock");
-        process.last_time = process.last_time.max(time);
-        process.last_time
-    }
-
-    fn step(&mut self, name: Name, input: ProcessInput) {
-        let (now, true_time) = (self.process_time(name), self.now);
-        let host = self.host(name);
-        let process = host.process.as_mut().expect("only a running process handles inputs");
-        if let Program::Protocol(protocol) = &mut process.program {
-            protocol.set_wall_time(host.clocks.realtime(true_time));
-        }
-        match (&mut process.program, input) {
-            (
-                Program::Storage(storage),
-                ProcessInput::Store {
-                    from,
-                    incarnation,
-                    request,
-                },
-            ) => {
-                let (reply, event) = storage.apply_request(from, request);
-                if let Some(what) = event {
-                    self.report(name, WorldEvent::EventReported { host: name, what });
-                }
-                self.send_stream(name, from, Packet::Reply { incarnation, reply });
-            }
-            (Program::Storage(_), _) | (Program::Protocol(_), ProcessInput::Store { .. }) => {}
-            (Program::Protocol(protocol), ProcessInput::Protocol(input)) => {
-                let outputs = protocol.step(now, input);
-                process.outputs.extend(outputs);
-            }
-            (Program::Protocol(protocol), ProcessInput::Timer) => {
-                if protocol.deadline() <= now {
-                    let outputs = protocol.step(now, Input::Tick);
-                    process.outputs.extend(outputs);
-                }
-            }
-        }
-        self.carry_out_outputs(name);
-        self.set_timer(name);
-    }
-
-    /// Executes the outputs of a process up to the next disk write.
-    fn carry_out_outputs(&mut self, name: Name) {
-        loop {
-            let Some(process) = self.running(name) else {
-                return;
-            };
-            if process.write.is_some() {
-                return;
-            }
-            if let Some(write) = process.take_write() {
-                process.write = Some(write);
-                if self.awaits_power_cut(name) {
-                    return self.cut_power(name);
-                }
-                return self.start_write(name, Nanos::ZERO);
-            }
-            let Some(output) = process.outputs.pop_front() else {
-                return;
-            };
-            match output {
-                Output::Send { to, bytes } if self.ordered_links => self.send_stream(name, to, Packet::Peer(bytes)),
-                Output::Send { to, bytes } => self.send_datagram(name, to, bytes),
-                Output::StoreRequest(request) => {
-                    if let Some(storage) = self.storage {
-                        let incarnation = self.hosts[&name].incarnation;
-                        self.send_stream(name, storage, Packet::Store { incarnation, request });
-                    }
-                }
-                Output::WriteToStdout(line) => self.receive_line(name, line),
-                Output::Persist(_) | Output::Compact(_) => unreachable!("handled above"),
-            }
-        }
-    }
-
-    fn send_datagram(&mut self, src: Name, dst: Name, bytes: Vec<u8>) {
+    pub(crate) fn send_datagram(&mut self, src: Name, dst: Name, bytes: Vec<u8>) {
         assert!(
             self.hosts.contains_key(&dst),
             "{src} sends to {dst}, which is not a host"
@@ -340,44 +255,29 @@ impl SimWorld {
         let Fate::Delivered(first, second) = self.net.datagram(link, bytes.len(), self.now) else {
             return;
         };
-        let copies = second
-            .map(|arrival| (arrival, bytes.clone()))
-            .into_iter()
-            .chain([(first, bytes)]);
-        for (Arrival { at, corruption }, mut bytes) in copies {
+        let mut send = |Arrival { at, corruption }, mut bytes: Vec<u8>| {
             if let Some(random) = corruption.filter(|_| !bytes.is_empty()) {
                 let bit = (random % (bytes.len() as u64 * 8)) as usize;
                 bytes[bit / 8] ^= 1 << (bit % 8);
             }
             let packet = Packet::Peer(bytes);
             self.schedule(at, ScheduledEvent::Packet { link, packet });
+        };
+        if let Some(second) = second {
+            send(second, bytes.clone());
         }
+        send(first, bytes);
     }
 
-    fn send_stream(&mut self, src: Name, dst: Name, packet: Packet) {
+    pub(crate) fn send_stream(&mut self, src: Name, dst: Name, packet: Packet) {
         let link = Link { src, dst };
         if let Some(at) = self.net.stream(link, STORE_MESSAGE_BYTES, self.now) {
             self.schedule(at, ScheduledEvent::Packet { link, packet });
         }
     }
 
-    fn receive_line(&mut self, name: Name, line: CandidateLine) {
-        let event = match line {
-            CandidateLine::Event(what) => WorldEvent::EventReported { host: name, what },
-            CandidateLine::Answer { id, outcome } => {
-                let process = self.running(name).expect("only a running process writes lines");
-                if process.requests.remove(&id) {
-                    WorldEvent::Completed { id, outcome }
-                } else {
-                    let what = format!("an answer to request {id}, which waits for none");
-                    WorldEvent::InvalidLine { host: name, what }
-                }
-            }
-        };
-        self.report(name, event);
-    }
-
     /// The event arrives after all earlier events of the same host.
+    #[inline(always)]
     pub(crate) fn report(&mut self, name: Name, event: WorldEvent) {
         let at = self.now + self.control_latency();
         let host = self.host(name);
@@ -391,46 +291,21 @@ impl SimWorld {
         self.schedule(at, ScheduledEvent::Report(WorldEvent::ActionCompleted { id, result }));
     }
 
-    fn set_timer(&mut self, name: Name) {
-        if self.hosts[&name].process.is_none() {
-            // The process was killed by a power cut.
-            return;
-        }
-        let time = self.process_time(name);
-        // A timer takes at least 1 us. If timers of 0 us were allowed, the simulated time might never advance.
-        let (now, earliest) = (self.now, self.now + Nanos::micros(1));
-        let incarnation = self.hosts[&name].incarnation;
-        let process = self.running(name).expect("checked above");
-        let Program::Protocol(protocol) = &process.program else {
-            return;
-        };
-        // `deadline` and `time` are times of the host's clock, but `now` is the true time.
-        let at = match protocol.deadline() {
-            Nanos::MAX => Nanos::MAX,
-            deadline => (now + (deadline - time)).max(earliest),
-        };
-        if at < process.timer_at {
-            process.timer_at = at;
-            let event = ScheduledEvent::Timer {
-                host: name,
-                incarnation,
-            };
-            self.schedule(at, event);
-        }
-    }
-
     fn control_latency(&mut self) -> Nanos {
         Nanos(self.control_rng.random_range(20_000..=80_000))
     }
 
+    #[inline(always)]
     pub(crate) fn schedule(&mut self, at: Nanos, event: ScheduledEvent) {
         self.queue.push(at, event);
     }
 
+    #[inline(always)]
     pub(crate) fn host(&mut self, name: Name) -> &mut Host {
         self.hosts.get_mut(&name).expect("callers check that the host exists")
     }
 
+    #[inline(always)]
     pub(crate) fn running(&mut self, name: Name) -> Option<&mut Process> {
         self.host(name).process.as_mut()
     }
@@ -464,7 +339,7 @@ impl World for SimWorld {
             _ => self.control_rng.random_range(100_000..=1_000_000),
         };
         self.last_action_at = self.last_action_at.max(self.now + Nanos(takes));
-        let action = action.clone();
+        let action = Box::new(action.clone());
         self.schedule(self.last_action_at, ScheduledEvent::Action { id, action });
     }
 

@@ -15,8 +15,34 @@ pub trait Encoded: Serialize + DeserializeOwned + std::fmt::Debug {
     const TYPE_TAG: u32;
 }
 
+/// Most encoded values have at most this number of bytes.
+const TYPICAL_SIZE: usize = 64;
+
+/// Output of the serializer. Most numbers have one or two bytes, so a loop is faster than a copy of the slice.
+struct Buffer(Vec<u8>);
+
+impl postcard::ser_flavors::Flavor for Buffer {
+    type Output = Vec<u8>;
+
+    #[inline(always)]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Vec<u8>> {
+        Ok(self.0)
+    }
+}
+
+/// Returns the index of the variant of an encoded enum. The bytes are not checked.
+pub(crate) fn variant(bytes: &[u8]) -> u8 {
+    bytes.first().copied().unwrap_or(0)
+}
+
 pub(crate) fn encode<T: Encoded>(value: &T) -> Vec<u8> {
-    let mut bytes = postcard::to_stdvec(value).expect("plain data is always serializable");
+    let buffer = Vec::with_capacity(TYPICAL_SIZE);
+    let mut bytes = postcard::serialize_with_flavor(value, Buffer(buffer)).expect("plain data is always serializable");
     let sum = crc32c::crc32c_append(T::TYPE_TAG, &bytes);
     bytes.extend_from_slice(&sum.to_le_bytes());
     bytes

@@ -167,6 +167,8 @@ pub struct ProtocolDefinition {
     pub complexity: Option<complexity::Complexity>,
     /// Recognizes the messages that grant a vote. `None` if the protocol has no votes.
     pub granted_vote: Option<votes::VoteDecoder>,
+    /// Returns a number below 16 for the kind of an encoded message. The search uses the order of these numbers.
+    pub message_kind: fn(&[u8]) -> u8,
     /// Formats an encoded message or record for golden scripts. Returns `None` if the bytes are invalid.
     pub describe: fn(&[u8]) -> Option<String>,
     /// Function that creates the state machine of a node.

@@ -18,8 +18,10 @@ pub(crate) struct VoteReporter {
 
 impl Protocol for VoteReporter {
     fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
+        let is_message = matches!(input, Input::Message { .. });
         let mut outputs = self.inner.step(now, input);
-        for at in (0..outputs.len()).rev() {
+        // A node votes only in its reply to a message.
+        for at in (0..if is_message { outputs.len() } else { 0 }).rev() {
             if let Output::Send { to, bytes } = &outputs[at]
                 && let Some(epoch) = (self.decode)(bytes)
             {

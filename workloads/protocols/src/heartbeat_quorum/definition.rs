@@ -43,6 +43,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         Ok(Message::Vote { epoch, granted: true }) => Some(epoch),
         _ => None,
     }),
+    message_kind: codec::variant,
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         Ok(election::into_protocol(

@@ -32,8 +32,10 @@ use crate::storage::{StoreOp, StoreReply, StoreRequest, StoreResult};
 use rand::Rng as _;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Reign, Role, Status, Token, UnsolicitedEvent};
-use std::collections::{BTreeMap, VecDeque};
+use splitbrain_core::{
+    Answer, Epoch, Name, Nanos, Op, Outcome, Reign, Role, SmallMap, Status, Token, UnsolicitedEvent,
+};
+use std::collections::VecDeque;
 
 /// Maximum number of requests in the queue of a new leader.
 const QUEUE: usize = 64;
@@ -47,7 +49,7 @@ pub struct Leadership {
     last_id: u64,
     timeout: Nanos,
     /// Maps request ids to the storage requests that have no reply yet.
-    pending: BTreeMap<u64, Pending>,
+    pending: SmallMap<u64, Pending>,
 }
 
 /// The current reign.
@@ -109,7 +111,7 @@ impl Leadership {
             current: None,
             last_id: u64::from(rng.next_u32()) << 20,
             timeout: timeout.max(Nanos(1)),
-            pending: BTreeMap::new(),
+            pending: SmallMap::default(),
         }
     }
 
@@ -139,7 +141,7 @@ impl Leadership {
             why: why.to_string(),
         }));
         self.pending
-            .retain(|_, pending| !matches!(pending.purpose, Purpose::FirstRead { .. }));
+            .extract(|_, pending| matches!(pending.purpose, Purpose::FirstRead { .. }));
         for queued in self.current.take().into_iter().flat_map(|current| current.queue) {
             fail(out, queued.request.id, "not-leader");
         }
@@ -319,7 +321,7 @@ impl Leadership {
     /// Completes all requests that have timed out. If the leader's first read has timed out, it is repeated.
     pub fn expire_requests(&mut self, now: Nanos, out: &mut Vec<Output>) {
         const WHY: &str = "storage timed out";
-        for (_, Pending { purpose, .. }) in take_due(&mut self.pending, |pending| pending.due <= now) {
+        for (_, Pending { purpose, .. }) in self.pending.extract(|_, pending| pending.due <= now) {
             match purpose {
                 Purpose::FirstRead { .. } => self.send(now, purpose, out),
                 Purpose::Read { id } | Purpose::CheckJob { id, .. } => fail(out, id, WHY),
@@ -336,6 +338,7 @@ impl Leadership {
 
     /// Returns the time at which the protocol must call [`Leadership::expire_requests`]. Returns [`Nanos::MAX`] if no
     /// request is pending.
+    #[inline]
     pub fn deadline(&self) -> Nanos {
         let pending = self.pending.values().map(|pending| pending.due);
         let queued = self.current.iter().filter_map(|current| current.queue.front());
@@ -346,11 +349,4 @@ impl Leadership {
 
 fn fail(out: &mut Vec<Output>, id: u64, why: &str) {
     out.push(Output::from_outcome(id, Outcome::Fail(why.to_string())));
-}
-
-/// Removes all items for which `is_due` returns true, and returns them.
-pub(crate) fn take_due<T>(items: &mut BTreeMap<u64, T>, is_due: impl Fn(&T) -> bool) -> BTreeMap<u64, T> {
-    let (due, rest) = std::mem::take(items).into_iter().partition(|(_, item)| is_due(item));
-    *items = rest;
-    due
 }

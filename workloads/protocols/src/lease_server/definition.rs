@@ -45,6 +45,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         is_election_message: |_| true,
     }),
     granted_vote: None,
+    message_kind: codec::variant,
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build,
 };

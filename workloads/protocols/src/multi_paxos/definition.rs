@@ -54,6 +54,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         Ok(Message::Promise { ballot, .. }) => Some(ballot),
         _ => None,
     }),
+    message_kind: codec::variant,
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         Ok(election::into_protocol(

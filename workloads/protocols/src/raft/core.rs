@@ -7,7 +7,7 @@ use crate::raft::{Completion, Config, Effect, Event, Mutant, Tuning};
 use crate::register::Membership;
 use rand::RngExt as _;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::{Name, Nanos, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Role of a member in the current term.
@@ -33,7 +33,7 @@ pub(super) struct Votes {
 /// State that only a leader has.
 #[derive(Clone, Debug)]
 pub(super) struct LeaderState {
-    pub followers: BTreeMap<Name, Progress>,
+    pub followers: SmallMap<Name, Progress>,
     pub next_heartbeat_time: Nanos,
     /// Number of the last heartbeat round. A heartbeat round consists of one message to every follower.
     pub heartbeat_round: u64,
@@ -41,6 +41,8 @@ pub(super) struct LeaderState {
     pub proposals: BTreeMap<u64, u64>,
     pub reads: Vec<PendingRead>,
     pub transfer: Option<Transfer>,
+    /// Latest time at which a quorum has responded.
+    pub quorum_response: Nanos,
 }
 
 /// Replication state of one follower.
@@ -160,7 +162,7 @@ impl Raft {
     }
 
     /// Handles one event. Returns a list of effects that the caller must execute in the given order.
-    pub fn step(&mut self, now: Nanos, event: Event) -> Vec<Effect> {
+    pub fn step(&mut self, now: Nanos, event: Event) -> std::vec::Drain<'_, Effect> {
         match event {
             Event::Start if self.is(Mutant::ResumeTerm) && self.vote == Some(self.name) => self.become_leader(now),
             Event::Start => self.reset_election_timer(now),
@@ -176,7 +178,7 @@ impl Raft {
             Event::Read { id } => self.read(now, id),
         }
         self.save_vote();
-        std::mem::take(&mut self.effects)
+        self.effects.drain(..)
     }
 
     /// Returns the time at which the caller must send the next [`Event::Tick`].

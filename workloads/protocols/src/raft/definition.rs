@@ -48,15 +48,26 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     },
     complexity: Some(COMPLEXITY),
     granted_vote: Some(|bytes| {
-        let message = codec::decode::<Message>(bytes).ok()?;
+        let message = (message_kind(bytes) == VOTE_REPLY)
+            .then(|| codec::decode::<Message>(bytes))?
+            .ok()?;
         (message.body == Body::VoteReply { granted: true }).then_some(message.term)
     }),
+    message_kind,
     describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
     build: |spec, records, rng| {
         let member = Member::new(Config::new(spec)?, records, rng)?;
         Ok(Box::new(member) as Box<dyn Protocol>)
     },
 };
+
+/// Index of the variant [`Body::VoteReply`].
+const VOTE_REPLY: u8 = 3;
+
+/// The body of a message follows its term.
+fn message_kind(bytes: &[u8]) -> u8 {
+    postcard::take_from_bytes::<u64>(bytes).map_or(0, |(_, body)| codec::variant(body))
+}
 
 const COMPLEXITY: Complexity = Complexity {
     start_conditions: &[

@@ -32,7 +32,9 @@ impl Raft {
             proposals: BTreeMap::new(),
             reads: Vec::new(),
             transfer: None,
+            quorum_response: now,
         });
+        self.update_quorum_response();
         let noop = Entry {
             term: self.term,
             command: Command::Noop,
@@ -94,9 +96,7 @@ impl Raft {
         if self.is(Mutant::EarlyReply) && matches!(command, Command::Set(_)) {
             self.complete(id, Completion::Applied);
         }
-        for peer in self.voting_peers() {
-            self.send_new_entries(peer);
-        }
+        self.for_each_voting_peer(Raft::send_new_entries);
         self.advance_commit(now);
     }
 
@@ -230,14 +230,19 @@ impl Raft {
 
     /// Returns the time at which the leader steps down if a quorum does not respond (check-quorum).
     pub(super) fn quorum_timeout(&self) -> Nanos {
-        if !self.is_leader()
-            || !self.tuning.check_quorum
-            || self.is(Mutant::StaleLeader)
-            || self.is(Mutant::NoCheckQuorum)
-        {
-            return Nanos::MAX;
+        let is_checked = self.tuning.check_quorum && !self.is(Mutant::StaleLeader) && !self.is(Mutant::NoCheckQuorum);
+        match &self.role {
+            Role::Leader(leader) if is_checked => leader.quorum_response + self.tuning.election_timeout,
+            _ => Nanos::MAX,
         }
-        self.quorum_value(self.quorum(), Nanos::MAX, |progress| progress.last_response) + self.tuning.election_timeout
+    }
+
+    /// Must be called after a response of a follower, and after a change of the followers.
+    pub(super) fn update_quorum_response(&mut self) {
+        let time = self.quorum_value(self.quorum(), u64::MAX, |progress| progress.last_response.0);
+        if let Some(leader_state) = self.leader_state() {
+            leader_state.quorum_response = Nanos(time);
+        }
     }
 
     /// Starts a heartbeat round. Each follower receives a message with the entries that it lacks.
@@ -247,9 +252,7 @@ impl Raft {
             leader_state.next_heartbeat_time = due;
             leader_state.heartbeat_round += 1;
         }
-        for peer in self.voting_peers() {
-            self.send_append(peer);
-        }
+        self.for_each_voting_peer(Raft::send_append);
     }
 
     /// Sends new entries to `peer`. During probing, only heartbeats contain entries, so this function sends nothing.
@@ -348,6 +351,7 @@ impl Raft {
             }
             AppendResult::Stale | AppendResult::Joining => {}
         }
+        self.update_quorum_response();
         self.finish_reads();
     }
 
@@ -366,7 +370,7 @@ impl Raft {
     /// can still be lost after a quorum has stored it (thesis 3.6.2, figure 3.7; paper, figure 8).
     fn advance_commit(&mut self, now: Nanos) {
         let quorum = (self.quorum() - usize::from(self.is(Mutant::MinorityCommit))).max(1);
-        if !self.is_leader() {
+        if !self.is_leader() || self.commit >= self.log.last_index() {
             return;
         }
         let stored = self.quorum_value(quorum, self.log.last_index(), |progress| progress.match_index);
@@ -381,14 +385,22 @@ impl Raft {
     }
 
     /// Returns the highest value that `quorum` members have reached. `own` is the value of this leader.
-    fn quorum_value<T: Ord + Copy>(&self, quorum: usize, own: T, value: impl Fn(&Progress) -> T) -> T {
+    fn quorum_value(&self, quorum: usize, own: u64, value: impl Fn(&Progress) -> u64) -> u64 {
         let Role::Leader(leader_state) = &self.role else {
             return own;
         };
-        let own = self.is_voter(self.name).then_some(own);
-        let mut values = Vec::from_iter(leader_state.followers.values().map(value).chain(own));
+        let count = leader_state.followers.values().len() + usize::from(self.is_voter(self.name));
+        // A small cluster needs no allocation.
+        let (mut small, mut large) = ([own; 8], Vec::new());
+        let values = small.get_mut(..count).unwrap_or_else(|| {
+            large.resize(count, own);
+            &mut large
+        });
+        for (slot, progress) in values.iter_mut().zip(leader_state.followers.values()) {
+            *slot = value(progress);
+        }
         values.sort_unstable();
-        values[values.len() - quorum]
+        values[count - quorum]
     }
 
     /// Implements the mutant `stale-leader`, which never steps down. When any message arrives, the leader considers all

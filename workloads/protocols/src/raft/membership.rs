@@ -29,6 +29,14 @@ impl Raft {
         peers
     }
 
+    pub(super) fn for_each_voting_peer(&mut self, act: impl Fn(&mut Raft, Name)) {
+        for index in 0..self.peers.len() {
+            if self.is_voter(self.peers[index]) {
+                act(self, self.peers[index]);
+            }
+        }
+    }
+
     pub(super) fn is_joining(&self) -> bool {
         self.log.snapshot().membership.change < self.generation
     }
@@ -47,12 +55,13 @@ impl Raft {
     pub(super) fn update_followers(&mut self, now: Nanos) {
         let (peers, last) = (self.voting_peers(), self.log.last_index());
         let Role::Leader(leader) = &mut self.role else { return };
-        leader.followers.retain(|peer, _| peers.contains(peer));
+        leader.followers.extract(|peer, _| !peers.contains(peer));
         // The replies of the removed server may still be in the network.
         let progress = Progress::new(now, last, leader.heartbeat_round + 1);
         for peer in peers {
-            leader.followers.entry(peer).or_insert(progress);
+            leader.followers.get_or_insert(peer, || progress);
         }
+        self.update_quorum_response();
     }
 
     /// Handles a message while this member is joining.

@@ -42,6 +42,7 @@ pub(super) const fn definition(
             is_election_message: |_| true,
         }),
         granted_vote: None,
+        message_kind: codec::variant,
         describe: codec::describe::<Message>,
         build,
     }

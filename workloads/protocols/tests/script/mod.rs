@@ -276,7 +276,7 @@ impl Cluster {
     fn step(&mut self, at: Name, event: Event) {
         let now = self.now;
         let Some(raft) = &mut self.host(at).raft else { return };
-        for effect in raft.step(now, event) {
+        for effect in Vec::from_iter(raft.step(now, event)) {
             self.carry_out(at, effect);
         }
     }

@@ -264,7 +264,7 @@ impl World {
         let Some(raft) = &mut self.hosts[i].raft else {
             return Ok(());
         };
-        let effects = raft.step(self.now, event);
+        let effects = Vec::from_iter(raft.step(self.now, event));
         self.carry_out(i, effects)?;
         self.observer.disk(&self.hosts[i], self.sent)?;
         self.observer.logs(&self.hosts, self.sent)
@@ -275,7 +275,7 @@ impl World {
         let Some(raft) = &mut self.hosts[i].raft else {
             return Ok(());
         };
-        let mut effects = raft.step(self.now, event);
+        let mut effects = Vec::from_iter(raft.step(self.now, event));
         effects.truncate(self.rng.random_range(0..=effects.len()));
         self.carry_out(i, effects)?;
         self.hosts[i].raft = None;

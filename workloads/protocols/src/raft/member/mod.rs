@@ -8,7 +8,7 @@
 mod tests;
 
 use crate::codec;
-use crate::leadership::{Leadership, take_due};
+use crate::leadership::Leadership;
 use crate::raft::log::Command;
 use crate::raft::message::{Message, PersistentState, Record};
 use crate::raft::{Completion, Config, Effect, Event, Mutant, Raft};
@@ -16,8 +16,7 @@ use crate::register::Membership;
 use crate::{Input, Output, Protocol};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Nanos, Op, Outcome, UnsolicitedEvent};
-use std::collections::BTreeMap;
+use splitbrain_core::{Answer, Epoch, Nanos, Op, Outcome, SmallMap, UnsolicitedEvent};
 
 /// Maximum time that an operation on the register waits for a quorum.
 const REGISTER_TIMEOUT: Nanos = Nanos::secs(5);
@@ -28,7 +27,7 @@ pub struct Member {
     raft: Raft,
     leadership: Leadership,
     /// Maps request ids to the requests that wait for a result from Raft.
-    pending: BTreeMap<u64, Pending>,
+    pending: SmallMap<u64, Pending>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,33 +50,29 @@ impl Member {
         Ok(Member {
             leadership: Leadership::new(&mut rng, config.tuning.store_timeout),
             raft: Raft::new(config, durable, rng),
-            pending: BTreeMap::new(),
+            pending: SmallMap::default(),
         })
     }
 
     fn handle(&mut self, now: Nanos, event: Event, out: &mut Vec<Output>) {
         for effect in self.raft.step(now, event) {
-            self.carry_out(now, effect, out);
-        }
-    }
-
-    fn carry_out(&mut self, now: Nanos, effect: Effect, out: &mut Vec<Output>) {
-        match effect {
-            Effect::Persist(record) => out.push(Output::Persist(codec::encode(&record))),
-            Effect::Compact(records) => out.push(Output::Compact(records.iter().map(codec::encode).collect())),
-            Effect::Send { to, message } => {
-                let bytes = codec::encode(&message);
-                out.push(Output::Send { to, bytes });
-            }
-            Effect::Elected { term } => self.leadership.begin_reign(now, Epoch(term), out),
-            Effect::Deposed { why, .. } => self.leadership.end_reign(why, out),
-            Effect::Applied { index, term, digest } => {
-                out.push(Output::from_event(UnsolicitedEvent::Applied { index, term, digest }));
-            }
-            Effect::Completed { id, result } => {
-                // If the request has timed out, it was already answered.
-                if self.pending.remove(&id).is_some() {
-                    out.push(Output::from_outcome(id, outcome(result)));
+            match effect {
+                Effect::Persist(record) => out.push(Output::Persist(codec::encode(&record))),
+                Effect::Compact(records) => out.push(Output::Compact(records.iter().map(codec::encode).collect())),
+                Effect::Send { to, message } => {
+                    let bytes = codec::encode(&message);
+                    out.push(Output::Send { to, bytes });
+                }
+                Effect::Elected { term } => self.leadership.begin_reign(now, Epoch(term), out),
+                Effect::Deposed { why, .. } => self.leadership.end_reign(why, out),
+                Effect::Applied { index, term, digest } => {
+                    out.push(Output::from_event(UnsolicitedEvent::Applied { index, term, digest }));
+                }
+                Effect::Completed { id, result } => {
+                    // If the request has timed out, it was already answered.
+                    if self.pending.remove(&id).is_some() {
+                        out.push(Output::from_outcome(id, outcome(result)));
+                    }
                 }
             }
         }
@@ -132,7 +127,7 @@ impl Member {
 
     fn expire(&mut self, now: Nanos, out: &mut Vec<Output>) {
         self.leadership.expire_requests(now, out);
-        for (id, Pending { is_read_only, .. }) in take_due(&mut self.pending, |pending| pending.due <= now) {
+        for (id, Pending { is_read_only, .. }) in self.pending.extract(|_, pending| pending.due <= now) {
             let why = "timed out".to_string();
             let outcome = if is_read_only {
                 Outcome::Fail(why)
@@ -146,7 +141,7 @@ impl Member {
 
 impl Protocol for Member {
     fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(4);
         match input {
             Input::Start => {
                 out.push(Output::from_event(UnsolicitedEvent::Ready));

@@ -1,0 +1,51 @@
+//! Records in which orders the hosts receive the kinds of messages. A search prefers runs with new orders.
+use splitbrain_core::Nanos;
+
+/// Kinds of the last three messages that a host has received (a 3-gram), with four bits each. Consecutive messages of
+/// the same kind count as one message.
+pub type MessagePattern = u16;
+
+const PATTERNS: usize = 1 << 12;
+
+pub(crate) struct MessagePatterns {
+    kind_of: fn(&[u8]) -> u8,
+    is_known: Vec<bool>,
+    /// Each pattern with the time of its first occurrence.
+    pub(crate) found: Vec<(MessagePattern, Nanos)>,
+}
+
+impl MessagePatterns {
+    pub(crate) fn new(kind_of: fn(&[u8]) -> u8) -> MessagePatterns {
+        MessagePatterns {
+            kind_of,
+            is_known: vec![false; PATTERNS],
+            found: Vec::new(),
+        }
+    }
+
+    /// Adds a message to `pattern`, the pattern of its receiver.
+    pub(crate) fn add(&mut self, pattern: &mut MessagePattern, message: &[u8], now: Nanos) {
+        let kind = MessagePattern::from((self.kind_of)(message) % 16);
+        if *pattern % 16 != kind {
+            *pattern = *pattern % 256 * 16 + kind;
+            if !std::mem::replace(&mut self.is_known[usize::from(*pattern)], true) {
+                self.found.push((*pattern, now));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_order_of_three_kinds_is_recorded_once() {
+        let (mut patterns, mut pattern) = (MessagePatterns::new(|bytes| bytes[0]), 0);
+        for (kind, time) in [1, 2, 2, 1, 2, 1, 3].into_iter().zip(0..) {
+            patterns.add(&mut pattern, &[kind], Nanos(time));
+        }
+        let expected = [(0x1, 0), (0x12, 1), (0x121, 3), (0x212, 4), (0x213, 6)];
+        assert_eq!(patterns.found, expected.map(|(pattern, time)| (pattern, Nanos(time))));
+    }
+}
