@@ -45,7 +45,9 @@ func serve() error {
 	config, timeout := raft.DefaultConfig(), candidate.Duration("ELECTION_TIMEOUT_MS")
 	config.LocalID, config.LogLevel, config.SnapshotThreshold = raft.ServerID(candidate.Host), "info", math.MaxUint64
 	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout/2
-	store, snapshots := must(raftboltdb.NewBoltStore("raft.db")), raft.NewDiscardSnapshotStore()
+	// The replacement of a removed server has a new log, and waits for the leader.
+	generation := os.Getenv("SPLITBRAIN_GENERATION")
+	store, snapshots := must(raftboltdb.NewBoltStore("raft"+generation+".db")), raft.NewDiscardSnapshotStore()
 	transport := must(raft.NewTCPTransport(address(candidate.Host), nil, 3, timeout, os.Stderr))
 	var members raft.Configuration
 	for name := range candidate.Members() {
@@ -54,7 +56,7 @@ func serve() error {
 	}
 	// All members must write the same first log entry.
 	slices.SortFunc(members.Servers, func(a, b raft.Server) int { return cmp.Compare(a.ID, b.ID) })
-	if !must(raft.HasExistingState(store, store, snapshots)) {
+	if generation == "" && !must(raft.HasExistingState(store, store, snapshots)) {
 		must(0, raft.BootstrapCluster(config, store, store, snapshots, transport, members))
 	}
 	node := must(raft.NewRaft(config, &register{}, store, store, snapshots, transport))
@@ -78,6 +80,12 @@ func serve() error {
 			return 0, err
 		}
 		return future.Response().(int64), nil
+	})
+	candidate.ServeMembership(func(server string, isMember bool) error {
+		if isMember {
+			return node.AddVoter(raft.ServerID(server), raft.ServerAddress(address(server)), 0, time.Second).Error()
+		}
+		return node.RemoveServer(raft.ServerID(server), 0, time.Second).Error()
 	})
 	select {}
 }

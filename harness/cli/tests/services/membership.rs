@@ -5,7 +5,7 @@ use splitbrain_core::action::Reconfiguration;
 
 #[test]
 fn a_leader_is_replaced_during_a_partition() {
-    for system in ["raft", "etcd", "zookeeper"] {
+    for system in ["raft", "etcd", "zookeeper", "hashicorp-raft"] {
         let bench = Bench::new();
         let plan = "environment = 'local'\nnodes = 3\nworkload = 'register'\ntime-limit = '5s'\nscript = [\
                     { at = '1s', lasting = '2s', fault = 'membership', target = 'leader' },\
@@ -21,7 +21,11 @@ fn a_leader_is_replaced_during_a_partition() {
         assert!(elections(&history) >= 2);
         assert_eq!(verdict(&bench.verdicts(system), "linearizable")["validity"], "valid");
         let folder = bench.latest(system).join("hosts");
-        let markers = glob::glob(&format!("{}/*/{system}.generation-3", folder.display())).unwrap();
+        let marker = match system {
+            "hashicorp-raft" => "raft3.db".to_string(),
+            _ => format!("{system}.generation-3"),
+        };
+        let markers = glob::glob(&format!("{}/*/{marker}", folder.display())).unwrap();
         assert_eq!(markers.count(), usize::from(system != "raft"));
     }
 }

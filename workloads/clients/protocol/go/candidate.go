@@ -134,6 +134,13 @@ func ServeRegister(replicate func(Command) (int64, error)) {
 	submit.Store(&replicate)
 }
 
+// ServeMembership enables the operation reconfigure. The function change adds or removes a server, and returns after
+// the commit of the new configuration.
+func ServeMembership(change func(server string, isMember bool) error) {
+	reconfigure.Store(&change)
+}
+
+var reconfigure atomic.Pointer[func(string, bool) error]
 var submit atomic.Pointer[func(Command) (int64, error)]
 var errNoCommit = errors.New("the command may have been committed")
 
@@ -165,6 +172,8 @@ type request struct {
 	ID                   *int64
 	Op                   string
 	Value, Job, From, To int64
+	Server               string
+	IsMember             bool `json:"is_member"`
 }
 
 type storageReply struct {
@@ -253,6 +262,12 @@ func answer(r request) {
 		result, err = useStorage(r)
 	} else if submit.Load() != nil && (r.Op == "get" || r.Op == "set" || r.Op == "cas") {
 		result, err = useRegister(r)
+	} else if change := reconfigure.Load(); change != nil && r.Op == "reconfigure" {
+		if err = (*change)(r.Server, r.IsMember); err != nil {
+			err = fmt.Errorf("%w: %v", errNoCommit, err)
+		} else {
+			result = object{}
+		}
 	}
 	state.Lock()
 	defer state.Unlock()

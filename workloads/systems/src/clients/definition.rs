@@ -31,6 +31,9 @@ pub(super) struct Definition {
     pub belief: String,
     /// Time expression for the time to live of the lease or session.
     pub failure_timeout: String,
+    /// Whether the members of a Raft library support the operation `reconfigure`.
+    #[serde(default)]
+    pub membership_changes: bool,
     pub build: Build,
     #[serde(default)]
     pub options: BTreeMap<String, ClientOption>,

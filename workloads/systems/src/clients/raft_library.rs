@@ -2,7 +2,7 @@
 //!
 //! Each host runs one member, which replicates a register. A member accepts an operation only while it believes that
 //! it leads. It appends every operation to the log, including reads. The checkers therefore test the election and the
-//! log of the library, but not its optimised reads, snapshots or membership changes.
+//! log of the library, but not its optimised reads or its snapshots.
 use super::Library;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Plan, ProcessSpec, Promise};
 use splitbrain_frame::processes::{count, numbered_hosts};
@@ -15,7 +15,10 @@ impl System for RaftLibrary {
     fn manifest(&self) -> Manifest {
         Manifest {
             participant_kind: ParticipantKind::Member,
-            operations: &["observe", "get", "set", "cas"],
+            operations: match self.0.definition.membership_changes {
+                true => &["observe", "get", "set", "cas", "reconfigure"],
+                false => &["observe", "get", "set", "cas"],
+            },
             has_selectable_servers: false,
             ..self.0.manifest
         }
