@@ -113,7 +113,7 @@ impl FaultScope {
             Target::Follower if topology.replicas().len() < 2 => {
                 return Err(format!("{name} of target {target} needs 2 servers"));
             }
-            Target::RaftLeader | Target::Follower => {
+            Target::RaftLeader | Target::Follower | Target::ServerOfLeader => {
                 (topology.replicas().into_iter()).try_for_each(|host| self.check_host(topology, host))?;
             }
             Target::Leader | Target::NonLeader if topology.observable(&hosts).is_empty() => {
@@ -172,7 +172,7 @@ fn least_struck(topology: &Topology, target: Target) -> usize {
         Target::Majority => peers / 2 + 1,
         Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,
         Target::Role(role) => topology.with_role(role).len(),
-        Target::One | Target::Minority | Target::Leader | Target::NonLeader => 1,
+        Target::One | Target::Minority | Target::Leader | Target::NonLeader | Target::ServerOfLeader => 1,
         Target::OldLeader | Target::Voter | Target::EventHost | Target::RaftLeader | Target::Follower => 1,
     }
 }

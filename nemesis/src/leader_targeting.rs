@@ -98,6 +98,7 @@ impl LeaderTargeting {
             Target::Leader => "no host leads",
             Target::OldLeader => "no host has lost its leadership",
             Target::RaftLeader => "no server leads",
+            Target::ServerOfLeader => "no server is known to hold the session of a leader",
             Target::Voter => "no host has voted",
             Target::EventHost => "the fault cannot affect the host of the event",
             _ => "all remaining hosts lead",

@@ -275,11 +275,16 @@ impl PendingFault {
                 };
                 return Choice::Targets(vec![one], Some((one, None)));
             }
-            target @ (Target::OldLeader | Target::Voter | Target::EventHost | Target::RaftLeader) => {
+            target @ (Target::OldLeader
+            | Target::Voter
+            | Target::EventHost
+            | Target::RaftLeader
+            | Target::ServerOfLeader) => {
                 let host = match target {
                     Target::OldLeader => roles.old_leader,
                     Target::Voter => roles.voter,
                     Target::RaftLeader => roles.raft_leader,
+                    Target::ServerOfLeader => roles.server_of_leader,
                     _ => self.planned.event_host,
                 };
                 match host.filter(|host| self.planned.scope.candidates(topology).contains(host)) {

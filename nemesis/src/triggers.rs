@@ -6,7 +6,7 @@ use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_core::fault::Target;
 use splitbrain_core::script::{Condition, Trigger};
-use splitbrain_core::{Body, Event, HostRole, Name, Nanos};
+use splitbrain_core::{Body, Event, HostRole, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
 
 /// Hosts that most recently had a role in the election.
@@ -16,6 +16,7 @@ pub(crate) struct RecentRoles {
     pub(crate) old_leader: Option<Name>,
     pub(crate) voter: Option<Name>,
     pub(crate) raft_leader: Option<Name>,
+    pub(crate) server_of_leader: Option<Name>,
 }
 
 impl RecentRoles {
@@ -61,6 +62,8 @@ pub(crate) struct Triggers {
     waiting: VecDeque<(PlannedFault, u32)>,
     /// Faults whose event has occurred, each with the time of its injection.
     fired: Vec<(PlannedFault, Nanos)>,
+    /// Server that holds the session of each candidate.
+    sessions: SmallMap<Name, Name>,
     pub(crate) roles: RecentRoles,
 }
 
@@ -73,6 +76,7 @@ impl Triggers {
         Triggers {
             waiting: faults.into_iter().map(counted).collect(),
             fired: Vec::new(),
+            sessions: SmallMap::default(),
             roles: RecentRoles::default(),
         }
     }
@@ -81,6 +85,7 @@ impl Triggers {
     pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology) {
         let before = self.roles;
         self.roles.apply_event(event, topology);
+        self.track_sessions(event, topology);
         let Some(elapsed) = elapsed else { return };
         let leads = |host| before.leader == Some(host) || matches!(event.body, Body::Elected { .. });
         let is_selected = |of, host| match of {
@@ -114,6 +119,23 @@ impl Triggers {
         self.waiting
             .front()
             .is_some_and(|(first, _)| Some(first.entry.at) <= elapsed)
+    }
+
+    fn track_sessions(&mut self, event: &Event, topology: &Topology) {
+        if let Body::Logged { host, when, line } = &event.body
+            && *when == Condition::Event(Trigger::SessionMoved)
+        {
+            let is_server = |name: &Name| topology.role(*name) == Some(HostRole::Server);
+            let named = line.split_whitespace().last().and_then(|word| word.parse().ok());
+            if is_server(host) {
+                let candidates = topology.with_role(HostRole::Candidate).into_iter();
+                self.sessions = candidates.map(|candidate| (candidate, *host)).collect();
+            } else if let Some(server) = named.filter(is_server) {
+                self.sessions.insert(*host, server);
+            }
+        }
+        let leader = self.roles.leader.or(self.roles.old_leader);
+        self.roles.server_of_leader = leader.and_then(|leader| self.sessions.get(&leader).copied());
     }
 
     /// Returns the time of the next injection.

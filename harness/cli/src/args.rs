@@ -140,8 +140,8 @@ pub struct RunArgs {
     #[arg(long, value_delimiter = ',')]
     pub shapes: Option<Vec<Grudge>>,
     /// Hosts that faults affect, comma separated: one, minority, majority, all, leader, non-leader, old-leader, voter,
-    /// raft-leader, follower, role:ROLE, host:NAME; kill and pause also accept one process, as process:NAME@HOST or
-    /// process:NAME@leader [default: all targets that are possible for the kind of fault]
+    /// raft-leader, follower, server-of-leader, role:ROLE, host:NAME; kill and pause also accept one process, as
+    /// process:NAME@HOST or process:NAME@leader [default: all targets that are possible for the kind of fault]
     #[arg(long, value_delimiter = ',')]
     pub targets: Option<Vec<Target>>,
     /// Time during which the run sends operations and injects faults; in the environment sim, this is simulated time

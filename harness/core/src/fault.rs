@@ -142,8 +142,8 @@ named_enum! {
 }
 
 /// Hosts that a fault affects. The text forms are `one`, `minority`, `majority`, `all`, `leader`, `non-leader`,
-/// `old-leader`, `voter`, `event-host`, `raft-leader`, `follower`, `role:server`, `host:n1` and
-/// `process:patroni@n1`.
+/// `old-leader`, `voter`, `event-host`, `raft-leader`, `follower`, `server-of-leader`, `role:server`,
+/// `host:n1` and `process:patroni@n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// A random host.
@@ -169,6 +169,8 @@ pub enum Target {
     RaftLeader,
     /// A random server that is not the [`Target::RaftLeader`].
     Follower,
+    /// The server that holds the session or the lease of the most recently elected leader.
+    ServerOfLeader,
     /// All hosts with this role.
     Role(HostRole),
     /// The host with this name.
@@ -181,14 +183,15 @@ pub enum Target {
 impl Target {
     /// Text forms of all targets, for help texts and error messages.
     pub const TEXT_FORMS: &'static str = "one, minority, majority, all, leader, non-leader, old-leader, voter, \
-                                          event-host, raft-leader, follower, role:ROLE, host:NAME, \
-                                          process:NAME@HOST, process:NAME@leader";
+                                          event-host, raft-leader, follower, server-of-leader, role:ROLE, \
+                                          host:NAME, process:NAME@HOST, process:NAME@leader";
 
     /// Returns the event that this target needs. Returns `None` if the target works with all systems.
     pub fn needed_event(self) -> Option<Trigger> {
         match self {
             Target::Voter => Some(Trigger::Vote),
             Target::RaftLeader | Target::Follower => Some(Trigger::ServerElected),
+            Target::ServerOfLeader => Some(Trigger::SessionMoved),
             _ => None,
         }
     }
@@ -216,6 +219,7 @@ impl fmt::Display for Target {
             Target::EventHost => f.write_str("event-host"),
             Target::RaftLeader => f.write_str("raft-leader"),
             Target::Follower => f.write_str("follower"),
+            Target::ServerOfLeader => f.write_str("server-of-leader"),
             Target::Role(role) => write!(f, "role:{}", role.name()),
             Target::Host(name) => write!(f, "host:{name}"),
             Target::Process(process, Some(host)) => write!(f, "process:{process}@{host}"),
@@ -239,6 +243,7 @@ impl FromStr for Target {
             "event-host" => Target::EventHost,
             "raft-leader" => Target::RaftLeader,
             "follower" => Target::Follower,
+            "server-of-leader" => Target::ServerOfLeader,
             _ => match s.split_once(':') {
                 Some(("role", role)) => Target::Role(role.parse()?),
                 Some(("host", name)) => Target::Host(name.parse().map_err(|e| format!("target '{s}': {e}"))?),
@@ -303,6 +308,7 @@ mod tests {
             "old-leader",
             "voter",
             "event-host",
+            "server-of-leader",
             "role:server",
             "host:n1",
             "process:patroni@n1",

@@ -59,5 +59,8 @@ named_enum! {
         Reconnected = "reconnected",
         /// The servers elected a leader, for example the Raft leader of etcd in the system `etcd-election`.
         ServerElected = "server-elected",
+        /// A server took over the session or lease of a candidate. The event is a log line of the server, or a log line
+        /// of the candidate whose last word is the name of the server.
+        SessionMoved = "session-moved",
     }
 }

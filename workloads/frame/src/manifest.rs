@@ -7,7 +7,7 @@ use super::{Helper, RequiredProgram};
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::script::Trigger;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Link, Plan, ProcessSpec, Promise};
+use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Link, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_node::protocols::MutantInfo;
 
 /// Events, each with a regular expression for the log line that reports it.
@@ -44,8 +44,10 @@ pub struct Manifest {
     pub has_selectable_servers: bool,
     /// Whether the hosts can report their votes.
     pub reports_votes: bool,
-    /// Log lines of the servers that report an event.
+    /// Log lines that report an event.
     pub known_lines: KnownLines,
+    /// Returns the election timeout of the servers, if the candidates are clients of servers with their own election.
+    pub server_timeout: fn(&Plan) -> Option<Nanos>,
     /// Mutants of the system. A mutant is a variant of the system with one planted bug.
     pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
@@ -69,6 +71,7 @@ impl Manifest {
         has_selectable_servers: false,
         reports_votes: false,
         known_lines: &[],
+        server_timeout: |_| None,
         mutants: &[],
         helpers: &[],
     };
@@ -163,6 +166,11 @@ pub trait System {
         self.manifest().known_lines
     }
 
+    /// Returns the election timeout of the servers in a run of the plan, if the candidates are their clients.
+    fn server_timeout(&self, plan: &Plan) -> Option<Nanos> {
+        (self.manifest().server_timeout)(plan)
+    }
+
     /// Returns the events that can start a fault in a run of `plan`, each with its source.
     fn triggers(&self, plan: &Plan) -> Vec<(Trigger, String)> {
         let manifest = self.manifest();
@@ -177,11 +185,12 @@ pub trait System {
             Trigger::Renewed => has_leases.then_some("an event of the candidate"),
             Trigger::Stored => (has_role(HostRole::Storage) && plan.workload != Workload::Register)
                 .then_some("an event of the storage"),
+            Trigger::SessionMoved => None,
             Trigger::Resumed | Trigger::Restarted | Trigger::Reconnected => Some("the confirmation of the environment"),
         };
         let known = Trigger::ALL.map(|trigger| {
             let line = self.known_lines(plan).iter().find(|(event, _)| *event == trigger);
-            let line = line.map(|(_, regex)| format!("the log line '{regex}' of a server"));
+            let line = line.map(|(_, regex)| format!("the log line '{regex}'"));
             Some((trigger, line.or(source(trigger).map(str::to_string))?))
         });
         known.into_iter().flatten().collect()

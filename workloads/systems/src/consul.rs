@@ -35,6 +35,8 @@ const SERVER: RequiredProgram = RequiredProgram {
     min_version: (1, 14),
     path_option: "consul-bin",
 };
+/// Log line of a new leader. The leader holds the timers of all sessions.
+const LEADER_LINE: &str = "entering leader state";
 /// Sum of the start of a server (5 s), one request timeout (10 s), and five elections (2 s each).
 const RECOVERY: Nanos = Nanos::secs(25);
 
@@ -51,7 +53,11 @@ pub(crate) const SERVICE: Service = Service {
         SERVER.path_option,
         "path of the consul binary on every host (default: the fetched binary)",
     )],
-    known_lines: &[(Trigger::ServerElected, "entering leader state")],
+    known_lines: &[
+        (Trigger::ServerElected, LEADER_LINE),
+        (Trigger::SessionMoved, LEADER_LINE),
+    ],
+    election_timeout: |_| Some(Nanos::secs(1)),
     check_plan: |plan| options::program(plan, &SERVER).map(drop),
     recovery_time: |_| RECOVERY,
     timer: |_, _| None,

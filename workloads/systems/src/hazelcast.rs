@@ -41,6 +41,7 @@ pub(crate) const SERVICE: Service = Service {
         ),
     ],
     known_lines: &[],
+    election_timeout: |_| None,
     check_plan: |plan| session_ttl(plan).and_then(|_| options::program(plan, &MEMBER).map(drop)),
     // After a partition, the two parts of the cluster must merge before the CP groups can work.
     recovery_time: |_| Nanos::secs(60),

@@ -41,6 +41,7 @@ pub(crate) const SERVICE: Service = Service {
         etcd::BINARY_OPTION,
     ],
     known_lines: &[],
+    election_timeout: |_| None,
     check_plan: |plan| options::program(plan, &SERVER).and_then(|_| etcd::check(plan)),
     // A server needs several seconds of processor time to start, and gRPC delays its reconnection to etcd.
     recovery_time: |_| Nanos::secs(60),

@@ -260,7 +260,16 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(row),
     );
-    let triggers = system.triggers(&Plan::new(manifest.name, Environment::Local));
+    let plan = Plan::new(manifest.name, Environment::Local);
+    let failure_timeout = promises(system).iter().find_map(|promise| promise.failure_timeout);
+    let timers = [
+        ("election timeout or lease time", failure_timeout),
+        ("election timeout of the servers", system.server_timeout(&plan)),
+    ];
+    for (name, time) in timers {
+        text.extend(time.map(|time| format!("  {name}: {}\n", format_exact(time))));
+    }
+    let triggers = system.triggers(&plan);
     let row = |(trigger, source): (Trigger, String)| vec![trigger.name().to_string(), source];
     text += &table(&["trigger", "source"], triggers.into_iter().map(row));
     if !manifest.options.is_empty() {

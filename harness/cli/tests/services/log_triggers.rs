@@ -1,6 +1,7 @@
 //! Tests of the triggers and targets that depend on the logs of real servers.
 use crate::common::Bench;
 use splitbrain_core::{Body, Event, FaultKind, Kind, Name};
+use std::collections::BTreeMap;
 
 fn run_script(system: &str, script: &str) -> Vec<Event> {
     let bench = Bench::new();
@@ -35,6 +36,26 @@ fn faults_follow_the_election_of_the_servers() {
         let (follower, second_leader) = target_and_logger(&events, FaultKind::Packet, "server-elected");
         assert!(killed == first_leader && second_leader != first_leader && follower != second_leader);
     }
+}
+
+#[test]
+fn a_fault_hits_the_server_of_the_leader() {
+    let script = "{ at = '2s', lasting = '1s', fault = 'pause', target = 'server-of-leader' }";
+    let (target, raft_leader) =
+        target_and_logger(&run_script("etcd-election", script), FaultKind::Pause, "session-moved");
+    assert_eq!(target, raft_leader);
+
+    let events = run_script("zk-sequential", script);
+    let (target, _) = target_and_logger(&events, FaultKind::Pause, "session-moved");
+    let (mut leader, mut lines) = (None, BTreeMap::new());
+    for event in events.iter().take_while(|event| !matches!(event.body, Body::Fault(_))) {
+        match &event.body {
+            Body::Elected { host, .. } => leader = Some(*host),
+            Body::Logged { host, line, .. } => drop(lines.insert(*host, line)),
+            _ => {}
+        }
+    }
+    assert_eq!(*lines[&leader.unwrap()], format!("the session is at server {target}"));
 }
 
 #[test]

@@ -113,6 +113,7 @@ impl Library {
             options: options.collect::<Vec<_>>().leak(),
             has_selectable_servers: true,
             known_lines: service.map_or(&[], |service| service.known_lines),
+            server_timeout: service.map_or(|_| None, |service| service.election_timeout),
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
         Ok(Library {

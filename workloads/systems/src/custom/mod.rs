@@ -115,6 +115,10 @@ impl System for CustomSystem {
         }
     }
 
+    fn server_timeout(&self, plan: &Plan) -> Option<Nanos> {
+        (built_in_servers(plan)?.service.election_timeout)(plan)
+    }
+
     fn known_lines(&self, plan: &Plan) -> KnownLines {
         built_in_servers(plan).map_or(&[], |selection| selection.service.known_lines)
     }

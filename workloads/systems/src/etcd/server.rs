@@ -33,6 +33,9 @@ pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     path_option: BINARY_OPTION.0,
 }];
 
+const ELECTION_TIMEOUT: Nanos = Nanos::secs(1);
+/// Log line of a new leader. The leader holds the timers of all leases.
+const LEADER_LINE: &str = "became leader at term";
 pub(crate) const VOTE_LINE: (Trigger, &str) = (Trigger::Vote, "cast MsgVote for");
 
 pub(crate) const SERVICE: Service = Service {
@@ -42,7 +45,12 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[BINARY_OPTION],
-    known_lines: &[(Trigger::ServerElected, "became leader at term"), VOTE_LINE],
+    known_lines: &[
+        (Trigger::ServerElected, LEADER_LINE),
+        (Trigger::SessionMoved, LEADER_LINE),
+        VOTE_LINE,
+    ],
+    election_timeout: |_| Some(ELECTION_TIMEOUT),
     check_plan: check,
     recovery_time: |_| Nanos::secs(10),
     timer: |_, _| None,
@@ -140,7 +148,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         ("--initial-cluster-token", "splitbrain".to_string()),
         ("--initial-cluster-state", "new".to_string()),
         ("--heartbeat-interval", "100".to_string()),
-        ("--election-timeout", "1000".to_string()),
+        ("--election-timeout", (ELECTION_TIMEOUT.0 / 1_000_000).to_string()),
         ("--logger", "zap".to_string()),
         ("--log-outputs", log.to_string()),
     ];

@@ -121,6 +121,7 @@ impl System for Recipe {
             required_programs: server::NEEDS,
             ports: server::PORTS,
             known_lines: server::SERVICE.known_lines,
+            server_timeout: server::SERVICE.election_timeout,
             storages: &[Storage::Fenced, Storage::Unfenced, Storage::Guarded],
             options: &[TTL_OPTION, WORK_OPTION, server::BINARY_OPTION],
             helpers: &[candidate::HELPER, mirror::HELPER],

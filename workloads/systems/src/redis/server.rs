@@ -37,6 +37,7 @@ pub(crate) const SERVICE: Service = Service {
     programs: NEEDS,
     options: &[BINARY_OPTION],
     known_lines: &[],
+    election_timeout: |_| None,
     check_plan: check,
     recovery_time: |_| Nanos::secs(5),
     timer: |_, _| None,

@@ -36,7 +36,7 @@ use crate::zookeeper::{ephemeral, sequential, status};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Token};
+use splitbrain_core::{Answer, Epoch, Name, Nanos, Outcome, Token};
 use splitbrain_frame::candidate_runtime::{CandidateRuntime, CommonSettings};
 use splitbrain_frame::client_system::server_names;
 use splitbrain_frame::lease_reporter::LeaseReporter;
@@ -56,6 +56,11 @@ pub(super) const HELPER: Helper = Helper {
     kind: "zookeeper-candidate",
     run: |settings, stdio| helper::run(settings, stdio, serve),
 };
+
+/// Start of the log line that names the server of the candidate's session.
+pub(super) const SESSION_LINE: &str = "the session is at server";
+/// Time between two checks of the server to which the client is connected.
+const SERVER_CHECK: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// A recipe for leader election by clients of ZooKeeper. Each recipe is available as a separate system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,6 +125,7 @@ async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings, writer: &Proto
             reason = session_end(&client) => reason,
             reason = campaign_and_lead(runtime, settings, &client) => reason,
             never = report_renewals(&client, &reporter) => match never {},
+            never = log_server(&settings.servers) => match never {},
         };
         if client.state() == SessionState::Expired {
             reporter.report_expiry();
@@ -145,6 +151,37 @@ async fn report_renewals(client: &Client, reporter: &LeaseReporter) -> Infallibl
         previous = is_committed.then_some(sent);
         sleep(ttl / 4).await;
     }
+}
+
+/// Logs each change of the server of the session. The client library does not report it, so this function reads the
+/// TCP connections of the host.
+async fn log_server(servers: &[SocketAddr]) -> Infallible {
+    let mut known = None;
+    loop {
+        let table = std::fs::read_to_string("/proc/self/net/tcp").unwrap_or_default();
+        if let Some(server) = connected_server(&table, servers).filter(|server| known != Some(*server)) {
+            eprintln!("{SESSION_LINE} {server}");
+            known = Some(server);
+        }
+        sleep(SERVER_CHECK).await;
+    }
+}
+
+/// Returns the only server with an established connection in `table`, the content of `/proc/net/tcp`.
+pub(super) fn connected_server(table: &str, servers: &[SocketAddr]) -> Option<Name> {
+    let is_connected = |server: &SocketAddr| {
+        let SocketAddr::V4(server) = server else { return false };
+        table.contains(&format!(
+            " {:08X}:{:04X} 01 ",
+            u32::from_ne_bytes(server.ip().octets()),
+            server.port()
+        ))
+    };
+    let mut connected = server_names().zip(servers).filter(|(_, server)| is_connected(server));
+    connected
+        .next()
+        .filter(|_| connected.next().is_none())
+        .map(|(name, _)| name)
 }
 
 /// Waits until the session has ended. Returns the reason for the end of the session.

@@ -26,6 +26,7 @@ pub use crate::zookeeper::candidate::ZookeeperRecipe;
 use crate::zookeeper::candidate::{self, OnDisconnect, Settings};
 use crate::zookeeper::{ZookeeperSystem, durability_promises, server};
 use splitbrain_core::fault::FaultKind;
+use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_OPTION};
 use splitbrain_frame::observed::ObservedSystem;
@@ -59,7 +60,8 @@ impl System for ZookeeperRecipe {
             belief_source: "each candidate's own answer, which depends on its recipe and the state of its session",
             required_programs: server::NEEDS,
             ports: server::PORTS,
-            known_lines: server::SERVICE.known_lines,
+            known_lines: &[server::ELECTED_LINE, (Trigger::SessionMoved, candidate::SESSION_LINE)],
+            server_timeout: server::SERVICE.election_timeout,
             options: OPTIONS,
             operations: client_system::OPERATIONS_WITH_DIGEST,
             helpers: &[candidate::HELPER],

@@ -39,6 +39,8 @@ pub(crate) const CLIENT_PORT: u16 = 2181;
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const TICK: Nanos = Nanos::millis(200);
+/// Log line of a new leader.
+pub(super) const ELECTED_LINE: (Trigger, &str) = (Trigger::ServerElected, "LEADING - LEADER ELECTION TOOK");
 /// Number of ticks after which a leader disconnects a follower that is not synchronized.
 pub(crate) const SYNC_LIMIT: u64 = 5;
 
@@ -62,7 +64,8 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[TICK_OPTION, JAVA_OPTION, CLASSPATH_OPTION],
-    known_lines: &[(Trigger::ServerElected, "LEADING - LEADER ELECTION TOOK")],
+    known_lines: &[ELECTED_LINE],
+    election_timeout: |plan| Some(tick(plan).ok()? * SYNC_LIMIT),
     check_plan: check,
     recovery_time: recovery_bound,
     timer: |plan, name| tick(plan).ok().filter(|_| name == TICK_OPTION.0),

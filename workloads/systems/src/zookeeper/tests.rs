@@ -197,3 +197,22 @@ fn the_recovery_bound_grows_with_tick_and_session_timeout() {
     assert_eq!(within(&EPHEMERAL, &[("session-timeout", "4s")]), Nanos::secs(30));
     assert_eq!(within(&ZookeeperSystem, &[("tick-time", "2s")]), Nanos::secs(170));
 }
+
+#[test]
+fn the_session_is_at_the_only_connected_server() {
+    let servers = ["10.0.0.1:2181", "10.0.0.2:2181"].map(|address| address.parse().unwrap());
+    let check = |states: [&str; 2], expected: Option<&str>| {
+        let row = |n: u8| {
+            format!(
+                "{n}: 0400000A:9C40 {:08X}:0885 {} 0\n",
+                u32::from_ne_bytes([10, 0, 0, n + 1]),
+                states[usize::from(n)]
+            )
+        };
+        let server = super::candidate::connected_server(&(row(0) + &row(1)), &servers);
+        assert_eq!(server, expected.map(|name| name.parse().unwrap()));
+    };
+    check(["06", "01"], Some("s2"));
+    check(["01", "01"], None);
+    check(["02", "06"], None);
+}
