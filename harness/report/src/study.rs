@@ -121,6 +121,53 @@ fn plot(series: &MessageSeries, sizes: &[u32], decades: u32) -> Markup {
     }
 }
 
+/// Number of runs that each search has needed to catch one mutant. `Err` contains the budget of a search that has
+/// missed the mutant.
+pub struct MutantRuns {
+    /// Protocol and name of the mutant.
+    pub name: String,
+    /// Results of the guided search.
+    pub search: Vec<Result<u64, u64>>,
+    /// Results of random faults.
+    pub random: Vec<Result<u64, u64>>,
+}
+
+/// Creates the page that compares the search with random faults. The hardest mutants for random faults are first.
+pub fn mutants_page(mut mutants: Vec<MutantRuns>, summary: &str) -> String {
+    let runs = |result: &Result<u64, u64>| result.unwrap_or_else(|budget| budget);
+    let all = mutants
+        .iter()
+        .flat_map(|mutant| mutant.search.iter().chain(&mutant.random));
+    let decades = (all.map(runs).max().unwrap_or(1).max(10) as f64).log10().ceil();
+    let x = |runs: u64| format!("{:.1}", 62.0 + 200.0 * (runs.max(1) as f64).log10() / decades);
+    mutants
+        .sort_by_key(|mutant| std::cmp::Reverse(mutant.random.iter().map(|result| runs(result) as u128).sum::<u128>()));
+    let content = html! {
+        p.sentence { (summary) }
+        p.quiet {
+            "Each dot is one search, and shows the number of runs until the mutant was caught. The axis is "
+            "logarithmic. An open circle is a search that has reached its budget and missed the mutant."
+        }
+        div.plots { @for mutant in &mutants { figure.card {
+            figcaption { b { (mutant.name) } }
+            svg viewBox="0 0 280 92" role="img" aria-label="runs of each search" {
+                @for tick in (0..=decades as u32).map(|decade| 10_u64.saturating_pow(decade)) {
+                    line x1=(x(tick)) x2=(x(tick)) y1="2" y2="76" {}
+                    text x=(x(tick)) y="88" text-anchor="middle" { (format_count(tick)) }
+                }
+                @for (name, results, top) in [("search", &mutant.search, 8), ("random", &mutant.random, 46)] {
+                    text x="0" y=(top + 16) { (name) }
+                    @for (n, result) in results.iter().enumerate() {
+                        @let y = top + n * 24 / results.len();
+                        circle.(name).missed[result.is_err()] cx=(x(runs(result))) cy=(y) r="2.5" {}
+                    }
+                }
+            }
+        } } }
+    };
+    page("Runs until a mutant is caught", content)
+}
+
 /// One run of the study `fencing`.
 pub struct FencingRun {
     /// Name of the run in the folder of the study.

@@ -103,6 +103,18 @@ pub struct MutantsArgs {
     /// Skip the comparison with random faults
     #[arg(long)]
     pub no_random: bool,
+    /// Measure only the random faults, and write the result to this file
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["no_random", "baseline", "shrink", "html", "json"])]
+    pub write_baseline: Option<PathBuf>,
+    /// Read the result of the random faults from a file of --write-baseline
+    #[arg(long, value_name = "FILE", conflicts_with = "no_random")]
+    pub baseline: Option<PathBuf>,
+    /// Shrink the first finding of each mutant, and show the number of its faults
+    #[arg(long)]
+    pub shrink: bool,
+    /// Write a page with a plot of all results to this file
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
     /// Print the result as JSON
     #[arg(long)]
     pub json: bool,

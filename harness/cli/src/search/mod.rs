@@ -2,6 +2,7 @@
 //!
 //! Both commands execute many runs, and store the first run with each kind of anomaly. The crate `splitbrain-search`
 //! selects the plans. The corpus of a search is stored in `STORE/corpus/`, in one file for each plan.
+mod baseline;
 mod executor;
 mod mutants;
 mod session;

@@ -2,8 +2,10 @@
 //!
 //! A mutant is caught if its expected checker reports it. The guided search and the random faults use the same kinds of
 //! fault. Clock faults are omitted, because many promises do not hold after them.
+use super::baseline::{self, Sample};
 use super::executor::Runs;
 use super::session::{Budget, prepare_plan, start_search};
+use super::shrink::minimal_plan;
 use crate::args::search::{MutantsArgs, StrategyChoice};
 use crate::args::{Args, Command};
 use crate::exit::{self, Failure};
@@ -11,9 +13,11 @@ use crate::output::{print, print_json, table};
 use crate::status_line::StatusLine;
 use clap::Parser;
 use serde::Serialize;
+use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, FaultKind, Plan, Severity, seed};
 use splitbrain_protocols::MutantInfo;
 use splitbrain_protocols::registry::{DEFAULT_PROTOCOL, ProtocolKind};
+use splitbrain_report::study::{MutantRuns, mutants_page};
 use splitbrain_search::FindingKind;
 use splitbrain_search::statistics::{mann_whitney, median};
 use std::path::Path;
@@ -30,30 +34,30 @@ struct Row {
     random: Option<Sample>,
     /// P-value of the Mann-Whitney test for a difference between the two samples.
     p: Option<f64>,
+    minimal: Option<Shrunk>,
 }
 
+/// Minimal schedule of the first finding.
 #[derive(Serialize)]
-struct Sample {
-    /// Number of runs until the mutant was caught, for each search. `None` if the mutant was missed.
-    runs: Vec<Option<u64>>,
-    /// Mean duration of a search, in seconds.
+struct Shrunk {
+    faults: Vec<String>,
+    time_limit: String,
+    /// Duration of the shrinking, in seconds.
     seconds: f64,
 }
 
 impl Sample {
-    /// Returns the numbers of runs. A miss counts as one run more than the budget.
+    /// Returns the numbers of runs. A miss, or a number above `budget`, counts as one run more than `budget`.
     fn values(&self, budget: u64) -> Vec<u64> {
-        self.runs
-            .iter()
-            .map(|runs| runs.unwrap_or(budget.saturating_add(1)))
-            .collect()
+        let value = |runs: &Option<u64>| runs.unwrap_or(u64::MAX).min(budget.saturating_add(1));
+        self.runs.iter().map(value).collect()
     }
 
-    fn to_text(&self, budget: u64) -> String {
+    fn to_text(&self) -> String {
         let (missed, all) = (self.runs.iter().filter(|runs| runs.is_none()).count(), self.runs.len());
-        match median(&self.values(budget)) {
+        match median(&self.values(self.budget)) {
             _ if missed == all => "missed".to_string(),
-            median if median > budget as f64 => format!("over {budget} ({missed} of {all} missed)"),
+            _ if 2 * missed >= all => format!("over {} ({missed} of {all} missed)", self.budget),
             median if missed > 0 => format!("{median} ({missed} of {all} missed)"),
             median => median.to_string(),
         }
@@ -63,29 +67,45 @@ impl Sample {
 /// Runs `splitbrain mutants`.
 pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
     let selected = select(&args.names)?;
+    let names = Vec::from_iter(
+        selected
+            .iter()
+            .map(|(system, mutant)| format!("{system}/{}", mutant.name)),
+    );
+    let stored = args
+        .baseline
+        .as_ref()
+        .map(|path| baseline::read(path, names.iter().cloned()))
+        .transpose()?;
     let mut runs = Runs::new(
         &Plan::new(DEFAULT_PROTOCOL.name(), Environment::Sim),
         None,
         Path::new("."),
     )?;
-    let (mut progress, mut rows) = (StatusLine::new(args.json), Vec::new());
-    for (system, mutant) in &selected {
-        progress.update(|| {
-            format!(
-                "mutant {} of {}: {system}/{}",
-                rows.len() + 1,
-                selected.len(),
-                mutant.name
-            )
-        });
-        let search = measure(system, mutant, StrategyChoice::Guided, args, &mut runs)?;
-        let random = (!args.no_random).then(|| measure(system, mutant, StrategyChoice::Random, args, &mut runs));
-        let random = random.transpose()?;
+    let (mut progress, mut rows, mut entries) = (StatusLine::new(args.json), Vec::new(), Vec::new());
+    for (n, (system, mutant)) in selected.iter().enumerate() {
+        progress.update(|| format!("mutant {} of {}: {}", n + 1, selected.len(), names[n]));
+        let mut measure = |strategy| measure(system, mutant, strategy, args, &mut runs);
+        let random = match &stored {
+            Some(samples) => Some(samples[n].clone()),
+            None if args.no_random => None,
+            None => Some(measure(StrategyChoice::Random)?.0),
+        };
+        if args.write_baseline.is_some() {
+            entries.extend(random.map(|sample| (names[n].clone(), sample)));
+            continue;
+        }
+        let (search, minimal) = measure(StrategyChoice::Guided)?;
         if runs.was_interrupted() {
             break;
         }
-        let compared = random.as_ref().filter(|_| args.repeats >= 10);
-        let p = compared.map(|random| mann_whitney(&search.values(args.runs), &random.values(args.runs)));
+        let compared = random
+            .as_ref()
+            .filter(|random| random.runs.len().min(search.runs.len()) >= 10);
+        let p = compared.map(|random| {
+            let budget = random.budget.min(search.budget);
+            mann_whitney(&search.values(budget), &random.values(budget))
+        });
         let (mutant, checker) = (mutant.name, mutant.checker);
         rows.push(Row {
             system,
@@ -94,22 +114,44 @@ pub fn test_mutants(args: &MutantsArgs) -> Result<ExitCode, Failure> {
             search,
             random,
             p,
+            minimal,
         });
     }
     progress.clear();
-    let caught = rows.iter().filter(|row| !row.search.runs.contains(&None)).count();
-    if args.json {
-        print_json(&rows)?;
-    } else {
-        let (all, budget) = (rows.len(), args.runs);
-        let conclusion = format!("the search caught {caught} of {all} mutants within {budget} runs each");
-        print(&format!("{}{conclusion}\n", format_table(&rows, budget)))?;
-    }
-    Ok(ExitCode::from(match caught == rows.len() {
+    let is_complete = match &args.write_baseline {
+        Some(_) if runs.was_interrupted() => false,
+        Some(path) => baseline::write(path, &entries).map(|()| true)?,
+        None => print_result(&rows, args)?,
+    };
+    Ok(ExitCode::from(match is_complete {
         _ if runs.was_interrupted() => exit::INTERRUPTED,
         true => 0,
         false => exit::PROMISE_VIOLATED,
     }))
+}
+
+/// Returns `true` if the search has caught all mutants.
+fn print_result(rows: &[Row], args: &MutantsArgs) -> Result<bool, Failure> {
+    let (caught, all) = (
+        rows.iter().filter(|row| !row.search.runs.contains(&None)).count(),
+        rows.len(),
+    );
+    let conclusion = format!("search caught {caught} of {all} mutants within {} runs each", args.runs);
+    match args.json {
+        true => print_json(&rows)?,
+        false => print(&format!("{}the {conclusion}\n", format_table(rows, args.shrink)))?,
+    }
+    if let Some(path) = &args.html {
+        let values = |sample: &Sample| Vec::from_iter(sample.runs.iter().map(|runs| runs.ok_or(sample.budget)));
+        let plotted = rows.iter().map(|row| MutantRuns {
+            name: format!("{}/{}", row.system, row.mutant),
+            search: values(&row.search),
+            random: row.random.as_ref().map_or(Vec::new(), values),
+        });
+        std::fs::write(path, mutants_page(plotted.collect(), &format!("The {conclusion}.")))
+            .map_err(|e| Failure::harness_error(format!("failed to write {}: {e}", path.display())))?;
+    }
+    Ok(caught == all)
 }
 
 fn select(names: &[String]) -> Result<Vec<(&'static str, &'static MutantInfo)>, Failure> {
@@ -138,7 +180,7 @@ fn measure(
     strategy: StrategyChoice,
     args: &MutantsArgs,
     runs: &mut Runs,
-) -> Result<Sample, Failure> {
+) -> Result<(Sample, Option<Shrunk>), Failure> {
     let line = format!(
         "splitbrain search --system {system} --mutant {} {}",
         mutant.name, mutant.arguments
@@ -155,36 +197,60 @@ fn measure(
         time: None,
         stops_at: &is_caught,
     };
-    let (began, mut counts) = (Instant::now(), Vec::new());
+    let (began, mut counts, mut first) = (Instant::now(), Vec::new(), None);
     for repeat in 0..args.repeats {
         plan.seed = Some(seed::derive_seed(args.seed, &format!("repeat {repeat}")));
         let mut search = start_search(&plan, strategy)?;
-        budget.spend(&mut search, runs, &mut |_, _, _, _, _| Ok(()))?;
+        budget.spend(&mut search, runs, &mut |_, _, plan, run, new| {
+            if let Some(kind) = new.into_iter().find(is_caught) {
+                first.get_or_insert((plan.clone(), run.observation, kind));
+            }
+            Ok(())
+        })?;
         let found = search.summary.findings.iter().find(|group| is_caught(&group.kind));
         counts.push(found.map(|group| group.first_run));
     }
-    let seconds = began.elapsed().as_secs_f64() / f64::from(args.repeats);
-    Ok(Sample { runs: counts, seconds })
+    let seconds = |since: Instant, count: u32| (since.elapsed() / count).as_millis() as f64 / 1e3;
+    let sample = Sample {
+        budget: args.runs,
+        runs: counts,
+        seconds: seconds(began, args.repeats),
+    };
+    let Some((plan, observation, kind)) = first.filter(|_| args.shrink && strategy == StrategyChoice::Guided) else {
+        return Ok((sample, None));
+    };
+    let began = Instant::now();
+    let plan = minimal_plan(&plan, observation, kind, runs)?;
+    let shrunk = Shrunk {
+        faults: plan.script.iter().map(ToString::to_string).collect(),
+        time_limit: format_exact(plan.time_limit),
+        seconds: seconds(began, 1),
+    };
+    Ok((sample, Some(shrunk)))
 }
 
-fn format_table(rows: &[Row], budget: u64) -> String {
-    let head = [
-        "mutant",
-        "checker",
-        "search: runs",
-        "seconds",
-        "random: runs",
-        "seconds",
-        "p",
-    ];
+fn format_table(rows: &[Row], is_shrunk: bool) -> String {
+    let mut head = vec!["mutant", "checker", "search: runs", "seconds"];
+    let first = rows.first();
+    head.extend(
+        first
+            .and_then(|row| row.random.as_ref())
+            .map(|_| ["random: runs", "seconds"])
+            .iter()
+            .flatten(),
+    );
+    head.extend(first.and_then(|row| row.p).map(|_| "p"));
+    head.extend(is_shrunk.then_some(["minimal: faults", "seconds"]).iter().flatten());
     let cells = |row: &Row| {
         let mut cells = vec![format!("{}/{}", row.system, row.mutant), row.checker.to_string()];
         for sample in [&row.search].into_iter().chain(&row.random) {
-            cells.extend([sample.to_text(budget), format!("{:.2}", sample.seconds)]);
+            cells.extend([sample.to_text(), format!("{:.2}", sample.seconds)]);
         }
         cells.extend(row.p.map(|p| format!("{p:.4}")));
+        if let Some(minimal) = &row.minimal {
+            cells.extend([minimal.faults.len().to_string(), format!("{:.2}", minimal.seconds)]);
+        }
         cells
     };
-    let columns = rows.first().map_or(head.len(), |row| cells(row).len());
-    table(&head[..columns], rows.iter().map(cells))
+    table(&head, rows.iter().map(cells))
 }

@@ -199,14 +199,7 @@ pub fn minimize(
     let kind = &settings.kind;
     let faults_before = observation.script.len();
     progress.print(&format!("shrinking the {kind}; faults: {faults_before}"));
-    let mut trials = Trials {
-        runs,
-        settings,
-        progress,
-        executed: 0,
-        examples: Vec::new(),
-        error: None,
-    };
+    let mut trials = Trials::new(runs, settings, Some(progress));
     let minimal = splitbrain_search::shrink(plan, &checked_header(plan)?.0, observation, settings, &mut trials);
     trials.error.map_or(Ok(()), Err)?;
     let example = trials.examples.into_iter().find(|(plan, _)| *plan == minimal.plan);
@@ -252,14 +245,35 @@ pub fn minimize(
     }))
 }
 
+/// Shrinks a simulated run, and stores nothing.
+pub fn minimal_plan(plan: &Plan, observation: Observation, kind: FindingKind, runs: &Runs) -> Result<Plan, Failure> {
+    let settings = &settings(plan, kind, None, 0);
+    let mut trials = Trials::new(runs, settings, None);
+    let minimal = splitbrain_search::shrink(plan, &checked_header(plan)?.0, observation, settings, &mut trials);
+    trials.error.map_or(Ok(minimal.plan), Err)
+}
+
 /// Executes the runs of shrinking, and keeps one run with the anomaly for each plan.
 struct Trials<'a> {
     runs: &'a Runs,
     settings: &'a ShrinkSettings,
-    progress: &'a mut StatusLine,
+    progress: Option<&'a mut StatusLine>,
     executed: usize,
     examples: Vec<(Plan, TempDir)>,
     error: Option<Failure>,
+}
+
+impl<'a> Trials<'a> {
+    fn new(runs: &'a Runs, settings: &'a ShrinkSettings, progress: Option<&'a mut StatusLine>) -> Trials<'a> {
+        Trials {
+            runs,
+            settings,
+            progress,
+            executed: 0,
+            examples: Vec::new(),
+            error: None,
+        }
+    }
 }
 
 impl Executor for Trials<'_> {
@@ -275,8 +289,9 @@ impl Executor for Trials<'_> {
         self.executed += results.len();
         let (executed, most) = (self.executed, self.settings.max_runs);
         let faults = plans.first().map_or(0, |plan| plan.script.len());
-        self.progress
-            .update(|| format!("{executed} of at most {most} runs; faults in this trial: {faults}"));
+        if let Some(progress) = &mut self.progress {
+            progress.update(|| format!("{executed} of at most {most} runs; faults in this trial: {faults}"));
+        }
         let mut observations = Vec::new();
         for (plan, run) in plans.iter().zip(results) {
             if let Some(folder) = run
