@@ -329,6 +329,9 @@ pub struct CheckArgs {
     /// Check a run while it is being recorded, and print each violation immediately
     #[arg(long, conflicts_with_all = ["model", "json"])]
     pub follow: bool,
+    /// Also print the number of faults of each kind in each election phase
+    #[arg(long, conflicts_with = "model")]
+    pub coverage: bool,
     #[command(flatten)]
     pub fail_on: FailOn,
     /// Check the operations against this model instead of the system's promises, see `list models`

@@ -2,12 +2,13 @@
 use crate::args::{CheckArgs, ReportArgs};
 use crate::exit::{FailOn, Failure};
 use crate::follow::follow_run;
-use crate::output::{print, print_json, print_styled, to_json};
+use crate::output::{coverage_table, print, print_json, print_styled, to_json};
 use crate::{foreign, plan_file};
 use serde::Serialize;
 use splitbrain_core::history::History;
 use splitbrain_core::{Validity, Verdict, verdict};
 use splitbrain_runner::run_store;
+use splitbrain_search::{CoverageGrid, Observer};
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -45,6 +46,8 @@ pub struct Outcome<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "failed")]
     pub failure_reason: Option<String>,
+    /// Number of faults of each kind in each election phase.
+    pub coverage: CoverageGrid,
     /// Verdict of each checker.
     pub verdicts: &'a [Verdict],
 }
@@ -52,7 +55,10 @@ pub struct Outcome<'a> {
 impl<'a> Outcome<'a> {
     /// Creates the outcome from a history and its verdicts.
     pub fn new(history: &History, verdicts: &'a [Verdict], run: Option<&Path>) -> Outcome<'a> {
+        let mut observer = Observer::new(&history.header);
+        history.events.iter().for_each(|event| observer.process_event(event));
         Outcome {
+            coverage: observer.finish(&[], Vec::new(), None).grid,
             validity: verdict::worst_validity(verdicts),
             summary: splitbrain_report::run_summary(&history.header, verdicts),
             seed: history.header.seed,
@@ -133,6 +139,9 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
             print(&format!("{}\n", path.display()))?;
         }
         print_styled(&as_text(&history, &outcome))?;
+        if args.coverage {
+            print(&coverage_table(&outcome.coverage))?;
+        }
     }
     match outcomes.as_slice() {
         [] => {}

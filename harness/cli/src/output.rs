@@ -2,6 +2,7 @@
 use crate::exit::Failure;
 use serde::Serialize;
 use splitbrain_core::escape::{escape_json, escape_lines};
+use splitbrain_search::{CoverageGrid, ElectionPhase};
 use std::io::Write;
 use tabled::builder::Builder;
 use tabled::settings::peaker::Priority;
@@ -54,4 +55,17 @@ pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> Stri
             .keep_words(true),
     );
     format!("{table}\n")
+}
+
+/// Formats the number of faults of each kind in each election phase, after an empty line. The text is empty if there
+/// are no faults.
+pub fn coverage_table(grid: &CoverageGrid) -> String {
+    let head = Vec::from_iter(["faults"].into_iter().chain(ElectionPhase::NAMED.map(|(_, name)| name)));
+    let rows = grid
+        .rows()
+        .map(|(kind, n)| [&[kind.name().into()], &n.map(|n| n.to_string())[..]].concat());
+    match Vec::from_iter(rows) {
+        rows if rows.is_empty() => String::new(),
+        rows => format!("\n{}", table(&head, rows)),
+    }
 }

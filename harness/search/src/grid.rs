@@ -1,10 +1,10 @@
 //! Counts in which phases of an election the faults were injected.
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultKind;
 use std::collections::BTreeMap;
 
 /// State of the election at one moment. The first variant that applies is used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ElectionPhase {
     /// A host has voted in the last 0.3 timeouts, and no host was elected since.
@@ -34,7 +34,7 @@ impl ElectionPhase {
 }
 
 /// Number of injected faults for each kind of fault and each election phase.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CoverageGrid(BTreeMap<FaultKind, BTreeMap<ElectionPhase, u64>>);
 
 impl CoverageGrid {

@@ -42,6 +42,7 @@ use record::Records;
 use splitbrain_core::Validity;
 use splitbrain_report::matrix::{self as report, Cell, CellResult, Matrix};
 use splitbrain_runner::run_store::RunDir;
+use splitbrain_search::CoverageGrid;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::process::ExitCode;
@@ -89,7 +90,7 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
         true => exit::INTERRUPTED,
         false => exit_code(&matrix, &plan.fail_on),
     };
-    print_result(args, &dir, &matrix, code)
+    print_result(args, &dir, &matrix, &record::total_coverage(&dir.path, &plan), code)
 }
 
 /// Deletes the disks of the hosts if the verdict of the run is valid. The disks of one host can contain 100 MB. Errors
@@ -173,12 +174,18 @@ fn write_reports(dir: &RunDir, plan: &MatrixPlan, records: &Records) -> Result<M
     Ok(matrix)
 }
 
-fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, code: u8) -> Result<ExitCode, Failure> {
+fn print_result(
+    args: &MatrixArgs,
+    dir: &RunDir,
+    matrix: &Matrix,
+    coverage: &CoverageGrid,
+    code: u8,
+) -> Result<ExitCode, Failure> {
     let unfinished = matrix.count(CellResult::NotRun) > 0;
     let sentence = matrix.summary();
     if args.json {
         print_json(&serde_json::json!({
-            "exit": code, "sentence": sentence, "matrix": dir.path, "cells": matrix.cells,
+            "exit": code, "sentence": sentence, "matrix": dir.path, "cells": matrix.cells, "coverage": coverage,
         }))?;
     } else {
         let path = dir.path.display();
@@ -190,6 +197,7 @@ fn print_result(args: &MatrixArgs, dir: &RunDir, matrix: &Matrix, code: u8) -> R
             false => String::new(),
         };
         let table = report::table(matrix, terminal_width());
+        print(&crate::output::coverage_table(coverage))?;
         print(&format!("\n{table}\n{sentence}.\nreport: {path}/index.html\n{resume}"))?;
     }
     Ok(ExitCode::from(code))

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use splitbrain_core::{Severity, Validity, Verdict};
 use splitbrain_report::anomaly_count;
 use splitbrain_report::matrix::{Cell, CellResult};
+use splitbrain_search::CoverageGrid;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -51,7 +52,20 @@ struct RunResult {
     run: Option<PathBuf>,
     #[serde(default)]
     failed: Option<String>,
+    #[serde(default)]
+    coverage: CoverageGrid,
     verdicts: Vec<Verdict>,
+}
+
+/// Returns the sum of the coverage grids of all runs that have printed a result.
+pub fn total_coverage(dir: &Path, plan: &MatrixPlan) -> CoverageGrid {
+    let mut total = CoverageGrid::default();
+    for cell in &plan.cells {
+        if let Ok(result) = serde_json::from_slice::<RunResult>(&read_start(&stdout_path(dir, cell))) {
+            total.merge(&result.coverage);
+        }
+    }
+    total
 }
 
 /// Creates the record of a run whose process has ended. Returns `None` if the run was interrupted and must be

@@ -1,12 +1,12 @@
 //! Result of a search or of repeated runs, as text and as JSON.
 use super::shrink::Shrunk;
 use crate::exit::Failure;
-use crate::output::{print, print_json, table};
+use crate::output::{coverage_table, print, print_json};
 use crate::plan_file::shell_quote;
 use serde::Serialize;
 use splitbrain_core::{Plan, Severity};
 use splitbrain_search::statistics::failure_rate_bound;
-use splitbrain_search::{ElectionPhase, FindingGroup, Summary};
+use splitbrain_search::{FindingGroup, Summary};
 use std::path::PathBuf;
 
 /// One kind of anomaly, with its files.
@@ -66,15 +66,7 @@ impl Outcome {
         if json {
             return print_json(self);
         }
-        let head = Vec::from_iter(["faults"].into_iter().chain(ElectionPhase::NAMED.map(|(_, name)| name)));
-        let rows = self.summary.coverage.rows();
-        let rows =
-            Vec::from_iter(rows.map(|(kind, n)| [&[kind.name().into()], &n.map(|n| n.to_string())[..]].concat()));
-        let mut text = if rows.is_empty() {
-            String::new()
-        } else {
-            format!("\n{}", table(&head, rows))
-        };
+        let mut text = coverage_table(&self.summary.coverage);
         for (margin, value) in &self.summary.margins {
             text += &format!("smallest margin: {}\n", margin.describe(*value));
         }
@@ -137,7 +129,8 @@ impl Outcome {
         if let Some(bound) = self.failure_rate_below {
             let digits = (-bound.log10()).floor().max(1.0) as usize;
             let (runs, percent) = (self.judged_runs(), bound * 100.0);
-            text += &format!("\n{runs} clean runs: failure rate below {percent:.digits$} % (95 % confidence)");
+            let noun = if runs == 1 { "run" } else { "runs" };
+            text += &format!("\n{runs} clean {noun}: failure rate below {percent:.digits$} % (95 % confidence)");
         }
         text
     }
