@@ -4,9 +4,10 @@ use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::{Grudge, Target};
-use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Nanos, Plan};
+use splitbrain_core::{FaultKind, Nanos, Plan};
+use std::num::NonZeroU32;
 
 /// Shortest time limit of a plan.
 const MIN_TIME_LIMIT: Nanos = Nanos::secs(1);
@@ -114,6 +115,15 @@ impl Case {
         single.chain(several).map(|faults| self.only(faults)).collect()
     }
 
+    /// Returns plans with two of the first `count` faults of [`Case::suspects`].
+    pub(crate) fn pairs(&self, count: usize) -> Vec<Plan> {
+        let suspects = Vec::from_iter(self.suspects().iter().take(count).map(|fault| self.portable(fault)));
+        let pairs = (0..suspects.len()).flat_map(|second| (0..second).map(move |first| [first, second]));
+        pairs
+            .map(|pair| self.only(pair.map(|n| suspects[n].clone()).into()))
+            .collect()
+    }
+
     /// Returns the fault in a form that also works after other faults, or with another leader.
     fn portable(&self, fault: &ScheduledFault) -> ScheduledFault {
         let fault = fixed(fault);
@@ -133,6 +143,24 @@ impl Case {
             plan
         };
         (0..self.plan.script.len()).step_by(block).map(without).collect()
+    }
+
+    /// Returns plans that each lack one fault. A fault often causes the event that the next fault waits for. Further
+    /// plans therefore also count one event less.
+    pub(crate) fn shorter_chains(&self) -> Vec<Plan> {
+        let mut plans = self.removals(1);
+        for mut plan in plans.clone() {
+            for fault in plan.script.iter_mut().filter(|fault| fault.nth.is_some()) {
+                fault.nth = fault.nth.and_then(|nth| NonZeroU32::new(nth.get() - 1));
+                if fault.nth.is_none() {
+                    *fault = fixed(fault).at_time(fault.at);
+                }
+            }
+            if !plans.contains(&plan) {
+                plans.push(plan);
+            }
+        }
+        plans
     }
 
     /// Returns a plan with a random selection of at most `most` faults, whose times may be changed.
@@ -158,7 +186,28 @@ impl Case {
             }
             faults.push(fault);
         }
+        if rng.random_bool(0.5) && faults.iter().all(|fault| fault.target == Some(Target::Leader)) {
+            return self.isolations(faults.len() as u32, rng);
+        }
         self.only(faults)
+    }
+
+    /// Returns a plan that isolates `count` leaders, each soon after its election. This is the simplest form of several
+    /// faults of leaders.
+    fn isolations(&self, count: u32, rng: &mut Rng) -> Plan {
+        let isolation = |n: u32| {
+            let lasting = self.timers.between(2.0, 2.0 + f64::from(n), rng);
+            let mut fault = ScheduledFault::new(FaultKind::Partition, LEAD_TIME, lasting).with_target(Target::Leader);
+            fault.nth = NonZeroU32::new(n);
+            fault.when = fault.nth.map(|_| Condition::Event(Trigger::Elected));
+            fault.delay = self.timers.between(0.03, 0.12, rng) * u64::from(n > 0 && rng.random_bool(0.5));
+            fault
+        };
+        Plan {
+            script: (0..count).map(isolation).collect(),
+            time_limit: (LEAD_TIME + self.timers.timeout * (4 * u64::from(count))).min(self.plan.time_limit),
+            ..self.plan.clone()
+        }
     }
 
     /// Returns plans with the same number of faults, but with a shorter run, fewer hosts or fewer operations.

@@ -3,8 +3,9 @@
 //! **In the simulator**, one run decides whether a plan has the anomaly. However, the removal of any fault changes the
 //! timing of all later messages. Each smaller plan is therefore also tried with other seeds.
 //!
-//! **On hosts**, runs are not repeatable. A smaller plan runs several times. It is kept only if the lower bound of its
-//! Wilson interval reaches the required rate. A plan can pass this test by chance, so new runs measure its rate.
+//! **On hosts**, runs are not repeatable. A smaller plan first runs twice. If a run has the anomaly, a sequential test
+//! follows. The plan is kept only if the lower bound of its Wilson interval reaches the required rate. A plan can pass
+//! this test by chance, so new runs measure its rate.
 use crate::observation::{FindingKind, Observation};
 use crate::reductions::{Case, size};
 use crate::statistics::Rate;
@@ -17,7 +18,11 @@ use splitbrain_core::{Header, Plan};
 const BATCH: usize = 16;
 /// Number of runs in one step of the sequential test.
 const STEP: u32 = 4;
-/// Maximum number of runs for one plan on hosts.
+/// Operations per second in the plans with fewer faults on hosts.
+const BUSY_RATE: f64 = 50.0;
+/// Number of plans that are screened together on hosts.
+const SCREENED: usize = 4;
+/// Maximum number of runs in the sequential test of one plan.
 const MAX_TRIALS: u32 = 8;
 
 /// Executes runs, in the simulator or on hosts.
@@ -128,21 +133,38 @@ impl Shrinker<'_> {
             }
         }
         self.try_seeds(self.best.smaller_runs(), 2)
+            || ((2..=8).contains(&faults) && self.try_seeds(self.best.shorter_chains(), 24))
             || self.try_selections(faults)
             || self.try_seeds(self.best.simpler_faults(), 0)
     }
 
     fn step_on_hosts(&mut self) -> bool {
         let faults = self.best.plan.script.len();
-        let mut plans = self.best.windows(2);
+        let mut plans = [self.best.windows(2), self.best.pairs(3)].concat();
         if (2..=4).contains(&faults) {
             plans.extend(self.best.removals(1));
         }
+        // Many anomalies need a fault during an operation.
+        plans.iter_mut().for_each(|plan| plan.rate = plan.rate.max(BUSY_RATE));
         plans.extend(self.best.truncations());
         // Runs on hosts are slow, so a plan with the same faults must be much shorter.
         let best = &self.best.plan;
         plans.retain(|plan| plan.script.len() < faults || plan.time_limit * 3 < best.time_limit * 2);
-        self.smaller(plans).into_iter().any(|plan| self.passes_test(plan))
+        plans.retain(|plan| !self.rejected.contains(plan));
+        plans.sort_by_key(size);
+        let plans = self.smaller(plans);
+        plans
+            .chunks(SCREENED)
+            .any(|plans| self.screen(plans).into_iter().any(|plan| self.passes_test(plan)))
+    }
+
+    /// Runs each plan twice, and rejects the plans without the anomaly. Returns the other plans.
+    fn screen(&mut self, plans: &[Plan]) -> Vec<Plan> {
+        let found = self.reproductions(&[plans, plans].concat()).1;
+        let has_anomaly = |plan: &Plan| found.iter().any(|(other, _)| other.script == plan.script);
+        let (kept, rejected): (Vec<Plan>, Vec<Plan>) = plans.iter().cloned().partition(has_anomaly);
+        self.rejected.extend(rejected);
+        kept
     }
 
     /// Returns the supported plans that are smaller than the best plan.
