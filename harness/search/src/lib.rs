@@ -9,8 +9,8 @@
 //! new states or margins enters the [`Corpus`], and later schedules are mutations of it. Mallory (Meng et al., CCS
 //! 2023) guides its faults in a similar way. [`shrink`] reduces a schedule while its anomaly still occurs.
 //!
-//! **Caveats.** This crate executes no runs. The caller executes them, in the simulator or on hosts. The states come
-//! from the history, so the search does not see the messages between the hosts.
+//! **Caveats.** This crate executes no runs. The caller executes them, in the simulator or on hosts. On hosts, the
+//! search does not see the messages between the hosts.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
@@ -19,6 +19,7 @@ mod generator;
 mod grid;
 mod mutation;
 mod observation;
+mod patterns;
 mod reductions;
 mod search;
 mod shrink;

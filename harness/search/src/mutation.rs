@@ -1,5 +1,5 @@
 //! Changes a schedule near a moment at which its run reached a new state or a new margin.
-use crate::generator::Generator;
+use crate::generator::{Generator, MAX_FAULTS};
 use crate::observation::Moment;
 use crate::timers::scale;
 use rand::RngExt;
@@ -8,7 +8,8 @@ use splitbrain_core::Nanos;
 use splitbrain_core::fault::Target;
 use splitbrain_core::script::{Condition, ScheduledFault};
 
-const TARGETS: [Target; 8] = [
+const TARGETS: [Target; 9] = [
+    Target::ServerOfLeader,
     Target::Leader,
     Target::NonLeader,
     Target::OldLeader,
@@ -88,7 +89,9 @@ impl Generator {
             }
             Mutation::Repeat => script = self.repeat(script, moment.at),
         }
-        self.sanitize(script)
+        script.sort_by_key(|fault| fault.at);
+        script.truncate(MAX_FAULTS);
+        script
     }
 
     fn snap(&mut self, fault: ScheduledFault, moment: Moment) -> ScheduledFault {

@@ -1,14 +1,16 @@
 //! Reduces the history of a run to the data that guides a search.
 //!
-//! A *feature* is the hash of a cluster state, or of the order of magnitude of a margin. The state of a host contains
-//! its role and its faults. It also contains how far its epoch and its applied index are behind. The state of the
-//! cluster is the multiset of these states, so the names of the hosts do not matter.
+//! A *feature* is the hash of a cluster state, of an order of message kinds, or of the order of magnitude of a margin.
+//! The state of a host contains its role and its faults. It also contains how far its epoch and its applied index are
+//! behind. The state of the cluster is the multiset of these states, so the names of the hosts do not matter.
 use crate::grid::{CoverageGrid, ElectionPhase};
 use crate::timers::{Timers, scale};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::event::{FaultStep, RunPhase};
 use splitbrain_core::script::{ScheduledFault, Trigger};
-use splitbrain_core::{Action, Body, Event, Guarantee, Header, Kind, Name, Nanos, Role, Severity, Validity, Verdict};
+use splitbrain_core::{
+    Action, Body, Event, Guarantee, Header, Kind, Name, Nanos, Role, Severity, SmallMap, Validity, Verdict,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -56,6 +58,10 @@ pub enum Margin {
     ReignGap,
     /// Milliseconds from the slowest step-down to the promised bound.
     StepDown,
+    /// Milliseconds from the longest time in which a connected majority had no leader to the promised bound.
+    Leaderless,
+    /// Difference between the epoch of a new leader and the highest epoch of an earlier leader.
+    EpochGap,
     /// Difference between a rejected token and the highest token.
     TokenGap,
     /// Votes that the second candidate of an epoch lacked for a majority.
@@ -71,11 +77,21 @@ impl Margin {
             Margin::ReignGap => format!("{value} ms between two reigns"),
             Margin::StepDown if value < 0 => format!("the slowest step-down exceeded its bound by {} ms", -value),
             Margin::StepDown => format!("the slowest step-down ended {value} ms before its bound"),
+            Margin::Leaderless if value < 0 => format!("the slowest election exceeded its bound by {} ms", -value),
+            Margin::Leaderless => format!("the slowest election ended {value} ms before its bound"),
+            Margin::EpochGap if value < 0 => format!("the epoch of a new leader was {} below an earlier one", -value),
+            Margin::EpochGap => format!("the epoch of a new leader was {value} above all earlier ones"),
             Margin::TokenGap => format!("a rejected token was {value} below the highest token"),
             Margin::MissingVotes => format!("missing votes of the second candidate in an epoch: {value}"),
         }
     }
 }
+
+/// Margins that compare a measurement of a checker with a promised bound.
+const BOUNDED_TIMES: [(Margin, Guarantee, &str); 2] = [
+    (Margin::StepDown, Guarantee::StepDown, "longest step-down"),
+    (Margin::Leaderless, Guarantee::Progress, "longest time without a leader"),
+];
 
 /// An event to which a mutation can move a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -98,6 +114,8 @@ pub struct Observation {
     pub failure: Option<String>,
     /// Number of events in the history.
     pub events: u64,
+    /// Number of events that the simulator has executed, or 0 on real hosts.
+    pub simulated_events: u64,
     /// Smallest value of each margin.
     pub margins: BTreeMap<Margin, i64>,
     /// Election phases of the injected faults.
@@ -124,6 +142,13 @@ impl Observation {
     pub fn finding(&self, kind: &FindingKind) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.kind == *kind)
     }
+
+    /// Returns the number of faults that were injected before the end of the anomaly of this kind.
+    pub fn faults_before(&self, kind: &FindingKind) -> Option<usize> {
+        let end = self.finding(kind)?.to;
+        let injections = self.script.iter().flat_map(|fault| &fault.injected);
+        Some(injections.filter(|injection| injection.at <= end).count())
+    }
 }
 
 #[derive(Clone, Copy, Default)]
@@ -142,12 +167,14 @@ struct HostState {
 pub struct Observer<'a> {
     header: &'a Header,
     timers: Timers,
-    hosts: BTreeMap<Name, HostState>,
+    hosts: SmallMap<Name, HostState>,
     faults_start: Option<Nanos>,
     /// Time and host of the last event of each kind.
-    latest: BTreeMap<Trigger, (Nanos, Name)>,
+    latest: SmallMap<Trigger, (Nanos, Name)>,
     /// The epoch of the last vote, and the voters of each candidate in this epoch.
     votes: (u64, BTreeMap<Name, BTreeSet<Name>>),
+    /// Highest epoch of all elected leaders.
+    highest_epoch: u64,
     /// Targets of each active partition.
     cuts: BTreeMap<u32, Vec<Name>>,
     result: Observation,
@@ -162,8 +189,9 @@ impl<'a> Observer<'a> {
             timers: Timers::new(header),
             hosts: hosts.collect(),
             faults_start: None,
-            latest: BTreeMap::new(),
+            latest: SmallMap::default(),
             votes: (0, BTreeMap::new()),
+            highest_epoch: 0,
             cuts: BTreeMap::new(),
             result: Observation::default(),
         }
@@ -203,12 +231,23 @@ impl<'a> Observer<'a> {
         if let Some((trigger, [host, ..])) = trigger {
             self.latest.insert(trigger, (event.time, *host));
         }
-        if !matches!(moment.trigger, Some(Trigger::Stored | Trigger::Renewed)) {
+        let is_periodic = matches!(moment.trigger, Some(Trigger::Stored | Trigger::Renewed));
+        if !is_periodic && !matches!(event.body, Body::Verify(_)) {
             let state = mix(
                 self.cluster_state(),
                 moment.trigger.map_or(0, |trigger| trigger as u64 + 1),
             );
             self.result.states.entry(state).or_insert(moment);
+        }
+    }
+
+    /// Adds the orders of message kinds that a simulator has seen, each with the time of its first occurrence.
+    pub fn add_message_patterns(&mut self, patterns: &[(u16, Nanos)]) {
+        for (pattern, time) in patterns {
+            let (at, trigger) = (*time - self.faults_start.unwrap_or(*time), None);
+            self.result
+                .states
+                .insert(mix(1, u64::from(*pattern)), Moment { at, trigger });
         }
     }
 
@@ -232,12 +271,14 @@ impl<'a> Observer<'a> {
             }
         }
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.kind.severity));
-        let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
-        let slowest = measurements.find(|measurement| measurement.name == "longest step-down");
-        if let Some((slowest, bound)) = slowest.zip(self.header.time_bound(Guarantee::StepDown)) {
-            let (at, trigger) = (Nanos::ZERO, None);
-            let value = ((bound.as_secs_f64() - slowest.value) * 1e3) as i64;
-            self.margin(Margin::StepDown, value, Moment { at, trigger });
+        for (margin, guarantee, name) in BOUNDED_TIMES {
+            let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
+            let longest = measurements.find(|measurement| measurement.name == name);
+            if let Some((longest, bound)) = longest.zip(self.header.time_bound(guarantee)) {
+                let (at, trigger) = (Nanos::ZERO, None);
+                let value = ((bound.as_secs_f64() - longest.value) * 1e3) as i64;
+                self.margin(margin, value, Moment { at, trigger });
+            }
         }
         Observation {
             script,
@@ -263,7 +304,7 @@ impl<'a> Observer<'a> {
     fn count_fault(&mut self, step: &FaultStep, now: Nanos) {
         let time = |trigger| self.latest.get(&trigger).map(|(time, _)| *time);
         let is_recent = |trigger, factor| time(trigger).is_some_and(|at| now < at + scale(self.timers.timeout, factor));
-        let phase = match self.hosts.keys().filter(|host| self.leads(host)).count() {
+        let phase = match self.hosts.iter().filter(|(host, _)| self.leads(host)).count() {
             _ if is_recent(Trigger::Vote, 0.3) && time(Trigger::Vote) > time(Trigger::Elected) => ElectionPhase::Voting,
             _ if is_recent(Trigger::Elected, 0.3) => ElectionPhase::JustElected,
             leaders if leaders > 1 || is_recent(Trigger::Deposed, 0.3) => ElectionPhase::SteppingDown,
@@ -285,7 +326,7 @@ impl<'a> Observer<'a> {
             Action::Unblock { .. } => self.cuts.remove(&step.fault),
             _ => return,
         };
-        for (host, state) in &mut self.hosts {
+        for (host, state) in self.hosts.iter_mut() {
             state.is_cut = self.cuts.values().any(|targets| targets.contains(host));
         }
     }
@@ -305,6 +346,14 @@ impl<'a> Observer<'a> {
                 self.update(&[host], |state| {
                     (state.role, state.epoch, state.replaced_at) = (Some(Role::Leader), epoch.0, None);
                 });
+                if self.highest_epoch > 0 {
+                    self.margin(
+                        Margin::EpochGap,
+                        epoch.0.wrapping_sub(self.highest_epoch) as i64,
+                        moment,
+                    );
+                }
+                self.highest_epoch = self.highest_epoch.max(epoch.0);
                 (Margin::ReignGap, gap)
             }
             Body::Deposed { host, .. } => {

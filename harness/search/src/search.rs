@@ -4,11 +4,12 @@ use crate::generator::Generator;
 use crate::grid::CoverageGrid;
 use crate::mutation::Mutation;
 use crate::observation::{FindingKind, Margin, Observation};
+use crate::patterns::PATTERNS;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use serde::Serialize;
 use splitbrain_core::script::{ScheduledFault, Trigger};
-use splitbrain_core::{Header, Plan, Validity, seed};
+use splitbrain_core::{Header, Nanos, Plan, Validity, seed};
 use std::collections::BTreeMap;
 
 /// The first schedules are all new, because mutations of a small corpus are too similar.
@@ -17,8 +18,13 @@ const MIN_CORPUS: usize = 16;
 /// Method by which a search selects its faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Strategy {
-    /// New and mutated schedules. The list contains the events that the system can report.
-    Guided(Vec<Trigger>),
+    /// New and mutated schedules.
+    Guided {
+        /// Events that the system can report.
+        triggers: Vec<Trigger>,
+        /// Election timeout of the servers, if the candidates are their clients.
+        server_timeout: Option<Nanos>,
+    },
     /// The plan itself, with a new seed for each run. The first run has the seed of the search.
     Random,
     /// The plan itself, always with the seed of the search.
@@ -50,6 +56,8 @@ pub struct Summary {
     pub failed_runs: u64,
     /// Number of events in all histories.
     pub events: u64,
+    /// Number of events that the simulator has executed, including messages, timers and disk writes.
+    pub simulated_events: u64,
     /// Anomalies, in the order in which they were first found.
     #[serde(skip)]
     pub findings: Vec<FindingGroup>,
@@ -79,7 +87,10 @@ impl Search {
     /// Returns an error if a guided search has no possible faults.
     pub fn new(plan: &Plan, header: &Header, strategy: Strategy) -> Result<Search, String> {
         let generator = match &strategy {
-            Strategy::Guided(triggers) => Some(Generator::new(header, triggers.clone())?),
+            Strategy::Guided {
+                triggers,
+                server_timeout,
+            } => Some(Generator::new(header, triggers.clone(), *server_timeout, PATTERNS)?),
             Strategy::Random | Strategy::SameSeed => None,
         };
         Ok(Search {
@@ -118,6 +129,7 @@ impl Search {
         summary.unknown_runs += u64::from(observation.validity == Validity::Unknown);
         summary.failed_runs += u64::from(observation.failure.is_some());
         summary.events += observation.events;
+        summary.simulated_events += observation.simulated_events;
         summary.coverage.merge(&observation.grid);
         for (margin, value) in &observation.margins {
             let smallest = summary.margins.entry(*margin).or_insert(*value);
@@ -151,7 +163,7 @@ impl Search {
 fn mutated(generator: &mut Generator, corpus: &mut Corpus, seed: &mut u64) -> Option<Vec<ScheduledFault>> {
     let (parent, other) = (corpus.select(&mut generator.rng)?, corpus.select(&mut generator.rng)?);
     let moment = *parent.moments.choose(&mut generator.rng)?;
-    let mut script = generator.sanitize(parent.script);
+    let mut script = parent.script;
     for _ in 0..generator.rng.random_range(1..=4) {
         let mutation = *Mutation::ALL.choose(&mut generator.rng)?;
         script = generator.mutate(mutation, script, moment, &other.script);

@@ -224,7 +224,10 @@ fn simulate(plan: &Plan, cancellation: &Cancellation) -> Result<Option<FinishedR
             RunOutcome::Failed(why) => Some(why),
             RunOutcome::Complete | RunOutcome::Interrupted => None,
         };
-        observer.finish(&judge.finish(), nemesis.into_script(), failure)
+        observer.add_message_patterns(world.message_patterns());
+        let mut observation = observer.finish(&judge.finish(), nemesis.into_script(), failure);
+        observation.simulated_events = world.executed_events();
+        observation
     };
     // The panic hook has printed the message and its place.
     let panicked = |_| Observation::failed("the simulated run has panicked".to_string());

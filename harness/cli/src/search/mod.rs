@@ -108,7 +108,7 @@ pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
     Ok(exit_code(flags, &outcome, &runs, search.summary.unknown_runs > 0))
 }
 
-/// Executes runs until the budget is spent. Also returns the first run of each finding.
+/// Executes runs until the budget is spent. Also returns the simplest run of each finding.
 fn explore(
     plan: &Plan,
     search: &mut Search,
@@ -146,6 +146,12 @@ fn explore(
                 folders.push(dir.clone());
             }
             outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
+        }
+        for (group, case) in search.summary.findings.iter().zip(&mut cases) {
+            let faults = observation.faults_before(&group.kind);
+            if faults.is_some() && faults < case.1.faults_before(&group.kind) && observation.failure.is_none() {
+                *case = (plan.clone(), observation.clone());
+            }
         }
         if let Some(path) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
             save_corpus(path, search)?;

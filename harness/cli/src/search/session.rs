@@ -48,9 +48,12 @@ pub fn check_plan(plan: &mut Plan) -> Result<(), Failure> {
 
 /// Creates the search for a checked plan that has a seed.
 pub fn start_search(plan: &Plan, choice: StrategyChoice) -> Result<Search, Failure> {
-    let triggers = plan_check::find_system(&plan.system)?.triggers(plan);
+    let system = plan_check::find_system(&plan.system)?;
     let strategy = match choice {
-        StrategyChoice::Guided => Strategy::Guided(triggers.into_iter().map(|(trigger, _)| trigger).collect()),
+        StrategyChoice::Guided => Strategy::Guided {
+            triggers: system.triggers(plan).into_iter().map(|(trigger, _)| trigger).collect(),
+            server_timeout: system.server_timeout(plan),
+        },
         StrategyChoice::Random => Strategy::Random,
     };
     Search::new(plan, &checked_header(plan)?.0, strategy).map_err(Failure::usage_error)

@@ -8,6 +8,7 @@ mod follow;
 mod foreign;
 mod list;
 mod membership;
+mod mutants;
 mod outcomes;
 mod protocols;
 mod search;

@@ -391,12 +391,40 @@ fn repeated_runs_bound_the_failure_rate_or_stop() {
 }
 
 #[test]
-fn a_missed_mutant_fails_the_command() {
+fn runs_and_matrices_count_the_faults_in_each_election_phase() {
     let bench = Bench::new();
-    let out = bench
-        .run("mutants raft/compare-index raft/fail-restart --runs 1")
-        .exits(1)
-        .out;
-    assert!(out.contains("missed") && out.contains("caught 1 of 2"), "{out}");
-    bench.run("mutants raft/none").exits(2);
+    let second = "{ when = 'elected', lasting = '100ms', fault = 'pause', target = 'leader' }";
+    write_plan(&bench, "raft", &format!("{KILL_LEADER}, {second}"));
+    let expected = serde_json::json!({"kill": {"idle": 1}, "pause": {"just-elected": 1}});
+    assert_eq!(json(&bench, "run plan.toml", 0)["coverage"], expected);
+    assert!(
+        bench
+            .run("check store/raft/latest --coverage")
+            .exits(0)
+            .out
+            .contains("just elected")
+    );
+
+    let matrix = json(
+        &bench,
+        "matrix --env sim --systems raft --faults kill --seeds 3 --seed 1",
+        0,
+    );
+    let sum = |values: Vec<&Value>| values.into_iter().filter_map(Value::as_u64).sum::<u64>();
+    let injected = matrix["cells"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|cell| &cell["injected-faults"]);
+    let counted = sum(matrix["coverage"]["kill"].as_object().unwrap().values().collect());
+    assert_eq!(counted, sum(injected.collect()));
+}
+
+#[test]
+fn a_search_reports_its_margins() {
+    let outcome = json(&Bench::new(), "search --runs 4 --no-shrink --seed 1", 0);
+    let margin = |name: &str| outcome["margins"][name].as_i64().unwrap();
+    // An election takes at least the timeout of 300 ms, and its bound is 5 s.
+    assert!((1..4700).contains(&margin("leaderless")) && margin("epoch-gap") != 0);
+    assert!(outcome["simulated_events"].as_u64() > outcome["events"].as_u64());
 }

@@ -1,0 +1,340 @@
+//! Patterns of faults. A pattern is a few overlapping faults that target one part of an election.
+//!
+//! No pattern is specific to a system. All times are multiples of the system's election timeout or lease time.
+use crate::generator::{Generator, OUTAGES, Pattern};
+use crate::timers::scale;
+use rand::RngExt;
+use rand::seq::{IndexedRandom, SliceRandom};
+use splitbrain_core::FaultKind::{self, Disk, Kill, Membership, Packet, Partition, Pause, Resign};
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
+use splitbrain_core::{HostRole, Nanos, TrafficShape};
+use std::num::NonZeroU32;
+
+const MAX_DELAY: Nanos = Nanos::secs(2);
+const RESTARTS: &[FaultKind] = &[Kill, Kill, Disk];
+
+pub(crate) const PATTERNS: &[Pattern] = &[
+    Generator::leader_outage,
+    Generator::isolated_leader,
+    Generator::reconfiguration,
+    Generator::repeated_failover,
+    Generator::repeated_failover,
+    Generator::contested_election,
+    Generator::contested_election,
+    Generator::late_messages,
+    Generator::slow_elections,
+    Generator::late_write,
+    Generator::returning_leader,
+    Generator::overlapping_faults,
+    Generator::cluster_restart,
+    Generator::power_cut,
+    Generator::catch_up,
+    Generator::long_outage,
+];
+
+impl Generator {
+    /// Returns a fault that starts after an event. If the system cannot report the event, the time is fixed.
+    fn draw_after(&mut self, trigger: Trigger, kinds: &[FaultKind], at: Nanos, lasting: Nanos) -> ScheduledFault {
+        let trigger = match trigger {
+            Trigger::Elected if self.targets_servers => Trigger::ServerElected,
+            trigger => trigger,
+        };
+        let mut fault = self.draw(kinds, &[], at, lasting);
+        if self.triggers.contains(&trigger) {
+            fault.when = Some(Condition::Event(trigger));
+            fault.delay = if self.rng.random_bool(0.5) {
+                Nanos::ZERO
+            } else {
+                self.short()
+            };
+        }
+        fault
+    }
+
+    fn between(&mut self, least: f64, most: f64) -> Nanos {
+        self.timers.between(least, most, &mut self.rng)
+    }
+
+    fn short(&mut self) -> Nanos {
+        self.timers.short(&mut self.rng)
+    }
+
+    fn add(&mut self, kinds: &[FaultKind], targets: &[Target], at: Nanos, lasting: Nanos) {
+        let fault = self.draw(kinds, targets, at, lasting);
+        self.script.push(fault);
+    }
+
+    fn add_after(&mut self, trigger: Trigger, kinds: &[FaultKind], targets: &[Target], at: Nanos, lasting: Nanos) {
+        let fault = self.draw_after(trigger, kinds, at, lasting);
+        let fault = self.retarget(fault, targets);
+        self.script.push(fault);
+    }
+
+    /// Delays the packets of `target` by up to `most` timeouts. Sometimes, packets are also lost or duplicated.
+    fn slow_links(&mut self, target: Target, most: f64, at: Nanos, lasting: Nanos) {
+        if !self.kinds.contains(&Packet) {
+            return;
+        }
+        let mut fault = self.draw(&[Packet], &[target], at, lasting);
+        let delay = self.between(most / 8.0, most).min(MAX_DELAY);
+        let mut share = || {
+            *[0, 0, 100_000, 300_000]
+                .choose(&mut self.rng)
+                .expect("the array is not empty")
+        };
+        fault.packets = Some(TrafficShape {
+            delay,
+            jitter: scale(delay, 0.9),
+            loss_ppm: share(),
+            duplicate_ppm: share(),
+            ..TrafficShape::default()
+        });
+        self.script.push(fault);
+    }
+
+    /// Delays the packets of all links. `punctual` percent of the packets have no delay.
+    fn late_packets(&mut self, delay: Nanos, punctual: u32, at: Nanos, lasting: Nanos) {
+        if !self.kinds.contains(&Packet) {
+            return;
+        }
+        let mut fault = self.draw(&[Packet], &[Target::All], at, lasting);
+        fault.packets = Some(TrafficShape {
+            delay,
+            jitter: scale(delay, if punctual > 0 { 0.7 } else { 0.3 }),
+            reorder_ppm: punctual * 10_000,
+            ..TrafficShape::default()
+        });
+        self.script.push(fault);
+    }
+
+    /// The leader fails after a write or a renewal, and returns after its timeout.
+    fn leader_outage(&mut self, at: Nanos) -> Nanos {
+        let lasting = self.timers.expired(&mut self.rng);
+        let trigger = *[Trigger::Stored, Trigger::Renewed]
+            .choose(&mut self.rng)
+            .expect("the array is not empty");
+        if self.rng.random_bool(0.5) {
+            self.slow_links(Target::Leader, 1.5, at, lasting);
+        }
+        let start = at + self.between(0.1, 0.9);
+        self.add_after(trigger, OUTAGES, &[Target::Leader], start, lasting);
+        start + lasting
+    }
+
+    /// Each new leader fails in the same way after its election, as in figure 3.7 of the Raft thesis. Some leaders fail
+    /// before their first write, and the others directly after it.
+    fn repeated_failover(&mut self, at: Nanos) -> Nanos {
+        let kind = self.draw(OUTAGES, &[], at, Nanos::ZERO).fault;
+        let (mut end, rounds) = (at, self.rng.random_range(2..=4));
+        for round in 0..=rounds {
+            let lasting = if round == 0 {
+                self.between(1.8, 2.5)
+            } else {
+                self.between(2.0, 4.0)
+            };
+            let mut fault = self.draw_after(Trigger::Elected, &[kind], at, lasting);
+            let is_late = round % 2 == u32::from(self.rng.random_ratio(1, 5));
+            fault.delay = if is_late { self.between(0.03, 0.12) } else { Nanos::ZERO };
+            fault.nth = NonZeroU32::new(round);
+            if round == 0 || fault.when.is_none() {
+                fault = fault.at_time(end);
+            }
+            fault.shape = fault.shape.and(Some(Grudge::IsolateOne));
+            let fault = self.retarget(fault, &[Target::Leader]);
+            self.script.push(fault);
+            end += self.between(1.5, 2.2);
+        }
+        if self.rng.random_bool(0.2) {
+            self.slow_links(Target::All, 0.2, at, end - at);
+        }
+        end
+    }
+
+    /// The leader is paused. Its successor fails shortly before the pause ends.
+    fn returning_leader(&mut self, at: Nanos) -> Nanos {
+        let (absence, lasting) = (self.between(2.5, 3.5), self.between(2.5, 4.0));
+        self.add(&[Pause], &[Target::Leader], at, absence);
+        let start = at + absence - self.short();
+        self.add(OUTAGES, &[Target::Leader], start, lasting);
+        start + lasting
+    }
+
+    /// All messages are so slow that elections fail. The fault ends after a few round trips, so that old replies arrive
+    /// during the next election.
+    fn slow_elections(&mut self, at: Nanos) -> Nanos {
+        if !self.kinds.contains(&Packet) {
+            return self.reconfiguration(at);
+        }
+        let delay = self.between(2.5, 4.0).min(MAX_DELAY);
+        let lasting = self.between(1.1, 1.5) + scale(delay, self.rng.random_range(4.4..5.2));
+        self.late_packets(delay, 0, at, lasting);
+        at + lasting + self.between(1.1, 2.5)
+    }
+
+    /// The leader is isolated for several timeouts.
+    fn isolated_leader(&mut self, at: Nanos) -> Nanos {
+        let lasting = self.between(4.0, 6.0);
+        let mut fault = self.draw(&[Partition], &[], at, lasting);
+        fault.shape = fault.shape.and(Some(Grudge::IsolateOne));
+        let fault = self.retarget(fault, &[Target::Leader]);
+        self.script.push(fault);
+        at + lasting
+    }
+
+    /// The leader is removed or resigns, and another fault disturbs the next election.
+    fn reconfiguration(&mut self, at: Nanos) -> Nanos {
+        if !self.kinds.iter().any(|kind| kind.needed_operation().is_some()) {
+            return self.isolated_leader(at);
+        }
+        let (lasting, delay) = (self.between(4.0, 6.0), self.between(0.1, 1.1));
+        self.add(&[Membership, Resign], &[Target::Leader], at, lasting);
+        let other = self.between(1.5, 3.0);
+        self.add(&[Partition, Packet], &[], at + delay, other);
+        at + lasting + self.between(1.1, 2.5)
+    }
+
+    /// All servers fail at the same time.
+    fn power_cut(&mut self, at: Nanos) -> Nanos {
+        let lasting = if self.rng.random_bool(0.5) {
+            self.short()
+        } else {
+            self.between(0.3, 1.5)
+        };
+        let fault = self.draw(&[Kill], &[Target::All], at, lasting);
+        let fault = self.retarget(fault, &[Target::Role(HostRole::Server)]);
+        self.script.push(fault);
+        at + lasting + self.between(1.1, 2.5)
+    }
+
+    /// Slow links cause several candidates in one epoch. Voters fail for a short time after their votes.
+    fn contested_election(&mut self, at: Nanos) -> Nanos {
+        let end = at + self.between(4.0, 10.0);
+        self.slow_links(Target::All, 0.5, at, end - at);
+        let lasting = self.between(1.5, 2.5);
+        self.add(OUTAGES, &[Target::Leader], at, lasting);
+        self.add_after(Trigger::Elected, OUTAGES, &[Target::Leader], at, lasting);
+        let kinds = if self.rng.random_bool(0.7) { RESTARTS } else { OUTAGES };
+        let mut next = at + self.between(0.5, 1.0);
+        while next < end {
+            let lasting = self.short();
+            self.add_after(Trigger::Vote, kinds, &[Target::EventHost], next, lasting);
+            next += self.between(0.1, 0.9);
+        }
+        end
+    }
+
+    /// Some messages arrive after the next election, while leaders fail.
+    fn late_messages(&mut self, at: Nanos) -> Nanos {
+        let end = at + self.between(6.0, 10.0);
+        let (delay, punctual) = (self.between(0.9, 4.0).min(MAX_DELAY), self.rng.random_range(40..80));
+        self.late_packets(delay, punctual, at, end - at);
+        let mut next = at + self.between(0.9, 2.5);
+        while next < end {
+            let lasting = self.between(1.1, 2.5);
+            self.add(OUTAGES, &[Target::Leader], next, lasting);
+            next += lasting + self.between(0.3, 1.5);
+        }
+        end
+    }
+
+    /// A write of the leader is delayed until another host leads (Kleppmann, "How to do distributed locking"). TCP
+    /// repeats the write when the storage is reachable again.
+    fn late_write(&mut self, at: Nanos) -> Nanos {
+        let (wait, lasting) = (self.between(0.1, 0.3), self.between(1.5, 2.5));
+        let mut cut = self
+            .draw(&[Partition], &[], at, wait + lasting)
+            .with_target(Target::Leader);
+        cut.shape = Some(Grudge::LeaderFromStorage);
+        if !self.has_real_storage || self.targets_servers || !self.sampler.allows(&cut) {
+            return self.expiring_lease(at);
+        }
+        self.script.push(cut);
+        self.add(&[Pause], &[Target::Leader], at + wait, lasting);
+        at + wait + lasting + self.between(1.1, 2.5)
+    }
+
+    /// The leader cannot renew its lease. It is paused shortly before the lease ends.
+    fn expiring_lease(&mut self, at: Nanos) -> Nanos {
+        let (delay, lasting) = (self.between(0.5, 0.95), self.timers.expired(&mut self.rng));
+        let cut = self.draw_after(Trigger::Renewed, &[Partition], at, delay + lasting);
+        let cut = self.retarget(cut, &[Target::Leader]);
+        let mut pause = self.draw(&[Pause], &[Target::Leader], at + delay, lasting);
+        if cut.when.is_some() {
+            (pause.at, pause.when, pause.delay) = (at, cut.when.clone(), delay);
+        }
+        self.script.extend([cut, pause]);
+        at + delay + lasting
+    }
+
+    /// Random faults start at about the same time.
+    fn overlapping_faults(&mut self, at: Nanos) -> Nanos {
+        let mut end = at;
+        for _ in 0..self.rng.random_range(2..=5) {
+            let (start, lasting) = (at + self.between(0.0, 2.5), self.timers.any(&mut self.rng));
+            self.add(&[], &[], start, lasting);
+            end = end.max(start + lasting);
+        }
+        end
+    }
+
+    /// Servers restart: a majority together, one after the other, or with a common start and different ends.
+    fn cluster_restart(&mut self, at: Nanos) -> Nanos {
+        let step = if self.rng.random_bool(0.5) {
+            self.short()
+        } else {
+            self.between(0.3, 1.5)
+        };
+        let mut hosts = self.replicas.clone();
+        hosts.shuffle(&mut self.rng);
+        let style = self.rng.random_range(0..3);
+        if style == 0 || hosts.len() > 9 {
+            self.add(RESTARTS, &[Target::All, Target::Majority], at, step);
+            return at + step + self.between(1.1, 2.5);
+        }
+        for (n, host) in (0..).zip(&hosts) {
+            let (start, lasting) = if style == 1 {
+                (at + step * n, step)
+            } else {
+                (at, step * (n + 1))
+            };
+            self.add(RESTARTS, &[Target::Host(*host)], start, lasting);
+        }
+        at + step * hosts.len() as u64 + self.between(1.1, 2.5)
+    }
+
+    /// Followers miss some writes. The leader fails when they return.
+    fn catch_up(&mut self, at: Nanos) -> Nanos {
+        let (absence, lasting) = (self.timers.expired(&mut self.rng), self.between(1.1, 2.5));
+        let fault = self.draw(OUTAGES, &[Target::NonLeader, Target::Minority], at, absence);
+        let trigger = match fault.fault {
+            Partition => Trigger::Reconnected,
+            Pause => Trigger::Resumed,
+            _ => Trigger::Restarted,
+        };
+        self.script.push(fault);
+        self.add_after(trigger, OUTAGES, &[Target::Leader], at + absence, lasting);
+        at + absence + lasting
+    }
+
+    /// The leader and another host are unavailable for longer than the promised failover time.
+    fn long_outage(&mut self, at: Nanos) -> Nanos {
+        let lasting = self.timers.failover + self.between(2.5, 6.0);
+        if lasting * 3 > self.time_limit {
+            return self.leader_outage(at);
+        }
+        // Many algorithms prefer the hosts with the highest ids, so these hosts are the probable successors.
+        let targets = match (self.replicas.as_slice(), self.rng.random_bool(0.5)) {
+            (&[_, _, _, .., second, highest], true) => {
+                [Target::Host(highest), Target::Host(second)].map(|host| vec![host])
+            }
+            _ => [vec![Target::Leader], vec![Target::Leader, Target::NonLeader]],
+        };
+        self.add(OUTAGES, &targets[0], at, lasting);
+        if self.replicas.len() >= 5 {
+            let start = at + self.between(0.5, 2.0);
+            self.add(OUTAGES, &targets[1], start, lasting);
+        }
+        at + lasting
+    }
+}
