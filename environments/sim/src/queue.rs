@@ -1,9 +1,14 @@
 //! Event queue. The earliest event is returned first.
 use splitbrain_core::Nanos;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 
-/// If the sorted list has this many items, later items wait in buckets. An insertion into a long list would be slow.
-const SHORT_LIST: usize = 128;
+/// Most items are due within this time. A short sorted list is faster for them than a heap.
+const SOON: Nanos = Nanos::millis(3);
+const SHORT_LIST: usize = 32;
+/// If the heap has this many items, new items wait in buckets. A heap with a million items would be slow, because it
+/// does not fit in the processor cache.
+const SMALL_HEAP: usize = 256;
 /// Length of the time interval of one bucket, in nanoseconds.
 const BUCKET_LENGTH: u64 = 8192;
 
@@ -15,8 +20,12 @@ type Key = u128;
 
 /// Queue that is ordered by time. Items with equal times are returned in the order of insertion.
 pub(crate) struct Queue<T> {
-    /// Sorted keys. The last one is the key of the earliest item. The items are too large to be moved with their keys.
+    /// Keys of items that are due soon, with the earliest one last. The items are too large to move with their keys.
     list: Vec<Key>,
+    /// Contains the earliest key that is not in `list`.
+    heap: BinaryHeap<Reverse<Key>>,
+    /// Time of the last removed item.
+    now: Nanos,
     /// Buckets by their start time. The keys in a bucket are not sorted.
     buckets: BTreeMap<Nanos, Vec<Key>>,
     items: Vec<Option<T>>,
@@ -33,6 +42,8 @@ impl<T> Queue<T> {
     pub(crate) fn new() -> Queue<T> {
         Queue {
             list: Vec::new(),
+            heap: BinaryHeap::new(),
+            now: Nanos::ZERO,
             buckets: BTreeMap::new(),
             items: Vec::new(),
             free: Vec::new(),
@@ -56,10 +67,7 @@ impl<T> Queue<T> {
         let key = Key::from(at.0) << 64 | Key::from(self.inserted << INDEX_BITS | index as u64);
         self.inserted += 1;
         let bucket = Nanos(at.0 - at.0 % BUCKET_LENGTH);
-        if self.list.len() >= SHORT_LIST && self.next_at() < Some(bucket) {
-            self.buckets.entry(bucket).or_default().push(key);
-        } else {
-            // Most new items are among the earliest ones.
+        if at < self.now + SOON && self.list.len() < SHORT_LIST {
             let mut position = self.list.len();
             self.list.push(key);
             let list = self.list.as_mut_slice();
@@ -68,6 +76,10 @@ impl<T> Queue<T> {
                 position -= 1;
             }
             list[position] = key;
+        } else if self.heap.len() >= SMALL_HEAP && time_of(self.first_of_heap()) < bucket {
+            self.buckets.entry(bucket).or_default().push(key);
+        } else {
+            self.heap.push(Reverse(key));
         }
         index
     }
@@ -77,20 +89,30 @@ impl<T> Queue<T> {
         self.inserted - (self.items.len() - self.free.len()) as u64
     }
 
-    pub(crate) fn next_at(&self) -> Option<Nanos> {
-        self.list.last().copied().map(time_of)
+    /// Returns `Key::MAX` if the heap is empty.
+    fn first_of_heap(&self) -> Key {
+        self.heap.peek().map_or(Key::MAX, |Reverse(key)| *key)
     }
 
-    #[inline(always)]
-    pub(crate) fn pop(&mut self) -> Option<(Nanos, T)> {
-        let key = self.list.pop()?;
-        if !self.buckets.is_empty() {
-            let next = self.next_at().unwrap_or(Nanos::MAX);
-            if let Some(bucket) = self.buckets.first_entry().filter(|bucket| *bucket.key() <= next) {
-                self.list.extend(bucket.remove());
-                self.list.sort_by_key(|key| std::cmp::Reverse(*key));
-            }
+    fn pop_heap(&mut self) {
+        self.heap.pop();
+        let next = time_of(self.first_of_heap());
+        if let Some(bucket) = self.buckets.first_entry().filter(|bucket| *bucket.key() <= next) {
+            self.heap.extend(bucket.remove().into_iter().map(Reverse));
         }
+    }
+
+    /// Removes the earliest item, unless its time is after `until`.
+    #[inline(always)]
+    pub(crate) fn pop(&mut self, until: Nanos) -> Option<(Nanos, T)> {
+        let (listed, other) = (self.list.last().copied().unwrap_or(Key::MAX), self.first_of_heap());
+        let key = Some(listed.min(other)).filter(|key| *key < Key::MAX && time_of(*key) <= until)?;
+        if listed < other {
+            self.list.pop();
+        } else {
+            self.pop_heap();
+        }
+        self.now = time_of(key);
         let index = key as usize % (1 << INDEX_BITS);
         self.free.push(index);
         Some((time_of(key), self.items[index].take().expect("each key has an item")))
@@ -104,12 +126,12 @@ mod tests {
     #[test]
     fn an_item_in_a_bucket_precedes_a_later_item_with_the_same_time() {
         let mut queue = Queue::new();
-        (0..SHORT_LIST).for_each(|_| queue.push(Nanos::ZERO, "early"));
+        (0..SHORT_LIST + SMALL_HEAP).for_each(|_| queue.push(Nanos::ZERO, "early"));
         queue.push(Nanos(BUCKET_LENGTH), "first");
-        queue.pop();
+        (0..=SHORT_LIST).for_each(|_| _ = queue.pop(Nanos::MAX));
         queue.push(Nanos(BUCKET_LENGTH), "second");
         assert_eq!(
-            std::iter::from_fn(|| queue.pop()).last(),
+            std::iter::from_fn(|| queue.pop(Nanos::MAX)).last(),
             Some((Nanos(BUCKET_LENGTH), "second"))
         );
     }
@@ -122,10 +144,10 @@ mod tests {
             queue.push(at, item);
             expected.insert((at, item));
             if item % 3 == 0 {
-                assert_eq!(queue.pop(), expected.pop_first());
+                assert_eq!(queue.pop(Nanos::MAX), expected.pop_first());
             }
         }
-        assert!(std::iter::from_fn(|| queue.pop()).eq(expected));
+        assert!(std::iter::from_fn(|| queue.pop(Nanos::MAX)).eq(expected));
     }
 
     #[test]
@@ -134,7 +156,7 @@ mod tests {
         for (at, item) in [(5, 'd'), (1, 'a'), (1, 'b'), (3, 'c'), (5, 'e')] {
             queue.push(Nanos(at), item);
         }
-        let order: String = std::iter::from_fn(|| queue.pop().map(|(_, item)| item)).collect();
+        let order: String = std::iter::from_fn(|| queue.pop(Nanos::MAX).map(|(_, item)| item)).collect();
         assert_eq!(order, "abcde");
     }
 }

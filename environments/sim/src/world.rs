@@ -344,8 +344,7 @@ impl World for SimWorld {
     }
 
     fn poll(&mut self, until: Nanos) -> Option<(Nanos, WorldEvent)> {
-        while self.queue.next_at().is_some_and(|at| at <= until) {
-            let (at, event) = self.queue.pop().expect("checked above");
+        while let Some((at, event)) = self.queue.pop(until) {
             debug_assert!(at >= self.now, "time decreases from {} to {at}", self.now);
             self.now = at;
             if let Some(event) = self.handle(event) {

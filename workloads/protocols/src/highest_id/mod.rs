@@ -48,7 +48,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     },
     complexity: None,
     granted_vote: None,
-    message_kind: codec::variant,
+    message_kind: |_| 0,
     describe: codec::describe::<Heartbeat>,
     build: |spec, _records, rng| Ok(election::into_protocol(Node::default(), Context::new(spec, rng))),
 };

@@ -41,7 +41,7 @@ pub(super) struct LeaderState {
     pub proposals: BTreeMap<u64, u64>,
     pub reads: Vec<PendingRead>,
     pub transfer: Option<Transfer>,
-    /// Latest time at which a quorum has responded.
+    /// A quorum has responded at or after this time.
     pub quorum_response: Nanos,
 }
 
