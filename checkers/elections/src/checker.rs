@@ -110,7 +110,7 @@ impl Judge {
         judge
     }
 
-    /// Passes the next event to all checkers.
+    /// Passes the next event to the checkers that need it.
     pub fn process_event(&mut self, event: &Event) {
         self.state.apply_event(event);
         let Judge {

@@ -42,7 +42,7 @@ struct StaleWrites {
 #[derive(Default)]
 struct Exclusion {
     /// Maps each client to its pending write: the invocation, the host, and the host's incarnation.
-    pending: SmallMap<u32, (Position, Name, u32)>,
+    pending: BTreeMap<u32, (Position, Name, u32)>,
     /// Maps each host, incarnation and token to the last write: its invocation and its completion.
     writes: BTreeMap<(Name, u32, Token), (Position, Position)>,
     highest: Token,

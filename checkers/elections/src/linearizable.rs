@@ -14,7 +14,7 @@ use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict, name};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, Verdict, name};
 use splitbrain_linear::models::register::{NIL, Register, RegisterOp, merge_unobserved_values};
 use splitbrain_linear::{
     Call, Counterexample, Limits, Model, NEVER_COMPLETED, OnlineChecker, Outcome, find_counterexample, find_valid_order,
@@ -49,7 +49,7 @@ struct Operation {
 
 struct Linearizable {
     /// Maps each client to its pending operation, and to the number of this operation in `online`.
-    pending: SmallMap<u32, (Operation, u32)>,
+    pending: BTreeMap<u32, (Operation, u32)>,
     completed: Vec<Operation>,
     values: Values,
     online: OnlineChecker<'static, Register>,
@@ -86,7 +86,7 @@ impl Values {
 impl Linearizable {
     fn new() -> Linearizable {
         Linearizable {
-            pending: SmallMap::default(),
+            pending: BTreeMap::new(),
             completed: Vec::new(),
             values: Values::default(),
             online: OnlineChecker::new(&Register, &ONLINE_LIMITS),

@@ -3,7 +3,8 @@
 //! A client invokes one operation at a time, so the latency of the system limits the rate. This module measures the
 //! time between two invocations of the same client. It ignores intervals with an error, an election or a new fault.
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Process, SmallMap};
+use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Process};
+use std::collections::BTreeMap;
 
 /// Intervals are random, so their mean is reliable only after many intervals.
 const MIN_INTERVALS: u32 = 100;
@@ -12,7 +13,7 @@ const REACHED: f64 = 0.8;
 
 #[derive(Default)]
 pub(crate) struct RateMeter {
-    last_invocation: SmallMap<u32, Nanos>,
+    last_invocation: BTreeMap<u32, Nanos>,
     intervals: u32,
     total: Nanos,
 }

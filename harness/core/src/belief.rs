@@ -130,7 +130,7 @@ pub struct Beliefs {
     /// Hosts that lead according to their newest status.
     leaders: SmallSet<Name>,
     /// Pending operation of each client: the `invoke` event, the host, and the incarnation of the host.
-    pending: SmallMap<u32, (Position, Name, u32)>,
+    pending: BTreeMap<u32, (Position, Name, u32)>,
     reigns: Vec<ReignInterval>,
 }
 

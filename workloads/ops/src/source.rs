@@ -11,7 +11,10 @@ pub(crate) trait OperationSource {
     }
 
     /// Returns the mean time between two operations of the client `slot`. Returns `None` if the client must not invoke
-    /// operations now. The result must not depend on the time, or on events of `observe`, `write` and the register.
+    /// operations now.
+    ///
+    /// The workload caches the result, so it must not depend on the time. Events of `observe`, `write`, `get`, `set` and
+    /// `cas` may affect the result only through the set of leaders.
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos>;
 
     /// Returns the next operation of the client `slot`.
