@@ -163,7 +163,7 @@ impl Checker for Progress {
         let belief = state.belief_from_event.as_ref();
         let has_led =
             belief.is_some_and(|belief| belief.claim().is_some()) || matches!(event.body, Body::Deposed { .. });
-        if belief.is_some() && majority.candidates.contains(&host) {
+        if matches!(event.body, Body::Elected { .. }) || !self.late_answers.is_empty() {
             self.longest = self.longest.max(at.time - since.time);
         }
         if has_led && majority.reachable.contains(&host) {
