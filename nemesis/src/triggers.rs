@@ -64,6 +64,8 @@ pub(crate) struct Triggers {
     fired: Vec<(PlannedFault, Nanos)>,
     /// Server that holds the session of each candidate.
     sessions: SmallMap<Name, Name>,
+    /// Whether the leader of the servers holds all sessions.
+    has_one_holder: bool,
     pub(crate) roles: RecentRoles,
 }
 
@@ -77,6 +79,7 @@ impl Triggers {
             waiting: faults.into_iter().map(counted).collect(),
             fired: Vec::new(),
             sessions: SmallMap::default(),
+            has_one_holder: false,
             roles: RecentRoles::default(),
         }
     }
@@ -122,17 +125,29 @@ impl Triggers {
     }
 
     fn track_sessions(&mut self, event: &Event, topology: &Topology) {
-        if let Body::Logged { host, when, line } = &event.body
-            && *when == Condition::Event(Trigger::SessionMoved)
-        {
-            let is_server = |name: &Name| topology.role(*name) == Some(HostRole::Server);
-            let named = line.split_whitespace().last().and_then(|word| word.parse().ok());
-            if is_server(host) {
+        let is_server = |name: &Name| topology.role(*name) == Some(HostRole::Server);
+        match &event.body {
+            Body::Logged {
+                host,
+                when: Condition::Event(Trigger::SessionMoved),
+                line,
+            } if !is_server(host) => {
+                let named = line.split_whitespace().last().and_then(|word| word.parse().ok());
+                named
+                    .filter(is_server)
+                    .map(|server| self.sessions.insert(*host, server));
+            }
+            // The same log line can cause both events, and a fault can start after the first one.
+            Body::Logged {
+                host,
+                when: Condition::Event(trigger),
+                ..
+            } if *trigger == Trigger::SessionMoved || (*trigger == Trigger::ServerElected && self.has_one_holder) => {
                 let candidates = topology.with_role(HostRole::Candidate).into_iter();
                 self.sessions = candidates.map(|candidate| (candidate, *host)).collect();
-            } else if let Some(server) = named.filter(is_server) {
-                self.sessions.insert(*host, server);
+                self.has_one_holder = true;
             }
+            _ => drop(self.sessions.extract(|_, server| event.dead_hosts().contains(server))),
         }
         let leader = self.roles.leader.or(self.roles.old_leader);
         self.roles.server_of_leader = leader.and_then(|leader| self.sessions.get(&leader).copied());
