@@ -45,6 +45,8 @@ func serve() error {
 	config, timeout := raft.DefaultConfig(), candidate.Duration("ELECTION_TIMEOUT_MS")
 	config.LocalID, config.LogLevel, config.SnapshotThreshold = raft.ServerID(candidate.Host), "info", math.MaxUint64
 	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout/2
+	// After a shutdown, a leader may never answer the request for its own removal.
+	config.ShutdownOnRemove = false
 	// The replacement of a removed server has a new log, and waits for the leader.
 	generation := os.Getenv("SPLITBRAIN_GENERATION")
 	store, snapshots := must(raftboltdb.NewBoltStore("raft"+generation+".db")), raft.NewDiscardSnapshotStore()
@@ -86,6 +88,9 @@ func serve() error {
 			return node.AddVoter(raft.ServerID(server), raft.ServerAddress(address(server)), 0, time.Second).Error()
 		}
 		return node.RemoveServer(raft.ServerID(server), 0, time.Second).Error()
+	}, func() string {
+		_, leader := node.LeaderWithID()
+		return string(leader)
 	})
 	select {}
 }

@@ -135,11 +135,13 @@ func ServeRegister(replicate func(Command) (int64, error)) {
 }
 
 // ServeMembership enables the operation reconfigure. The function change adds or removes a server, and returns after
-// the commit of the new configuration.
-func ServeMembership(change func(server string, isMember bool) error) {
+// the commit of the new configuration. The function leader returns the name of the known leader, or an empty string.
+func ServeMembership(change func(server string, isMember bool) error, leader func() string) {
+	knownLeader.Store(&leader)
 	reconfigure.Store(&change)
 }
 
+var knownLeader atomic.Pointer[func() string]
 var reconfigure atomic.Pointer[func(string, bool) error]
 var submit atomic.Pointer[func(Command) (int64, error)]
 var errNoCommit = errors.New("the command may have been committed")
@@ -277,6 +279,11 @@ func answer(r request) {
 		result = state.reign.describe(object{"role": "leader", "leader": Host})
 	case r.Op == "observe":
 		result = object{"role": "candidate"}
+		if leader := knownLeader.Load(); leader != nil {
+			if name := (*leader)(); name != "" && name != Host {
+				result = object{"role": "follower", "leader": name}
+			}
+		}
 	case r.Op == "campaign":
 		result = object{}
 	case r.Op == "resign" && state.reign != nil:
