@@ -30,6 +30,13 @@ use summary::{Outcome, StoredFinding};
 /// The corpus is written at this interval, so that a killed search loses little.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Run from which the shrinking of a finding starts.
+struct Case {
+    plan: Plan,
+    observation: Observation,
+    folder: Option<PathBuf>,
+}
+
 /// Runs `splitbrain search`.
 pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     let mut plan = prepare_plan(flags, true)?;
@@ -63,11 +70,19 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
     let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
-    for (finding, (plan, observation)) in outcome.findings.iter_mut().zip(cases) {
+    for (
+        finding,
+        Case {
+            plan,
+            observation,
+            folder,
+        },
+    ) in outcome.findings.iter_mut().zip(cases)
+    {
         let is_wanted = args.first.is_none() || is_goal(&finding.group.kind);
         if is_wanted && !args.no_shrink && !runs.was_interrupted() {
             let settings = shrink::settings(&plan, finding.group.kind.clone(), None, DEFAULT_MIN_RATE);
-            let original = finding.run.as_deref();
+            let original = folder.as_deref();
             match shrink::minimize(&plan, observation, original, &settings, &runs, &mut progress) {
                 Ok(minimal) => finding.minimal = minimal,
                 Err(error) => _ = outcome.first_failure.get_or_insert((error.message().to_string(), None)),
@@ -116,7 +131,7 @@ fn explore(
     runs: &mut Runs,
     progress: &mut StatusLine,
     corpus: Option<&Path>,
-) -> Result<(Outcome, Vec<(Plan, Observation)>), Failure> {
+) -> Result<(Outcome, Vec<Case>), Failure> {
     let (mut outcome, mut cases, mut folders) = (Outcome::new(plan), Vec::new(), Vec::new());
     let (began, mut saved) = (Instant::now(), Instant::now());
     let continued = match search.corpus.schedules() {
@@ -131,28 +146,39 @@ fn explore(
     budget.spend(search, runs, &mut |search, runs, plan, run, new| {
         let FinishedRun { observation, folder } = run;
         let failure = observation.failure.clone().filter(|_| outcome.first_failure.is_none());
-        if !new.is_empty() || failure.is_some() {
-            let dir = runs.keep(plan, folder)?.map(|dir| dir.path);
-            for finding in observation
-                .findings
-                .iter()
-                .filter(|finding| new.contains(&finding.kind))
-            {
-                progress.print(&format!(
-                    "run {}: {}: {}",
-                    search.summary.runs, finding.kind, finding.title
-                ));
-                cases.push((plan.clone(), observation.clone()));
-                folders.push(dir.clone());
-            }
-            outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
+        let groups = &search.summary.findings;
+        let is_simpler = |n: &usize| {
+            let (kind, case): (_, &Case) = (&groups[*n].kind, &cases[*n]);
+            let faults = observation.faults_before(kind);
+            faults.is_some() && faults < case.observation.faults_before(kind) && observation.failure.is_none()
+        };
+        let simpler = Vec::from_iter((0..cases.len()).filter(is_simpler));
+        // A run on hosts cannot be repeated exactly, so its history must be kept.
+        let is_stored = !new.is_empty() || failure.is_some() || (!simpler.is_empty() && folder.is_some());
+        let dir = if is_stored {
+            runs.keep(plan, folder)?.map(|dir| dir.path)
+        } else {
+            None
+        };
+        let case = || Case {
+            plan: plan.clone(),
+            observation: observation.clone(),
+            folder: dir.clone(),
+        };
+        simpler.into_iter().for_each(|n| cases[n] = case());
+        for finding in observation
+            .findings
+            .iter()
+            .filter(|finding| new.contains(&finding.kind))
+        {
+            progress.print(&format!(
+                "run {}: {}: {}",
+                search.summary.runs, finding.kind, finding.title
+            ));
+            cases.push(case());
+            folders.push(dir.clone());
         }
-        for (group, case) in search.summary.findings.iter().zip(&mut cases) {
-            let faults = observation.faults_before(&group.kind);
-            if faults.is_some() && faults < case.1.faults_before(&group.kind) && observation.failure.is_none() {
-                *case = (plan.clone(), observation.clone());
-            }
-        }
+        outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
         if let Some(path) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
             save_corpus(path, search)?;
             saved = Instant::now();
