@@ -47,7 +47,7 @@ impl Corpus {
         self.entries.len()
     }
 
-    /// Returns the number of different cluster states that the runs have reached.
+    /// Returns the number of different cluster states and message orders that the runs have reached.
     pub fn states(&self) -> usize {
         self.states.len()
     }

@@ -23,6 +23,8 @@ pub(crate) struct Case {
     pub(crate) timers: Timers,
     /// Number of servers or members.
     pub(crate) nodes: u32,
+    /// Whether the original run had a partition.
+    pub(crate) had_partition: bool,
 }
 
 /// Returns the size of a plan. Shrinking accepts only smaller plans, so it ends.
@@ -145,8 +147,8 @@ impl Case {
         (0..self.plan.script.len()).step_by(block).map(without).collect()
     }
 
-    /// Returns plans that each lack one fault. A fault often causes the event that the next fault waits for. Further
-    /// plans therefore also count one event less.
+    /// Returns plans that each lack one fault. The removed fault may have caused an event that later faults count.
+    /// Each plan therefore also has a variant in which `nth` is reduced by one.
     pub(crate) fn shorter_chains(&self) -> Vec<Plan> {
         let mut plans = self.removals(1);
         for mut plan in plans.clone() {
@@ -186,7 +188,8 @@ impl Case {
             }
             faults.push(fault);
         }
-        if rng.random_bool(0.5) && faults.iter().all(|fault| fault.target == Some(Target::Leader)) {
+        if self.had_partition && rng.random_bool(0.5) && faults.iter().all(|fault| fault.target == Some(Target::Leader))
+        {
             return self.isolations(faults.len() as u32, rng);
         }
         self.only(faults)
@@ -205,7 +208,9 @@ impl Case {
         };
         Plan {
             script: (0..count).map(isolation).collect(),
-            time_limit: (LEAD_TIME + self.timers.timeout * (4 * u64::from(count))).min(self.plan.time_limit),
+            time_limit: (LEAD_TIME + self.timers.timeout * (4 * u64::from(count)))
+                .max(MIN_TIME_LIMIT)
+                .min(self.plan.time_limit),
             ..self.plan.clone()
         }
     }
@@ -215,6 +220,7 @@ impl Case {
         let faults = || self.plan.script.clone();
         let mut plans = vec![
             self.only(faults()),
+            self.excerpt(faults(), self.plan.script.iter().map(start).min().unwrap_or_default()),
             self.excerpt(faults(), self.finding.from - self.timers.timeout * 6),
         ];
         let mut change = |apply: &dyn Fn(&mut Plan)| {

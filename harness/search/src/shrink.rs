@@ -12,7 +12,7 @@ use crate::statistics::Rate;
 use crate::timers::Timers;
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::{Header, Plan};
+use splitbrain_core::{FaultKind, Header, Plan};
 
 /// Number of simulated runs that are started together. It is constant, so that the result is the same on all machines.
 const BATCH: usize = 16;
@@ -91,6 +91,10 @@ pub fn shrink(
             ..plan.clone()
         },
         finding: finding.clone(),
+        had_partition: observation
+            .script
+            .iter()
+            .any(|fault| fault.fault == FaultKind::Partition),
         observation,
         timers: Timers::new(header),
         nodes: header.hosts.iter().filter(|host| host.is_replica()).count() as u32,
