@@ -101,7 +101,7 @@ impl Generator {
         while at < self.time_limit && self.script.len() < MAX_FAULTS {
             at += self
                 .timers
-                .between(0.3, 2.5, &mut self.rng)
+                .between(0.3, 1.5, &mut self.rng)
                 .min(scale(self.time_limit, 0.1));
             let timers = self.timers;
             self.targets_servers = self.server_timers.is_some() && self.rng.random_ratio(1, 3);
@@ -110,8 +110,37 @@ impl Generator {
             self.timers = timers;
         }
         self.targets_servers = false;
+        if self.rng.random_bool(0.8) {
+            self.end_with_outage();
+        }
+        // A host that is absent for a long time needs a snapshot.
+        if self.replicas.len() >= 5 && self.rng.random_ratio(1, 5) {
+            let fault = self.draw(
+                OUTAGES,
+                &[Target::One],
+                scale(self.time_limit, 0.1),
+                scale(self.time_limit, 0.6),
+            );
+            self.script.push(fault);
+        }
         let script = std::mem::take(&mut self.script);
         self.sanitize(script)
+    }
+
+    /// Replaces the last faults with an outage of the leader. The checkers of the final state need an old leader that
+    /// returns during the healing.
+    fn end_with_outage(&mut self) {
+        let mut lasting = self.timers.between(3.0, 5.0, &mut self.rng);
+        if self.rng.random_ratio(1, 3) && self.timers.failover * 4 < self.time_limit {
+            lasting += self.timers.failover;
+        }
+        let start = self.time_limit - lasting;
+        // A short run has no time for this fault.
+        if start > scale(self.time_limit, 0.6) {
+            self.script.retain(|fault| fault.at + self.timers.timeout * 2 < start);
+            let fault = self.draw(OUTAGES, &[Target::Leader], start, lasting);
+            self.script.push(fault);
+        }
     }
 
     /// Sorts a script, and removes the faults that are impossible or not allowed.

@@ -17,6 +17,7 @@ const RESTARTS: &[FaultKind] = &[Kill, Kill, Disk];
 pub(crate) const PATTERNS: &[Pattern] = &[
     Generator::leader_outage,
     Generator::isolated_leader,
+    Generator::split_election,
     Generator::reconfiguration,
     Generator::repeated_failover,
     Generator::repeated_failover,
@@ -25,9 +26,12 @@ pub(crate) const PATTERNS: &[Pattern] = &[
     Generator::late_messages,
     Generator::slow_elections,
     Generator::late_write,
+    Generator::expiring_lease,
+    Generator::returning_leader,
     Generator::returning_leader,
     Generator::overlapping_faults,
     Generator::cluster_restart,
+    Generator::power_cut,
     Generator::power_cut,
     Generator::catch_up,
     Generator::long_outage,
@@ -123,7 +127,7 @@ impl Generator {
     }
 
     /// Each new leader fails in the same way after its election, as in figure 3.7 of the Raft thesis. Some leaders fail
-    /// before their first write, and the others directly after it.
+    /// immediately, and the others have time for one round trip.
     fn repeated_failover(&mut self, at: Nanos) -> Nanos {
         let kind = self.draw(OUTAGES, &[], at, Nanos::ZERO).fault;
         let (mut end, rounds) = (at, self.rng.random_range(2..=4));
@@ -174,7 +178,7 @@ impl Generator {
 
     /// The leader is isolated for several timeouts.
     fn isolated_leader(&mut self, at: Nanos) -> Nanos {
-        let lasting = self.between(4.0, 6.0);
+        let lasting = self.between(4.0, 9.0);
         let mut fault = self.draw(&[Partition], &[], at, lasting);
         fault.shape = fault.shape.and(Some(Grudge::IsolateOne));
         let fault = self.retarget(fault, &[Target::Leader]);
@@ -182,10 +186,20 @@ impl Generator {
         at + lasting
     }
 
+    /// The leader fails, and the other hosts are separated into two groups.
+    fn split_election(&mut self, at: Nanos) -> Nanos {
+        let lasting = self.between(2.2, 3.0);
+        self.add(OUTAGES, &[Target::Leader], at, lasting);
+        let mut split = self.draw(&[Partition], &[], at, lasting).with_target(Target::One);
+        split.shape = split.shape.and(Some(Grudge::Halves));
+        self.script.push(split);
+        at + lasting
+    }
+
     /// The leader is removed or resigns, and another fault disturbs the next election.
     fn reconfiguration(&mut self, at: Nanos) -> Nanos {
         if !self.kinds.iter().any(|kind| kind.needed_operation().is_some()) {
-            return self.isolated_leader(at);
+            return self.split_election(at);
         }
         let (lasting, delay) = (self.between(4.0, 6.0), self.between(0.1, 1.1));
         self.add(&[Membership, Resign], &[Target::Leader], at, lasting);
@@ -247,7 +261,7 @@ impl Generator {
             .with_target(Target::Leader);
         cut.shape = Some(Grudge::LeaderFromStorage);
         if !self.has_real_storage || self.targets_servers || !self.sampler.allows(&cut) {
-            return self.expiring_lease(at);
+            return at;
         }
         self.script.push(cut);
         self.add(&[Pause], &[Target::Leader], at + wait, lasting);
