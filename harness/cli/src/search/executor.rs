@@ -2,6 +2,7 @@
 //!
 //! A simulated run executes in a thread and writes no files. A run on hosts is a child process, which writes to a
 //! temporary folder in the store. The caller selects the runs that are moved to the store.
+use super::scratch::{self, Scratch};
 use crate::backends::simulator;
 use crate::cancellation::Cancellation;
 use crate::exit::{self, FailOn, Failure};
@@ -20,13 +21,12 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tempfile::TempDir;
 
 /// Result of one run.
 pub struct FinishedRun {
     pub observation: Observation,
     /// Temporary store that contains the run. A simulated run has no files.
-    pub folder: Option<TempDir>,
+    pub folder: Option<Scratch>,
 }
 
 /// Executes plans concurrently.
@@ -57,6 +57,7 @@ impl Runs {
             // These runs mostly wait for timers.
             CpuDemand::Real => 2 * processors(),
         };
+        scratch::remove_abandoned(store);
         let cancellation = Arc::new(Cancellation::new()?);
         let shared = Arc::clone(&cancellation);
         interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
@@ -108,7 +109,7 @@ impl Runs {
 
     /// Moves a run to the store. A simulated run is executed again for this purpose. Returns `None` if the run has no
     /// history.
-    pub fn keep(&self, plan: &Plan, folder: Option<TempDir>) -> Result<Option<RunDir>, Failure> {
+    pub fn keep(&self, plan: &Plan, folder: Option<Scratch>) -> Result<Option<RunDir>, Failure> {
         let folder = match folder {
             None if plan.environment == Environment::Sim => self.start_child(plan)?.0,
             None => return Ok(None),
@@ -154,21 +155,15 @@ impl Runs {
     }
 
     /// Executes `splitbrain run` in a new temporary store. Returns the store and the exit code.
-    fn start_child(&self, plan: &Plan) -> Result<(TempDir, Option<u8>), Failure> {
+    fn start_child(&self, plan: &Plan) -> Result<(Scratch, Option<u8>), Failure> {
         let start = || -> anyhow::Result<_> {
-            std::fs::create_dir_all(&self.store)?;
-            // Logs can contain private data, so other users get no access.
-            let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-            let folder = tempfile::Builder::new()
-                .prefix(".run-")
-                .permissions(mode)
-                .tempdir_in(&self.store)?;
+            let folder = Scratch::create(&self.store)?;
             let file = folder.path().join("plan.toml");
             std::fs::write(&file, plan_file::to_toml(&secrets::masked_plan(plan)))?;
             let owned = |(name, value): (&String, &mut String)| (name.clone(), value.clone());
             let variables = Vec::from_iter(secrets::secrets_mut(&mut plan.clone()).map(owned));
             let streams = Streams {
-                lock_file: File::open(&file)?,
+                lock_file: folder.lock.try_clone()?,
                 out: File::create(folder.path().join("result.json"))?,
                 err: File::create(folder.path().join("errors"))?,
             };

@@ -5,6 +5,7 @@
 mod baseline;
 mod executor;
 mod mutants;
+mod scratch;
 mod session;
 mod shrink;
 mod summary;

@@ -1,5 +1,6 @@
 //! Implements `splitbrain shrink`, which reduces the schedule of a run and writes `minimal.toml`.
 use super::executor::{Runs, checked_header, observe_stored};
+use super::scratch::Scratch;
 use super::session::check_plan;
 use crate::args::search::ShrinkArgs;
 use crate::exit::{self, Failure};
@@ -14,7 +15,6 @@ use splitbrain_search::statistics::Rate;
 use splitbrain_search::{Executor, FindingKind, Observation, ShrinkSettings};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use tempfile::TempDir;
 
 const MINIMAL_FILE: &str = "minimal.toml";
 /// Maximum number of runs on hosts that try to reproduce the anomaly of a plan file.
@@ -259,7 +259,7 @@ struct Trials<'a> {
     settings: &'a ShrinkSettings,
     progress: Option<&'a mut StatusLine>,
     executed: usize,
-    examples: Vec<(Plan, TempDir)>,
+    examples: Vec<(Plan, Scratch)>,
     error: Option<Failure>,
 }
 

@@ -1,0 +1,70 @@
+//! Temporary stores for the runs of a search.
+//!
+//! Each folder contains a lock file. The search and its child process hold the lock. After `kill -9`, the lock is free
+//! when the child has healed its faults. The next search then removes the folder.
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use tempfile::TempDir;
+
+const PREFIX: &str = ".run-";
+const LOCK_FILE: &str = "splitbrain-search.lock";
+
+/// Folder in the store. Dropping this value removes the folder.
+pub struct Scratch {
+    folder: TempDir,
+    pub lock: File,
+}
+
+impl Scratch {
+    pub fn create(store: &Path) -> io::Result<Scratch> {
+        fs::create_dir_all(store)?;
+        // Logs can contain private data, so other users get no access.
+        let mode = Permissions::from_mode(0o700);
+        let folder = tempfile::Builder::new()
+            .prefix(PREFIX)
+            .permissions(mode)
+            .tempdir_in(store)?;
+        // The file gets its name only when it is locked, so that another search cannot remove the folder.
+        let draft = folder.path().join("lock.draft");
+        let lock = File::create_new(&draft)?;
+        lock.lock()?;
+        fs::rename(draft, folder.path().join(LOCK_FILE))?;
+        Ok(Scratch { folder, lock })
+    }
+
+    pub fn path(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
+/// Removes the folders of killed searches. Errors are ignored, because a remaining folder only uses space.
+pub fn remove_abandoned(store: &Path) {
+    for entry in fs::read_dir(store).into_iter().flatten().flatten() {
+        let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX);
+        let lock = entry.path().join(LOCK_FILE);
+        if is_ours && lock.is_file() && File::open(lock).is_ok_and(|file| file.try_lock().is_ok()) {
+            let _ = fs::remove_dir_all(entry.path());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unlocked_folders_with_a_lock_file_are_removed() {
+        let store = tempfile::tempdir().unwrap();
+        let [active, killed] = [(); 2].map(|()| Scratch::create(store.path()).unwrap());
+        let foreign = store.path().join(".run-of-the-user");
+        fs::create_dir(&foreign).unwrap();
+        killed.lock.unlock().unwrap();
+        remove_abandoned(store.path());
+        assert_eq!(
+            [active.path(), killed.path(), &foreign].map(Path::exists),
+            [true, false, true]
+        );
+    }
+}
