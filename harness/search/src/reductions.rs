@@ -11,8 +11,6 @@ use std::num::NonZeroU32;
 
 /// Shortest time limit of a plan.
 const MIN_TIME_LIMIT: Nanos = Nanos::secs(1);
-/// Time before the first fault, in which the first leader can write.
-const LEAD_TIME: Nanos = Nanos::millis(500);
 
 /// A run with the anomaly.
 pub(crate) struct Case {
@@ -21,6 +19,8 @@ pub(crate) struct Case {
     pub(crate) finding: Finding,
     pub(crate) observation: Observation,
     pub(crate) timers: Timers,
+    /// Time before the first fault, in which the first leader can write.
+    pub(crate) lead_time: Nanos,
     /// Number of servers or members.
     pub(crate) nodes: u32,
     /// Whether the original run had a partition.
@@ -76,11 +76,15 @@ impl Case {
 
     /// Returns a plan with these faults, without the time before `from`. The plan ends after the anomaly.
     fn excerpt(&self, mut faults: Vec<ScheduledFault>, from: Nanos) -> Plan {
-        let from = (from - LEAD_TIME).min(self.plan.time_limit - MIN_TIME_LIMIT);
+        let from = (from - self.lead_time).min(self.plan.time_limit - MIN_TIME_LIMIT);
         faults.retain(|fault| start(fault) + fault.lasting > from + Nanos::millis(1));
         for fault in &mut faults {
             fault.lasting = fault.lasting - (from - start(fault));
-            fault.at = fault.at - from;
+            fault.at = if from > Nanos::ZERO {
+                floor(fault.at - from, Nanos::millis(1))
+            } else {
+                fault.at
+            };
         }
         faults.sort_by_key(|fault| fault.at);
         let end = (self.finding.to + self.timers.timeout * 2).min(self.plan.time_limit);
@@ -128,7 +132,15 @@ impl Case {
 
     /// Returns the fault in a form that also works after other faults, or with another leader.
     fn portable(&self, fault: &ScheduledFault) -> ScheduledFault {
-        let fault = fixed(fault);
+        // A periodic event occurs in every run, and the fault may depend on the exact time after it.
+        let is_periodic = matches!(fault.when, Some(Condition::Event(Trigger::Stored | Trigger::Renewed)));
+        let fault = match is_periodic {
+            true => ScheduledFault {
+                at: start(fault),
+                ..fault.clone()
+            },
+            false => fixed(fault),
+        };
         let id = fault.injected.as_ref().map_or(0, |injected| injected.id);
         match fault.target {
             Some(Target::Process(..)) => fault,
@@ -200,7 +212,8 @@ impl Case {
     fn isolations(&self, count: u32, rng: &mut Rng) -> Plan {
         let isolation = |n: u32| {
             let lasting = self.timers.between(2.0, 2.0 + f64::from(n), rng);
-            let mut fault = ScheduledFault::new(FaultKind::Partition, LEAD_TIME, lasting).with_target(Target::Leader);
+            let mut fault =
+                ScheduledFault::new(FaultKind::Partition, self.lead_time, lasting).with_target(Target::Leader);
             fault.nth = NonZeroU32::new(n);
             fault.when = fault.nth.map(|_| Condition::Event(Trigger::Elected));
             fault.delay = self.timers.between(0.03, 0.12, rng) * u64::from(n > 0 && rng.random_bool(0.5));
@@ -208,7 +221,7 @@ impl Case {
         };
         Plan {
             script: (0..count).map(isolation).collect(),
-            time_limit: (LEAD_TIME + self.timers.timeout * (4 * u64::from(count)))
+            time_limit: (self.lead_time + self.timers.timeout * (4 * u64::from(count)))
                 .max(MIN_TIME_LIMIT)
                 .min(self.plan.time_limit),
             ..self.plan.clone()

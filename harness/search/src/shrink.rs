@@ -12,7 +12,7 @@ use crate::statistics::Rate;
 use crate::timers::Timers;
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::{FaultKind, Header, Plan};
+use splitbrain_core::{FaultKind, Header, Nanos, Plan};
 
 /// Number of simulated runs that are started together. It is constant, so that the result is the same on all machines.
 const BATCH: usize = 16;
@@ -97,6 +97,7 @@ pub fn shrink(
             .any(|fault| fault.fault == FaultKind::Partition),
         observation,
         timers: Timers::new(header),
+        lead_time: Nanos::millis(if settings.is_deterministic { 500 } else { 2000 }),
         nodes: header.hosts.iter().filter(|host| host.is_replica()).count() as u32,
     };
     let mut shrinker = Shrinker {
@@ -115,7 +116,7 @@ pub fn shrink(
     } else {
         Shrinker::step_on_hosts
     };
-    while step(&mut shrinker) {}
+    while step(&mut shrinker) || shrinker.retry_rejected() {}
     shrinker.measure()
 }
 
@@ -160,6 +161,13 @@ impl Shrinker<'_> {
         plans
             .chunks(SCREENED)
             .any(|plans| self.screen(plans).into_iter().any(|plan| self.passes_test(plan)))
+    }
+
+    /// A plan can fail its few runs by chance. If runs are left, all plans therefore get another try. Returns `false` if
+    /// the schedule is short enough, or if there is nothing to try.
+    fn retry_rejected(&mut self) -> bool {
+        let has_runs = self.runs + 2 * STEP <= self.limit && !self.is_interrupted;
+        has_runs && self.best.plan.script.len() > 1 && !std::mem::take(&mut self.rejected).is_empty()
     }
 
     /// Runs each plan twice, and rejects the plans without the anomaly. Returns the other plans.

@@ -8,6 +8,8 @@ use splitbrain_core::{Environment, FaultKind, Header, Nanos, Plan, Severity};
 struct Hosts {
     period: u32,
     runs: u32,
+    /// Number of the first runs in which a pause without a kill has no effect.
+    unlucky: u32,
     /// Number of runs after which the user interrupts.
     interrupt: u32,
 }
@@ -33,7 +35,8 @@ impl Hosts {
             });
         }
         let find = |kind| script.iter().find(|fault| fault.fault == kind);
-        let occurs = find(FaultKind::Kill).is_some() || self.runs.is_multiple_of(self.period);
+        let occurs =
+            find(FaultKind::Kill).is_some() || (self.runs > self.unlucky && self.runs.is_multiple_of(self.period));
         let finding = find(FaultKind::Pause).filter(|_| occurs).map(|pause| Finding {
             kind: kind(),
             title: String::new(),
@@ -61,6 +64,10 @@ impl Executor for Hosts {
 }
 
 fn check(period: u32, interrupt: u32, want: &[FaultKind]) -> Minimal {
+    check_after(0, period, interrupt, want)
+}
+
+fn check_after(unlucky: u32, period: u32, interrupt: u32, want: &[FaultKind]) -> Minimal {
     let mut plan = Plan::new("test", Environment::Local);
     let kinds = [
         FaultKind::Packet,
@@ -89,6 +96,7 @@ fn check(period: u32, interrupt: u32, want: &[FaultKind]) -> Minimal {
     let mut hosts = Hosts {
         period,
         runs: 0,
+        unlucky,
         interrupt,
     };
     let observation = hosts.run(&plan);
@@ -116,6 +124,11 @@ fn a_schedule_below_the_required_rate_is_rejected() {
     let minimal = check(4, 100, &[FaultKind::Kill, FaultKind::Pause]);
     assert_eq!(minimal.rate.hits, minimal.rate.runs);
     assert!((1..minimal.rate.hits).contains(&minimal.without[0].hits) && minimal.without[1].hits == 0);
+}
+
+#[test]
+fn a_schedule_that_has_failed_by_chance_is_tried_again() {
+    check_after(16, 1, 100, &[FaultKind::Pause]);
 }
 
 #[test]
