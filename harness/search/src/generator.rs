@@ -37,7 +37,7 @@ pub(crate) struct Generator {
     pub(crate) replicas: Vec<Name>,
     /// Timers of the servers, if they have an election that is separate from the election of the candidates.
     server_timers: Option<Timers>,
-    /// Whether the leaders write to a storage over TCP.
+    /// Whether the leaders write to a storage on a real host.
     pub(crate) has_real_storage: bool,
     /// Whether the current pattern targets the election of the servers.
     pub(crate) targets_servers: bool,

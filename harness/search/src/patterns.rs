@@ -252,20 +252,21 @@ impl Generator {
         end
     }
 
-    /// A write of the leader is delayed until another host leads (Kleppmann, "How to do distributed locking"). TCP
-    /// repeats the write when the storage is reachable again.
+    /// A write of the leader is delayed until another host leads (Kleppmann, "How to do distributed locking"). In the
+    /// simulator, other patterns already have such delays, because the timeouts are shorter than [`MAX_DELAY`].
     fn late_write(&mut self, at: Nanos) -> Nanos {
-        let (wait, lasting) = (self.between(0.1, 0.3), self.between(1.5, 2.5));
-        let mut cut = self
-            .draw(&[Partition], &[], at, wait + lasting)
-            .with_target(Target::Leader);
-        cut.shape = Some(Grudge::LeaderFromStorage);
-        if !self.has_real_storage || self.targets_servers || !self.sampler.allows(&cut) {
+        if !self.has_real_storage || self.targets_servers || !self.kinds.contains(&Packet) {
             return at;
         }
-        self.script.push(cut);
-        self.add(&[Pause], &[Target::Leader], at + wait, lasting);
-        at + wait + lasting + self.between(1.1, 2.5)
+        let delay = self.between(1.5, 2.5).min(Nanos::secs(30));
+        let lasting = delay + self.between(0.3, 0.9);
+        let mut fault = self.draw(&[Packet], &[Target::Leader], at, lasting);
+        fault.packets = Some(TrafficShape {
+            delay,
+            ..TrafficShape::default()
+        });
+        self.script.push(fault);
+        at + lasting
     }
 
     /// The leader cannot renew its lease. It is paused shortly before the lease ends.
