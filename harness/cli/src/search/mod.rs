@@ -71,20 +71,15 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
     let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
-    for (
-        finding,
-        Case {
-            plan,
-            observation,
-            folder,
-        },
-    ) in outcome.findings.iter_mut().zip(cases)
-    {
+    let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
+    // Shrinking can take minutes, so violations are first.
+    cases.sort_by_key(|(finding, _)| std::cmp::Reverse(finding.group.kind.severity));
+    for (finding, case) in cases {
         let is_wanted = args.first.is_none() || is_goal(&finding.group.kind);
         if is_wanted && !args.no_shrink && !runs.was_interrupted() {
-            let settings = shrink::settings(&plan, finding.group.kind.clone(), None, DEFAULT_MIN_RATE);
-            let original = folder.as_deref();
-            match shrink::minimize(&plan, observation, original, &settings, &runs, &mut progress) {
+            let settings = shrink::settings(&case.plan, finding.group.kind.clone(), None, DEFAULT_MIN_RATE);
+            let original = case.folder.as_deref();
+            match shrink::minimize(&case.plan, case.observation, original, &settings, &runs, &mut progress) {
                 Ok(minimal) => finding.minimal = minimal,
                 Err(error) => _ = outcome.first_failure.get_or_insert((error.message().to_string(), None)),
             }

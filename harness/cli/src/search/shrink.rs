@@ -202,6 +202,9 @@ pub fn minimize(
     let mut trials = Trials::new(runs, settings, Some(progress));
     let minimal = splitbrain_search::shrink(plan, &checked_header(plan)?.0, observation, settings, &mut trials);
     trials.error.map_or(Ok(()), Err)?;
+    if runs.was_interrupted() && minimal.rate.runs == 0 && minimal.plan.script.len() >= faults_before {
+        return Ok(None);
+    }
     let example = trials.examples.into_iter().find(|(plan, _)| *plan == minimal.plan);
     let kept = runs.keep(&minimal.plan, example.map(|(_, folder)| folder))?;
     let report = kept.as_ref().map(|dir| dir.file_path("report.html"));
