@@ -163,8 +163,8 @@ impl Shrinker<'_> {
             .any(|plans| self.screen(plans).into_iter().any(|plan| self.passes_test(plan)))
     }
 
-    /// A plan can fail its few runs by chance. If runs are left, all plans therefore get another try. Returns `false` if
-    /// the schedule is short enough, or if there is nothing to try.
+    /// A plan can fail its few runs by chance. If runs are left, all plans therefore get another try.
+    /// Returns `false` if the schedule is short enough, or if there is nothing to try.
     fn retry_rejected(&mut self) -> bool {
         let has_runs = self.runs + 2 * STEP <= self.limit && !self.is_interrupted;
         has_runs && self.best.plan.script.len() > 1 && !std::mem::take(&mut self.rejected).is_empty()

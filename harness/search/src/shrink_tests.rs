@@ -116,7 +116,8 @@ fn a_frequent_anomaly_needs_one_fault() {
         (minimal.rate.hits, minimal.rate.runs, minimal.without[0].hits),
         (6, 12, 0)
     );
-    assert!(minimal.plan.time_limit < Nanos::secs(8));
+    // The plan has a lead time of 2 s, a pause of 3 s, and two timeouts of 1.5 s.
+    assert_eq!(minimal.plan.time_limit, Nanos::secs(8));
 }
 
 #[test]

@@ -13,8 +13,8 @@ pub(crate) trait OperationSource {
     /// Returns the mean time between two operations of the client `slot`. Returns `None` if the client must not invoke
     /// operations now.
     ///
-    /// The workload caches the result, so it must not depend on the time. Events of `observe`, `write`, `get`, `set` and
-    /// `cas` may affect the result only through the set of leaders.
+    /// The workload caches the result, so it must not depend on the time. Events of `observe`, `write`, `get`, `set`
+    /// and `cas` may affect the result only through the set of leaders.
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos>;
 
     /// Returns the next operation of the client `slot`.

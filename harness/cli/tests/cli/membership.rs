@@ -73,7 +73,10 @@ fn a_change_that_cannot_end_is_explained() {
 #[test]
 fn impossible_changes_are_refused() {
     for (flags, message) in [
-        ("--system bully --faults membership", "only raft, etcd, zookeeper do"),
+        (
+            "--system bully --faults membership",
+            "only raft, etcd, zookeeper, hashicorp-raft do",
+        ),
         ("--faults membership --nodes 2", "needs 3 hosts"),
         ("--faults membership --targets majority", "must be a single host"),
         ("--system bully --faults resign", "bully does not support a resignation"),

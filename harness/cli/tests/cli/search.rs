@@ -185,7 +185,7 @@ fn impossible_entries_are_refused() {
         ("bully", "target = 'voter'", "needs the event vote"),
         ("raft", "when = 'renewed'", "use one of elected, deposed, vote, stored"),
         ("raft", "when = 'log:x'", "simulated processes write no logs"),
-        ("raft", "when = 'often'", "server-elected, log:REGEX"),
+        ("raft", "when = 'often'", "session-moved, log:REGEX"),
         ("raft", "upgrade = true", "set --upgrade-to"),
         ("raft", "delay = '1s'", "`delay` needs the key `when`"),
         (
@@ -411,11 +411,7 @@ fn runs_and_matrices_count_the_faults_in_each_election_phase() {
         0,
     );
     let sum = |values: Vec<&Value>| values.into_iter().filter_map(Value::as_u64).sum::<u64>();
-    let injected = matrix["cells"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|cell| &cell["injected-faults"]);
+    let injected = matrix["cells"].as_array().unwrap().iter().map(|cell| &cell["injected"]);
     let counted = sum(matrix["coverage"]["kill"].as_object().unwrap().values().collect());
     assert_eq!(counted, sum(injected.collect()));
 }
