@@ -7,6 +7,7 @@ use splitbrain_core::{
 };
 use splitbrain_systems::System;
 use splitbrain_systems::redis::lock::RedisLock;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 const KEY: &str = "splitbrain/lock";
@@ -35,27 +36,36 @@ impl Election {
         let mut election = Election {
             instances: Processes::start(&specs, "redis"),
             storage: storage(&specs),
-            candidates: named(&specs, "candidate").map(Helper::start).collect(),
+            candidates: Vec::new(),
             site,
             _dir: dir,
         };
-        let first = election.elected();
-        election.candidates.swap(0, first);
+        // The first candidate must set its key on all instances. It could win with a bare majority if an instance
+        // started late or if a second candidate competed.
+        let until = Instant::now() + TIMEOUT;
+        for spec in named(&specs, "redis") {
+            while TcpStream::connect((election.site.host_locations[&spec.host].ip, 6379)).is_err() {
+                assert!(Instant::now() < until, "redis on {} does not listen", spec.host);
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
+        let mut candidates = named(&specs, "candidate").map(Helper::start);
+        election.candidates.extend(candidates.next());
+        election.elected();
+        election.candidates.extend(candidates);
         election
     }
 
-    /// Waits until a candidate is elected. Returns the index of the candidate.
-    fn elected(&mut self) -> usize {
+    /// Waits until a candidate is elected.
+    fn elected(&mut self) {
         let until = Instant::now() + TIMEOUT;
         while Instant::now() < until {
-            for (n, candidate) in self.candidates.iter_mut().enumerate() {
+            for candidate in &mut self.candidates {
                 let elected = |e: &UnsolicitedEvent| matches!(e, UnsolicitedEvent::Elected { .. });
-                match candidate.try_event(Duration::from_millis(50), elected) {
-                    Some(UnsolicitedEvent::Elected { epoch, token, .. }) => {
-                        assert_eq!((epoch, token), (Epoch::NONE, None));
-                        return n;
-                    }
-                    _ => continue,
+                if let Some(UnsolicitedEvent::Elected { epoch, token, .. }) =
+                    candidate.try_event(Duration::from_millis(50), elected)
+                {
+                    return assert_eq!((epoch, token), (Epoch::NONE, None));
                 }
             }
         }
@@ -139,6 +149,9 @@ fn without_its_instance_a_holder_leads_until_the_end_of_the_validity_time() {
 #[test]
 fn redlock_tolerates_the_loss_of_a_minority_only() {
     let mut election = Election::start(RedisLock::Redlock, 9, 3);
+    for server in ["s1", "s2", "s3"] {
+        assert_eq!(election.redis(server, &["EXISTS", KEY]), redis::Value::Int(1));
+    }
     election.instances.kill_host("s1");
     let over = |e: &UnsolicitedEvent| matches!(e, UnsolicitedEvent::Deposed { .. });
     assert_eq!(election.candidates[0].try_event(Duration::from_secs(5), over), None);
