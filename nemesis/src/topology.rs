@@ -16,8 +16,9 @@ impl Topology {
     }
 
     fn select(&self, wanted: impl Fn(&HostSpec) -> bool) -> Vec<Name> {
-        let selected = self.hosts.iter().filter(|host| wanted(host));
-        selected.map(|host| host.name).collect()
+        let mut names = Vec::with_capacity(self.hosts.len());
+        names.extend(self.hosts.iter().filter(|host| wanted(host)).map(|host| host.name));
+        names
     }
 
     pub(crate) fn all(&self) -> Vec<Name> {

@@ -57,44 +57,54 @@ struct Majority {
 fn find_majority(state: &State) -> Option<Majority> {
     let faults = &state.faults;
     let select = |filter: &dyn Fn(&HostSpec) -> bool| -> Vec<Name> {
-        state
-            .header
-            .hosts
-            .iter()
-            .filter(|host| filter(host))
-            .map(|host| host.name)
-            .collect()
+        let mut names = Vec::with_capacity(state.header.hosts.len());
+        names.extend(
+            state
+                .header
+                .hosts
+                .iter()
+                .filter(|host| filter(host))
+                .map(|host| host.name),
+        );
+        names
     };
     let mut voters = select(&HostSpec::is_replica);
     if voters.is_empty() {
         voters = select(&|host| host.accepts_operations);
     }
-    let can_join =
-        |host, group: &[Name]| faults.is_healthy(host) && group.iter().all(|other| faults.are_connected(host, *other));
-    let group_from = |first: usize| {
-        let mut group = Vec::new();
-        for &voter in voters[first..].iter().chain(&voters[..first]) {
-            if can_join(voter, &group) {
-                group.push(voter);
-            }
-        }
-        group
-    };
+    let half = voters.len() / 2;
     // Each attempt compares all pairs of hosts, so a large cluster gets only a few attempts.
     let step = if voters.len() > LARGE_CLUSTER {
         voters.len() / 3
     } else {
         1
     };
+    let is_healthy = Vec::from_iter(voters.iter().map(|voter| faults.is_healthy(*voter)));
+    let is_connected = |host, group: &[Name]| group.iter().all(|other| faults.are_connected(host, *other));
+    let group_from = |first: usize| {
+        let mut group = Vec::with_capacity(voters.len());
+        for n in (first..voters.len()).chain(0..first) {
+            if is_healthy[n] && is_connected(voters[n], &group) {
+                group.push(voters[n]);
+            }
+        }
+        group
+    };
+    if is_healthy.iter().filter(|is_healthy| **is_healthy).count() <= half {
+        return None;
+    }
     let servers = (0..voters.len())
         .step_by(step)
         .map(group_from)
-        .find(|group| 2 * group.len() > voters.len())?;
+        .find(|group| group.len() > half)?;
+    let can_lead = |host| servers.contains(&host) || (faults.is_healthy(host) && is_connected(host, &servers));
     let is_reachable =
         |host| !faults.is_stopped(host) && !servers.iter().all(|server| faults.are_separated(host, *server));
     Some(Majority {
-        candidates: select(&|host| host.accepts_operations && can_join(host.name, &servers)),
-        reachable: select(&|host| host.role != HostRole::Storage && is_reachable(host.name)),
+        candidates: select(&|host| host.accepts_operations && can_lead(host.name)),
+        reachable: select(&|host| {
+            host.role != HostRole::Storage && (servers.contains(&host.name) || is_reachable(host.name))
+        }),
         servers,
     })
 }

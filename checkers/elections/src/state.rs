@@ -25,6 +25,8 @@ pub(crate) struct State {
     pub final_answers: Answers,
     /// Position of the first event of each phase.
     pub phases: BTreeMap<RunPhase, Position>,
+    /// Latest of these phases.
+    phase: Option<RunPhase>,
     pub abort_reason: Option<String>,
     pub last_position: Option<Position>,
     pub pauses: Pauses,
@@ -51,6 +53,7 @@ impl State {
             belief_from_event: None,
             final_answers: Answers::default(),
             phases: BTreeMap::new(),
+            phase: None,
             abort_reason: None,
             last_position: None,
             pauses: Pauses::default(),
@@ -67,12 +70,18 @@ impl State {
 
     pub fn apply_event(&mut self, event: &Event) {
         self.last_position = Some(event.position());
-        if event.body.is_operation() || matches!(event.body, Body::Applied { .. } | Body::Stored { .. }) {
+        if matches!(
+            event.body,
+            Body::Applied { .. } | Body::Stored { .. } | Body::Write { .. }
+        ) {
+            self.belief_from_event = None;
+        } else if event.body.is_operation() {
             self.belief_from_event = self.beliefs.apply_event(event);
         } else {
             self.apply_change(event);
         }
-        if let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
+        if self.phase >= Some(RunPhase::Final)
+            && let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
             && belief.invoked_at.is_some_and(|invoked| invoked.index > began.index)
         {
             self.final_answers.insert(belief);
@@ -99,6 +108,7 @@ impl State {
         match &event.body {
             Body::Phase { phase } => {
                 self.phases.entry(*phase).or_insert(at);
+                self.phase = self.phase.max(Some(*phase));
             }
             Body::Aborted { why } => self.abort_reason = Some(why.clone()),
             Body::Fault(step) => {
@@ -151,7 +161,7 @@ impl State {
 
     /// Returns `true` during the faults phase.
     pub fn is_faults_phase(&self) -> bool {
-        self.phases.keys().next_back() == Some(&RunPhase::Faults)
+        self.phase == Some(RunPhase::Faults)
     }
 
     /// Returns the severity of an anomaly that breaks `guarantee`. The severity depends on the promises and on the

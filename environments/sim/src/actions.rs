@@ -11,7 +11,6 @@ use rand::RngExt;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::host::LARGE_CLUSTER;
 use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
-use std::fmt::Display;
 
 /// Maximum number of links that the proof of a fault lists in a large cluster.
 const LISTED_LINKS: usize = 20;
@@ -115,8 +114,10 @@ impl SimWorld {
         execute: impl Fn(&mut SimWorld, Name) -> Result<S, String>,
     ) -> Result<Vec<Proof>, String> {
         self.check_hosts(verb, hosts)?;
-        let results = hosts.iter().map(|&name| (name, execute(self, name).map(S::into)));
-        merge_results(verb, results.collect())
+        let results = hosts
+            .iter()
+            .map(|&name| (name.as_str().to_owned(), execute(self, name).map(S::into)));
+        merge_results(verb, results)
     }
 
     fn each_link(
@@ -140,7 +141,9 @@ impl SimWorld {
             links.len()
         };
         let (first, rest) = links.split_at(listed.min(links.len()));
-        let mut proofs = merge_results(verb, first.iter().map(|&link| (link, execute(self, link))).collect())?;
+        let text =
+            |link: &Link| String::with_capacity(2 * Name::MAX_LEN + 1) + link.src.as_str() + ">" + link.dst.as_str();
+        let mut proofs = merge_results(verb, first.iter().map(|link| (text(link), execute(self, *link))))?;
         for &link in rest {
             execute(self, link).map_err(|why| format!("{verb} {link}: {why}"))?;
         }
@@ -262,12 +265,15 @@ impl SimWorld {
 }
 
 /// Returns all proofs, or one error that lists all failures.
-fn merge_results<P: Display>(verb: &str, results: Vec<(P, Result<String, String>)>) -> Result<Vec<Proof>, String> {
+fn merge_results(
+    verb: &str,
+    results: impl ExactSizeIterator<Item = (String, Result<String, String>)>,
+) -> Result<Vec<Proof>, String> {
     let (mut proofs, mut failures) = (Vec::with_capacity(results.len()), Vec::new());
     for (place, result) in results {
         match result {
             Ok(saw) => proofs.push(Proof {
-                host_or_link: place.to_string(),
+                host_or_link: place,
                 observed: saw,
             }),
             Err(why) => failures.push(format!("{verb} {place}: {why}")),

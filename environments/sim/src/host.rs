@@ -143,7 +143,7 @@ impl Process {
         if !matches!(self.outputs.front(), Some(Output::Persist(_) | Output::Compact(_))) {
             return None;
         }
-        let mut records = Vec::new();
+        let mut records = Vec::with_capacity(1);
         while let Some(output) = self.outputs.pop_front() {
             match output {
                 Output::Persist(record) => records.push(record),

@@ -1,8 +1,11 @@
-//! Map from host names to values. Each simulated message needs about ten lookups, so a tree would be too slow.
+//! Map from host names to values. Each simulated message needs a lookup, so a tree would be too slow.
 use splitbrain_core::Name;
 
 /// Number of slots for each entry. With many empty slots, most lookups need one comparison.
 const SLOTS_PER_ENTRY: usize = 16;
+
+/// Position of a host in a [`NameMap`]: the number of earlier insertions.
+pub(crate) type HostId = usize;
 
 /// Hash table with linear probing.
 pub(crate) struct NameMap<T> {
@@ -60,6 +63,18 @@ impl<T> NameMap<T> {
     pub fn get_mut(&mut self, name: &Name) -> Option<&mut T> {
         let index = self.find(name).ok()?;
         Some(&mut self.entries[index].1)
+    }
+
+    /// Panics if the map does not contain `name`.
+    #[inline(always)]
+    pub fn id(&self, name: &Name) -> HostId {
+        self.find(name).unwrap_or_else(|_| panic!("{name} is not a host"))
+    }
+
+    #[inline(always)]
+    pub fn entry(&mut self, id: HostId) -> (Name, &mut T) {
+        let (name, value) = &mut self.entries[id];
+        (*name, value)
     }
 
     pub fn contains_key(&self, name: &Name) -> bool {

@@ -3,7 +3,7 @@
 //! On a link without faults, a packet takes between 0.5 and 1.5 times the mean latency. One packet in a hundred takes
 //! up to ten times longer, so packets can arrive in the wrong order. Packet faults are applied in the same order as in
 //! netem: first loss, then the limited bandwidth, then delay and jitter.
-use crate::name_map::NameMap;
+use crate::name_map::{HostId, NameMap};
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Link, Name, Nanos, TrafficShape};
@@ -33,52 +33,50 @@ pub(crate) struct Arrival {
 struct LinkState {
     blocked: bool,
     shape: TrafficShape,
+    /// Whether `shape` has an effect.
+    is_shaped: bool,
     /// Earliest time at which a link with limited bandwidth can send the next packet.
     idle_at: Nanos,
     /// Arrival time of the last packet in the ordered stream of this link.
     last_stream_arrival: Nanos,
 }
 
+/// A link as the ids of its sender and its receiver.
+pub(crate) type LinkId = (HostId, HostId);
+
 /// States of all links. A map with a million links would be too slow, so each sender has a vector.
-#[derive(Default)]
 struct LinkTable {
-    indexes: NameMap<usize>,
+    hosts: NameMap<()>,
     senders: Vec<Vec<LinkState>>,
 }
 
 impl LinkTable {
-    #[inline(always)]
-    fn get(&self, link: &Link) -> Option<&LinkState> {
-        self.senders[*self.indexes.get(&link.src)?].get(*self.indexes.get(&link.dst)?)
+    fn id(&self, link: Link) -> LinkId {
+        (self.hosts.id(&link.src), self.hosts.id(&link.dst))
     }
 
     #[inline(always)]
-    fn index(&mut self, host: Name) -> usize {
-        self.indexes.get(&host).copied().unwrap_or_else(|| self.add(host))
-    }
-
-    #[cold]
-    fn add(&mut self, host: Name) -> usize {
-        self.indexes.insert(host, self.senders.len());
-        self.senders.push(Vec::new());
-        self.senders.len() - 1
+    fn get(&self, (src, dst): LinkId) -> Option<&LinkState> {
+        self.senders[src].get(dst)
     }
 
     #[inline(always)]
-    fn get_mut(&mut self, link: Link) -> &mut LinkState {
-        let (src, dst) = (self.index(link.src), self.index(link.dst));
+    fn get_mut(&mut self, (src, dst): LinkId) -> &mut LinkState {
         let states = &mut self.senders[src];
         if dst >= states.len() {
             states.resize(dst + 1, LinkState::default());
         }
         &mut states[dst]
     }
+
+    fn find(&mut self, link: Link) -> &mut LinkState {
+        self.get_mut(self.id(link))
+    }
 }
 
 pub(crate) struct Net {
     latency: Nanos,
     links: LinkTable,
-    blocked_links: usize,
     packets: Rng,
     /// Disables the effect of packet faults, for tests.
     ignores_shapes: bool,
@@ -88,11 +86,14 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    pub(crate) fn new(seed: u64, latency: Nanos) -> Net {
+    /// The position of a name in `names` is the id of its host.
+    pub(crate) fn new(seed: u64, latency: Nanos, names: impl Iterator<Item = Name>) -> Net {
+        let mut hosts = NameMap::default();
+        names.for_each(|name| hosts.insert(name, ()));
+        let senders = vec![Vec::new(); hosts.len()];
         Net {
             latency,
-            links: LinkTable::default(),
-            blocked_links: 0,
+            links: LinkTable { hosts, senders },
             ignores_shapes: false,
             packets: seed::rng_for_label(seed, "net"),
             probes: seed::rng_for_label(seed, "probe"),
@@ -100,16 +101,17 @@ impl Net {
     }
 
     /// Sends a datagram of `bytes` bytes at the time `now`. Returns whether and when the datagram arrives.
-    pub(crate) fn datagram(&mut self, link: Link, bytes: usize, now: Nanos) -> Fate {
+    #[inline(always)]
+    pub(crate) fn datagram(&mut self, link: LinkId, bytes: usize, now: Nanos) -> Fate {
         let state = self.links.get_mut(link);
-        send(state, self.latency, bytes, now, self.ignores_shapes, &mut self.packets)
+        send(state, self.latency, bytes, now, &mut self.packets)
     }
 
     /// Sends a packet of the ordered stream at the time `now`. Returns the arrival time of the packet, or `None` if the
     /// packet is lost. The packets of a stream arrive in order and without duplicates.
-    pub(crate) fn stream(&mut self, link: Link, bytes: usize, now: Nanos) -> Option<Nanos> {
+    pub(crate) fn stream(&mut self, link: LinkId, bytes: usize, now: Nanos) -> Option<Nanos> {
         let state = self.links.get_mut(link);
-        match send(state, self.latency, bytes, now, self.ignores_shapes, &mut self.packets) {
+        match send(state, self.latency, bytes, now, &mut self.packets) {
             Fate::Delivered(Arrival { at, corruption: None }, _) => {
                 state.last_stream_arrival = state.last_stream_arrival.max(at);
                 Some(state.last_stream_arrival)
@@ -120,17 +122,16 @@ impl Net {
 
     /// Sends an empty test packet at the time `now`.
     pub(crate) fn probe(&mut self, link: Link, now: Nanos) -> Fate {
-        let state = self.links.get_mut(link);
-        send(state, self.latency, 0, now, self.ignores_shapes, &mut self.probes)
+        let state = self.links.find(link);
+        send(state, self.latency, 0, now, &mut self.probes)
     }
 
     /// Sends `probes` test packets of `bytes` bytes at the same time. Returns whether and when each packet arrives. The
     /// state of the link does not change.
     pub(crate) fn burst(&mut self, link: Link, bytes: usize, probes: u32, now: Nanos) -> Vec<Fate> {
-        let mut state = self.links.get(&link).copied().unwrap_or_default();
+        let mut state = *self.links.find(link);
         state.idle_at = Nanos::ZERO;
-        let ignores_shapes = self.ignores_shapes;
-        let probe = |_| send(&mut state, self.latency, bytes, now, ignores_shapes, &mut self.probes);
+        let probe = |_| send(&mut state, self.latency, bytes, now, &mut self.probes);
         (0..probes).map(probe).collect()
     }
 
@@ -141,39 +142,51 @@ impl Net {
 
     /// Returns the current packet fault of the link: delay, loss and other disturbances.
     pub(crate) fn shape_of(&self, link: Link) -> TrafficShape {
-        self.links.get(&link).map(|state| state.shape).unwrap_or_default()
+        self.links
+            .get(self.links.id(link))
+            .map(|state| state.shape)
+            .unwrap_or_default()
     }
 
     pub(crate) fn ignore_shapes(&mut self) {
         self.ignores_shapes = true;
     }
 
-    #[inline]
     pub(crate) fn is_blocked(&self, link: Link) -> bool {
-        self.blocked_links > 0 && self.links.get(&link).is_some_and(|state| state.blocked)
+        self.drops(self.links.id(link))
+    }
+
+    #[inline(always)]
+    pub(crate) fn drops(&self, link: LinkId) -> bool {
+        self.links.get(link).is_some_and(|state| state.blocked)
     }
 
     pub(crate) fn set_blocked(&mut self, link: Link, blocked: bool) {
-        let was_blocked = std::mem::replace(&mut self.links.get_mut(link).blocked, blocked);
-        self.blocked_links = self.blocked_links + usize::from(blocked) - usize::from(was_blocked);
+        self.links.find(link).blocked = blocked;
     }
 
     pub(crate) fn set_shape(&mut self, link: Link, shape: TrafficShape) {
-        let state = self.links.get_mut(link);
-        state.shape = shape;
+        let is_shaped = shape != TrafficShape::default() && !self.ignores_shapes;
+        let state = self.links.find(link);
+        (state.shape, state.is_shaped) = (shape, is_shaped);
         state.idle_at = Nanos::ZERO;
     }
 }
 
-fn send(state: &mut LinkState, latency: Nanos, bytes: usize, now: Nanos, ignores_shapes: bool, rng: &mut Rng) -> Fate {
+#[inline(always)]
+fn send(state: &mut LinkState, latency: Nanos, bytes: usize, now: Nanos, rng: &mut Rng) -> Fate {
     if state.blocked {
         return Fate::Blocked;
     }
-    let shape = if ignores_shapes {
-        TrafficShape::default()
-    } else {
-        state.shape
-    };
+    if state.is_shaped {
+        return send_shaped(state, latency, bytes, now, rng);
+    }
+    let at = now + base_latency(latency, rng) + shape_delay(&TrafficShape::default(), rng);
+    Fate::Delivered(Arrival { at, corruption: None }, None)
+}
+
+fn send_shaped(state: &mut LinkState, latency: Nanos, bytes: usize, now: Nanos, rng: &mut Rng) -> Fate {
+    let shape = state.shape;
     if occurs(rng, shape.loss_ppm) {
         return Fate::Lost;
     }
@@ -204,7 +217,7 @@ fn send(state: &mut LinkState, latency: Nanos, bytes: usize, now: Nanos, ignores
 
 #[inline(always)]
 fn base_latency(mean: Nanos, rng: &mut Rng) -> Nanos {
-    let usual = rng.random_range(mean.0 / 2..=mean.0 + mean.0 / 2);
+    let usual = between(rng, mean.0 / 2, mean.0 + mean.0 / 2);
     if occurs(rng, 10_000) {
         Nanos(usual.saturating_mul(rng.random_range(2..=10)))
     } else {
@@ -219,7 +232,13 @@ fn shape_delay(shape: &TrafficShape, rng: &mut Rng) -> Nanos {
     }
     let least = shape.delay - shape.jitter;
     let most = shape.delay + shape.jitter;
-    Nanos(rng.random_range(least.0..=most.0))
+    Nanos(between(rng, least.0, most.0))
+}
+
+/// Returns a number from `least` to `most`. Each packet needs several numbers, and `random_range` is slower.
+#[inline(always)]
+pub(crate) fn between(rng: &mut Rng, least: u64, most: u64) -> u64 {
+    least + ((u128::from(rng.random::<u64>()) * (u128::from(most - least) + 1)) >> 64) as u64
 }
 
 #[inline(always)]
@@ -241,8 +260,12 @@ mod tests {
         }
     }
 
+    fn new_net() -> Net {
+        Net::new(7, MS, [link().src, link().dst].into_iter())
+    }
+
     fn shaped_net(shape: TrafficShape) -> Net {
-        let mut net = Net::new(7, MS);
+        let mut net = new_net();
         net.set_shape(link(), shape);
         net
     }
@@ -253,7 +276,7 @@ mod tests {
         let mut net = shaped_net(shape);
         let (mut lost, mut duplicated, mut corrupt, mut sum) = (0, 0, 0, 0.0);
         for _ in 0..1000 {
-            match net.datagram(link(), 100, Nanos::ZERO) {
+            match net.datagram((0, 1), 100, Nanos::ZERO) {
                 Fate::Delivered(first, second) => {
                     duplicated += u32::from(second.is_some());
                     corrupt += u32::from(first.corruption.is_some());
@@ -302,44 +325,40 @@ mod tests {
             max_bytes_per_second: 1000,
             ..TrafficShape::default()
         });
-        let fates: Vec<Fate> = (0..20).map(|_| net.datagram(link(), 100, Nanos::ZERO)).collect();
+        let fates: Vec<Fate> = (0..20).map(|_| net.datagram((0, 1), 100, Nanos::ZERO)).collect();
         let at = |fate: Fate| match fate {
             Fate::Delivered(first, _) => first.at,
             other => panic!("{other:?}"),
         };
         assert!(at(fates[0]) >= Nanos::millis(100) && at(fates[9]) >= Nanos::millis(1000));
         assert_eq!(fates[19], Fate::Lost);
-        assert!(matches!(net.datagram(link(), 100, Nanos::secs(5)), Fate::Delivered(..)));
+        assert!(matches!(net.datagram((0, 1), 100, Nanos::secs(5)), Fate::Delivered(..)));
     }
 
     #[test]
     fn streams_are_ordered() {
-        let mut net = Net::new(7, MS);
+        let mut net = new_net();
         let arrivals: Vec<_> = (0..1000)
-            .map(|n| net.stream(link(), 10, Nanos::micros(n)).unwrap())
+            .map(|n| net.stream((0, 1), 10, Nanos::micros(n)).unwrap())
             .collect();
         assert!(arrivals.is_sorted());
     }
 
     #[test]
     fn a_block_applies_to_one_direction() {
-        let mut net = Net::new(7, MS);
-        let back = Link {
-            src: link().dst,
-            dst: link().src,
-        };
+        let mut net = new_net();
         net.set_blocked(link(), true);
-        assert_eq!(net.datagram(link(), 1, MS), Fate::Blocked);
-        assert_eq!(net.stream(link(), 1, MS), None);
-        assert!(matches!(net.datagram(back, 1, MS), Fate::Delivered(..)));
+        assert_eq!(net.datagram((0, 1), 1, MS), Fate::Blocked);
+        assert_eq!(net.stream((0, 1), 1, MS), None);
+        assert!(matches!(net.datagram((1, 0), 1, MS), Fate::Delivered(..)));
         net.set_blocked(link(), false);
         assert!(matches!(net.probe(link(), MS), Fate::Delivered(..)));
     }
 
     #[test]
     fn probes_do_not_change_packets() {
-        let [mut a, mut b] = [Net::new(7, MS), Net::new(7, MS)];
+        let [mut a, mut b] = [new_net(), new_net()];
         a.probe(link(), MS);
-        assert_eq!(a.datagram(link(), 1, MS), b.datagram(link(), 1, MS));
+        assert_eq!(a.datagram((0, 1), 1, MS), b.datagram((0, 1), 1, MS));
     }
 }

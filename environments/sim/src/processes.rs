@@ -1,5 +1,6 @@
 //! Passes inputs to the simulated processes, and executes their outputs.
 use crate::host::{ProcessInput, ProcessState, Program};
+use crate::name_map::HostId;
 use crate::world::{Packet, ScheduledEvent, SimWorld};
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Name, Nanos, WorldEvent};
@@ -8,19 +9,20 @@ use splitbrain_protocols::{Input, Output};
 impl SimWorld {
     /// Handles the queued inputs of a process until the queue is empty or the process cannot continue.
     pub(crate) fn handle_queue(&mut self, name: Name) {
-        self.carry_out_outputs(name);
+        let id = self.hosts.id(&name);
+        self.carry_out_outputs(id);
         while self.hosts[&name].state() == ProcessState::Running {
             let Some(input) = self.running(name).and_then(|process| process.queue.pop_front()) else {
                 return;
             };
-            self.deliver(name, input);
+            self.deliver(id, input);
         }
     }
 
     /// If the process cannot handle the input now, the input is queued. If no process runs, the input is lost.
-    pub(crate) fn deliver(&mut self, name: Name, input: ProcessInput) {
+    pub(crate) fn deliver(&mut self, id: HostId, input: ProcessInput) {
         let true_time = self.now;
-        let host = self.host(name);
+        let (name, host) = self.hosts.entry(id);
         let process = match &mut host.process {
             None => return,
             Some(process) if process.is_paused || process.is_stalled => return process.queue.push_back(input),
@@ -41,18 +43,19 @@ impl SimWorld {
             ) => {
                 let (reply, event) = storage.apply_request(from, request);
                 if let Some(what) = event {
-                    self.report(name, WorldEvent::EventReported { host: name, what });
+                    self.report_from(id, WorldEvent::EventReported { host: name, what });
                 }
-                return self.send_stream(name, from, Packet::Reply { incarnation, reply });
+                return self.send_stream((id, self.hosts.id(&from)), Packet::Reply { incarnation, reply });
             }
             (Program::Storage(_), _) => return,
         };
         protocol.set_wall_time(host.clocks.realtime(true_time));
-        let outputs = match input {
-            ProcessInput::Protocol(input) => protocol.step(now, input),
-            ProcessInput::Timer if protocol.deadline() <= now => protocol.step(now, Input::Tick),
-            ProcessInput::Timer | ProcessInput::Store { .. } => Vec::new(),
-        };
+        let mut outputs = std::mem::take(&mut self.outputs);
+        match input {
+            ProcessInput::Protocol(input) => protocol.step(now, input, &mut outputs),
+            ProcessInput::Timer if protocol.deadline() <= now => protocol.step(now, Input::Tick, &mut outputs),
+            ProcessInput::Timer | ProcessInput::Store { .. } => {}
+        }
         // The deadline is a time of the host's clock. A timer takes at least 1 us, so that the true time advances.
         let timer_at = match protocol.deadline() {
             Nanos::MAX => Nanos::MAX,
@@ -60,23 +63,26 @@ impl SimWorld {
         };
         let is_write = |output: &Output| matches!(output, Output::Persist(_) | Output::Compact(_));
         if process.write.is_none() && process.outputs.is_empty() && !outputs.iter().any(is_write) {
-            outputs.into_iter().for_each(|output| self.carry_out(name, output));
+            outputs.drain(..).for_each(|output| self.carry_out(id, output));
         } else {
-            process.outputs.extend(outputs);
-            self.carry_out_outputs(name);
+            process.outputs.extend(outputs.drain(..));
+            self.carry_out_outputs(id);
         }
-        let host = self.host(name);
+        self.outputs = outputs;
+        let (_, host) = self.hosts.entry(id);
         // A power cut may have killed the process.
         if let Some(process) = host.process.as_mut().filter(|process| timer_at < process.timer_at) {
             process.timer_at = timer_at;
-            let (host, incarnation) = (name, host.incarnation);
+            let (host, incarnation) = (id, host.incarnation);
             self.schedule(timer_at, ScheduledEvent::Timer { host, incarnation });
         }
     }
 
     /// Executes the outputs of a process up to the next disk write.
-    fn carry_out_outputs(&mut self, name: Name) {
-        while let Some(process) = self.running(name).filter(|process| process.write.is_none()) {
+    fn carry_out_outputs(&mut self, id: HostId) {
+        while let (name, host) = self.hosts.entry(id)
+            && let Some(process) = host.process.as_mut().filter(|process| process.write.is_none())
+        {
             if let Some(write) = process.take_write() {
                 process.write = Some(write);
                 if self.awaits_power_cut(name) {
@@ -87,31 +93,34 @@ impl SimWorld {
             let Some(output) = process.outputs.pop_front() else {
                 return;
             };
-            self.carry_out(name, output);
+            self.carry_out(id, output);
         }
     }
 
     #[inline(always)]
-    fn carry_out(&mut self, name: Name, output: Output) {
+    fn carry_out(&mut self, id: HostId, output: Output) {
         match output {
-            Output::Send { to, bytes } if self.ordered_links => self.send_stream(name, to, Packet::Peer(bytes)),
-            Output::Send { to, bytes } => self.send_datagram(name, to, bytes),
+            Output::Send { to, bytes } if self.ordered_links => {
+                self.send_stream((id, self.hosts.id(&to)), Packet::Peer(bytes))
+            }
+            Output::Send { to, bytes } => self.send_datagram((id, self.hosts.id(&to)), bytes),
             Output::StoreRequest(request) => {
                 if let Some(storage) = self.storage {
-                    let incarnation = self.hosts[&name].incarnation;
-                    self.send_stream(name, storage, Packet::Store { incarnation, request });
+                    let incarnation = self.hosts.entry(id).1.incarnation;
+                    self.send_stream((id, storage), Packet::Store { incarnation, request });
                 }
             }
-            Output::WriteToStdout(line) => self.receive_line(name, line),
+            Output::WriteToStdout(line) => self.receive_line(id, line),
             Output::Persist(_) | Output::Compact(_) => unreachable!("the caller handles disk writes"),
         }
     }
 
-    fn receive_line(&mut self, name: Name, line: CandidateLine) {
+    fn receive_line(&mut self, sender: HostId, line: CandidateLine) {
+        let (name, host) = self.hosts.entry(sender);
         let event = match line {
             CandidateLine::Event(what) => WorldEvent::EventReported { host: name, what },
             CandidateLine::Answer { id, outcome } => {
-                let process = self.running(name).expect("only a running process writes lines");
+                let process = host.process.as_mut().expect("only a running process writes lines");
                 if process.requests.remove(&id) {
                     WorldEvent::Completed { id, outcome }
                 } else {
@@ -120,6 +129,6 @@ impl SimWorld {
                 }
             }
         };
-        self.report(name, event);
+        self.report_from(sender, event);
     }
 }

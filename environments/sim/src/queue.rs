@@ -8,7 +8,7 @@ const SOON: Nanos = Nanos::millis(3);
 const SHORT_LIST: usize = 32;
 /// If the heap has this many items, new items wait in buckets. A heap with a million items would be slow, because it
 /// does not fit in the processor cache.
-const SMALL_HEAP: usize = 256;
+const SMALL_HEAP: usize = 4096;
 /// Length of the time interval of one bucket, in nanoseconds.
 const BUCKET_LENGTH: u64 = 8192;
 

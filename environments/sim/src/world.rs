@@ -4,19 +4,19 @@
 use crate::disk::{self, PowerCut};
 use crate::host::{Host, Process, ProcessInput, Program, Write};
 use crate::message_patterns::{MessagePattern, MessagePatterns};
-use crate::name_map::NameMap;
-use crate::net::{Arrival, Fate, Net};
+use crate::name_map::{HostId, NameMap};
+use crate::net::{Arrival, Fate, LinkId, Net, between};
 use crate::queue::Queue;
 use crate::{ProtocolFactory, SimConfig};
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{
-    Action, FaultBypass, FaultKind, HostRole, HostSpec, Link, Name, Nanos, Op, Outcome, Proof, UnsolicitedEvent, World,
+    Action, FaultBypass, FaultKind, HostRole, HostSpec, Name, Nanos, Op, Outcome, Proof, UnsolicitedEvent, World,
     WorldEvent,
 };
-use splitbrain_protocols::Input;
 use splitbrain_protocols::storage::{Storage, StoreReply, StoreRequest};
+use splitbrain_protocols::{Input, Output};
 
 /// Assumed size of a message to or from the storage, in bytes.
 const STORE_MESSAGE_BYTES: usize = 100;
@@ -25,11 +25,11 @@ pub(crate) enum ScheduledEvent {
     /// The process of a host starts for the first time.
     Boot(Name),
     /// A packet arrives at the receiving host of a link.
-    Packet { link: Link, packet: Packet },
+    Packet { link: LinkId, packet: Packet },
     /// A request of the runner arrives at a host.
-    Request { host: Name, request: Request },
+    Request { host: HostId, request: Request },
     /// A timer of a protocol fires.
-    Timer { host: Name, incarnation: u32 },
+    Timer { host: HostId, incarnation: u32 },
     /// A disk write is complete.
     WriteDone { host: Name, incarnation: u32 },
     /// Timeout of a power cut: the host has written nothing for [`splitbrain_core::disk::POWER_CUT_DELAY`].
@@ -56,7 +56,9 @@ pub struct SimWorld {
     pub(crate) power_cuts: Vec<PowerCut>,
     queue: Queue<ScheduledEvent>,
     control_rng: Rng,
-    pub(crate) storage: Option<Name>,
+    pub(crate) storage: Option<HostId>,
+    /// Empty list for the outputs of a protocol. Its memory is reused.
+    pub(crate) outputs: Vec<Output>,
     is_fenced: bool,
     pub(crate) ordered_links: bool,
     message_patterns: MessagePatterns,
@@ -76,12 +78,12 @@ impl SimWorld {
         for &HostSpec { name, role, .. } in &config.hosts {
             hosts.insert(name, Host::new(role));
             if role == HostRole::Storage {
-                assert!(storage.replace(name).is_none(), "two hosts are storages");
+                assert!(storage.replace(hosts.id(&name)).is_none(), "two hosts are storages");
             }
             let at = Nanos(boot.random_range(1_000_000..=20_000_000));
             queue.push(at, ScheduledEvent::Boot(name));
         }
-        let mut net = Net::new(config.seed, config.latency);
+        let mut net = Net::new(config.seed, config.latency, config.hosts.iter().map(|host| host.name));
         if config.bypass == Some(FaultBypass(FaultKind::Packet)) {
             net.ignore_shapes();
         }
@@ -95,6 +97,7 @@ impl SimWorld {
             queue,
             control_rng: seed::rng_for_label(config.seed, "control"),
             storage,
+            outputs: Vec::new(),
             is_fenced: config.fenced,
             ordered_links: config.ordered_links,
             message_patterns: MessagePatterns::new(config.message_kind),
@@ -135,17 +138,17 @@ impl SimWorld {
         None
     }
 
-    fn receive_request(&mut self, name: Name, request: Request) {
-        let Some(process) = self.host(name).process.as_mut() else {
+    fn receive_request(&mut self, host: HostId, request: Request) {
+        let Some(process) = self.hosts.entry(host).1.process.as_mut() else {
             return;
         };
         if process.has_no_room && !process.is_paused {
             let outcome = Outcome::Fail("the disk is full: nothing was done".to_string());
             let id = request.id;
-            return self.report(name, WorldEvent::Completed { id, outcome });
+            return self.report_from(host, WorldEvent::Completed { id, outcome });
         }
         process.requests.insert(request.id);
-        self.deliver(name, ProcessInput::Protocol(Input::Request(request)));
+        self.deliver(host, ProcessInput::Protocol(Input::Request(request)));
     }
 
     /// Returns an error if the process exits immediately.
@@ -170,7 +173,7 @@ impl SimWorld {
         match (self.build)(name, records, incarnation, generation) {
             Ok(protocol) => {
                 self.host(name).process = Some(Process::new(Program::Protocol(protocol)));
-                self.deliver(name, ProcessInput::Protocol(Input::Start));
+                self.deliver(self.hosts.id(&name), ProcessInput::Protocol(Input::Start));
                 Ok(())
             }
             Err(why) => {
@@ -188,32 +191,31 @@ impl SimWorld {
         }
     }
 
-    fn receive_packet(&mut self, link: Link, packet: Packet) {
+    fn receive_packet(&mut self, (src, dst): LinkId, packet: Packet) {
         // A partition drops all packets that are on their way when the partition starts.
-        if self.net.is_blocked(link) {
+        if self.net.drops((src, dst)) {
             return;
         }
+        let (from, (_, host)) = (self.hosts.entry(src).0, self.hosts.entry(dst));
         let input = match packet {
             Packet::Peer(bytes) => {
-                let host = self.hosts.get_mut(&link.dst).expect("the sender has checked the host");
                 self.message_patterns.add(&mut host.received, &bytes, self.now);
-                ProcessInput::Protocol(Input::Message { from: link.src, bytes })
+                ProcessInput::Protocol(Input::Message { from, bytes })
             }
             Packet::Store { incarnation, request } => ProcessInput::Store {
-                from: link.src,
+                from,
                 incarnation,
                 request,
             },
             // A restarted process does not receive replies to earlier requests.
-            Packet::Reply { incarnation, .. } if incarnation != self.hosts[&link.dst].incarnation => return,
+            Packet::Reply { incarnation, .. } if incarnation != host.incarnation => return,
             Packet::Reply { reply, .. } => ProcessInput::Protocol(Input::StoreReply(reply)),
         };
-        self.deliver(link.dst, input);
+        self.deliver(dst, input);
     }
 
-    fn fire_timer(&mut self, name: Name, incarnation: u32) {
-        let now = self.now;
-        let host = self.host(name);
+    fn fire_timer(&mut self, id: HostId, incarnation: u32) {
+        let (now, (_, host)) = (self.now, self.hosts.entry(id));
         if host.incarnation != incarnation {
             return;
         }
@@ -221,7 +223,7 @@ impl SimWorld {
             return;
         };
         process.timer_at = Nanos::MAX;
-        self.deliver(name, ProcessInput::Timer);
+        self.deliver(id, ProcessInput::Timer);
     }
 
     fn complete_write(&mut self, name: Name, incarnation: u32) {
@@ -246,41 +248,41 @@ impl SimWorld {
         }
     }
 
-    pub(crate) fn send_datagram(&mut self, src: Name, dst: Name, bytes: Vec<u8>) {
-        assert!(
-            self.hosts.contains_key(&dst),
-            "{src} sends to {dst}, which is not a host"
-        );
-        let link = Link { src, dst };
+    pub(crate) fn send_datagram(&mut self, link: LinkId, bytes: Vec<u8>) {
         let Fate::Delivered(first, second) = self.net.datagram(link, bytes.len(), self.now) else {
             return;
         };
-        let mut send = |Arrival { at, corruption }, mut bytes: Vec<u8>| {
-            if let Some(random) = corruption.filter(|_| !bytes.is_empty()) {
-                let bit = (random % (bytes.len() as u64 * 8)) as usize;
-                bytes[bit / 8] ^= 1 << (bit % 8);
-            }
-            let packet = Packet::Peer(bytes);
-            self.schedule(at, ScheduledEvent::Packet { link, packet });
-        };
         if let Some(second) = second {
-            send(second, bytes.clone());
+            self.schedule_datagram(link, second, bytes.clone());
         }
-        send(first, bytes);
+        self.schedule_datagram(link, first, bytes);
     }
 
-    pub(crate) fn send_stream(&mut self, src: Name, dst: Name, packet: Packet) {
-        let link = Link { src, dst };
+    #[inline(always)]
+    fn schedule_datagram(&mut self, link: LinkId, Arrival { at, corruption }: Arrival, mut bytes: Vec<u8>) {
+        if let Some(random) = corruption.filter(|_| !bytes.is_empty()) {
+            let bit = (random % (bytes.len() as u64 * 8)) as usize;
+            bytes[bit / 8] ^= 1 << (bit % 8);
+        }
+        let packet = Packet::Peer(bytes);
+        self.schedule(at, ScheduledEvent::Packet { link, packet });
+    }
+
+    pub(crate) fn send_stream(&mut self, link: LinkId, packet: Packet) {
         if let Some(at) = self.net.stream(link, STORE_MESSAGE_BYTES, self.now) {
             self.schedule(at, ScheduledEvent::Packet { link, packet });
         }
     }
 
+    pub(crate) fn report(&mut self, name: Name, event: WorldEvent) {
+        self.report_from(self.hosts.id(&name), event);
+    }
+
     /// The event arrives after all earlier events of the same host.
     #[inline(always)]
-    pub(crate) fn report(&mut self, name: Name, event: WorldEvent) {
+    pub(crate) fn report_from(&mut self, id: HostId, event: WorldEvent) {
         let at = self.now + self.control_latency();
-        let host = self.host(name);
+        let (_, host) = self.hosts.entry(id);
         host.last_line_at = host.last_line_at.max(at);
         let at = host.last_line_at;
         self.schedule(at, ScheduledEvent::Report(event));
@@ -291,8 +293,9 @@ impl SimWorld {
         self.schedule(at, ScheduledEvent::Report(WorldEvent::ActionCompleted { id, result }));
     }
 
+    #[inline(always)]
     fn control_latency(&mut self) -> Nanos {
-        Nanos(self.control_rng.random_range(20_000..=80_000))
+        Nanos(between(&mut self.control_rng, 20_000, 80_000))
     }
 
     #[inline(always)]
@@ -322,7 +325,7 @@ impl World for SimWorld {
             Some(to) if to.role != HostRole::Storage => {
                 to.last_request_at = to.last_request_at.max(at);
                 let at = to.last_request_at;
-                let request = Request { id, op };
+                let (host, request) = (self.hosts.id(&host), Request { id, op });
                 self.schedule(at, ScheduledEvent::Request { host, request });
             }
             _ => {

@@ -109,6 +109,9 @@ impl ReignInterval {
     }
 }
 
+/// The `invoke` event of an operation, its host, and the incarnation of the host.
+type Invocation = (Position, Name, u32);
+
 /// State of a host since its last start.
 #[derive(Clone, Debug, Default)]
 struct Incarnation {
@@ -129,18 +132,24 @@ pub struct Beliefs {
     hosts: SmallMap<Name, Incarnation>,
     /// Hosts that lead according to their newest status.
     leaders: SmallSet<Name>,
-    /// Pending operation of each client: the `invoke` event, the host, and the incarnation of the host.
-    pending: BTreeMap<u32, (Position, Name, u32)>,
+    /// Client and invocation of the newest pending operation. Most operations complete before the next one starts.
+    newest: Option<(u32, Invocation)>,
+    /// Older pending operation of each client.
+    pending: BTreeMap<u32, Invocation>,
     reigns: Vec<ReignInterval>,
 }
 
 impl Beliefs {
     /// Processes the next event of the history. If a host reports its status in this event, the method returns the
     /// status.
-    #[inline]
+    #[inline(always)]
     pub fn apply_event(&mut self, event: &Event) -> Option<Belief> {
         match event.body {
-            Body::Observe { host, answer } => self.answer(event, host, answer).inspect(|belief| self.believe(belief)),
+            Body::Observe { host, ref answer } => {
+                let belief = self.answer(event, host, answer.as_ref())?;
+                self.believe(&belief);
+                Some(belief)
+            }
             Body::Write { .. } | Body::Stored { .. } | Body::Applied { .. } | Body::Set { .. } => None,
             _ => self.apply_rare_event(event),
         }
@@ -185,7 +194,7 @@ impl Beliefs {
                 let elected = self.hosts.get(&host).and_then(|state| state.elected);
                 let elected = elected.filter(|(newest, _)| Some(*newest) == reign);
                 let holds = elected.map(|(reign, epoch)| leader(host, epoch, token, reign));
-                self.answer(event, host, holds)
+                self.answer(event, host, holds.as_ref())
             }
             _ => None,
         }?;
@@ -194,23 +203,28 @@ impl Beliefs {
     }
 
     #[inline(always)]
-    fn answer(&mut self, event: &Event, host: Name, answer: Option<Status>) -> Option<Belief> {
+    fn answer(&mut self, event: &Event, host: Name, answer: Option<&Status>) -> Option<Belief> {
         let Process::Client(client) = event.process else {
             return None;
         };
         let incarnation = self.incarnation(host);
         if event.kind == Kind::Invoke {
-            self.pending.insert(client, (event.position(), host, incarnation));
+            let invocation = (event.position(), host, incarnation);
+            if let Some((other, older)) = self.newest.replace((client, invocation)) {
+                self.pending.insert(other, older);
+            }
             return None;
         }
-        let (invoked, asked, asked_incarnation) = self.pending.remove(&client)?;
+        let older = self.pending.remove(&client);
+        let newest = self.newest.take_if(|(newest, _)| *newest == client);
+        let (invoked, asked, asked_incarnation) = newest.map(|(_, invocation)| invocation).or(older)?;
         let same = (asked, asked_incarnation) == (host, incarnation);
         Some(Belief {
             host,
             incarnation,
             invoked_at: Some(invoked),
             recorded_at: event.position(),
-            status: answer.filter(|_| event.kind == Kind::Ok && same)?,
+            status: *answer.filter(|_| event.kind == Kind::Ok && same)?,
         })
     }
 

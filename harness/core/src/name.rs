@@ -3,14 +3,15 @@
 //! A name has at most 15 bytes, so names can be copied and compared as fast as integers.
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::fmt;
+use std::num::NonZeroU8;
 use std::str::FromStr;
 
 /// Name of a host: 1 to 15 bytes of `[a-z0-9-]`, starting with a letter (`n1`, `c2`, `storage`).
 #[derive(Clone, Copy, Eq)]
-#[repr(C)]
+#[repr(C, align(8))]
 pub struct Name {
     bytes: [u8; 15],
-    len: u8,
+    len: NonZeroU8,
 }
 
 /// Error for text that is not a valid host name.
@@ -24,26 +25,26 @@ impl Name {
 
     /// Returns the name as text.
     pub fn as_str(&self) -> &str {
-        std::str::from_utf8(&self.bytes[..self.len as usize]).expect("a name is ASCII")
+        std::str::from_utf8(&self.bytes[..usize::from(self.len.get())]).expect("a name is ASCII")
     }
 
     /// Returns the buffer that contains the name, and the number of bytes that the name uses.
     pub(crate) fn parts(&self) -> (&[u8; Name::MAX_LEN], usize) {
-        (&self.bytes, self.len as usize)
+        (&self.bytes, self.len.get().into())
     }
 
     #[inline(always)]
     pub(crate) fn packed(self) -> Packed {
         let mut all = [0; 16];
         all[..Name::MAX_LEN].copy_from_slice(&self.bytes);
-        all[Name::MAX_LEN] = self.len;
+        all[Name::MAX_LEN] = self.len.get();
         Packed(u128::from_le_bytes(all))
     }
 
     /// Returns the number that the digits of the name form, for example 12 for `n12`. Returns 0 without digits.
     #[inline]
     pub fn number(&self) -> usize {
-        let digits = self.bytes[..self.len as usize]
+        let digits = self.bytes[..usize::from(self.len.get())]
             .iter()
             .filter(|byte| byte.is_ascii_digit());
         digits.fold(0, |number, digit| number * 10 + usize::from(digit - b'0'))
@@ -59,7 +60,7 @@ impl Name {
     /// Returns a key that sorts names with the same prefix by their numbers, for example `n9` before `n10`.
     #[inline]
     pub fn numeric_key(&self) -> (u8, Name) {
-        (self.len, *self)
+        (self.len.get(), *self)
     }
 
     /// Creates a name from a prefix and a number, for example `n1`. Panics if the result is not a valid name.
@@ -119,6 +120,7 @@ impl Packed {
     #[inline(always)]
     pub(crate) fn name(self) -> Name {
         let [bytes @ .., len] = self.0.to_le_bytes();
+        let len = NonZeroU8::new(len).expect("a name is not empty");
         Name { bytes, len }
     }
 }
@@ -176,7 +178,7 @@ impl FromStr for Name {
         bytes[..s.len()].copy_from_slice(s.as_bytes());
         Ok(Name {
             bytes,
-            len: s.len() as u8,
+            len: NonZeroU8::new(s.len() as u8).expect("a name is not empty"),
         })
     }
 }

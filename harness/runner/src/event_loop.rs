@@ -410,6 +410,7 @@ impl Loop<'_> {
         }
     }
 
+    #[inline(always)]
     fn record(&mut self, time: Nanos, process: Process, kind: Kind, body: Body, error: Option<String>) {
         self.last = self.last.max(time);
         let event = Event {
@@ -420,23 +421,27 @@ impl Loop<'_> {
             body,
             error,
         };
+        self.publish(&event);
+    }
+
+    fn publish(&mut self, event: &Event) {
         self.index += 1;
-        if let Err(why) = (self.input.record_event)(&event) {
+        if let Err(why) = (self.input.record_event)(event) {
             self.failure.get_or_insert(why);
         }
-        self.state.apply_event(&event);
-        self.restarts.apply_event(&event);
+        self.state.apply_event(event);
+        self.restarts.apply_event(event);
         if let Some(step) = &mut self.reconfiguration {
-            step.apply_event(&event);
+            step.apply_event(event);
         }
         if self.input.accepts_fence_requests {
-            self.fence_requests.apply_event(&event);
+            self.fence_requests.apply_event(event);
         }
         if self.input.fencing_device.is_some() {
-            self.stonith.apply_event(&event, &mut self.state.view);
+            self.stonith.apply_event(event, &mut self.state.view);
         }
-        self.input.nemesis.notify(&event);
-        self.input.workload.notify(&event);
+        self.input.nemesis.notify(event);
+        self.input.workload.notify(event);
     }
 
     fn enter(&mut self, phase: RunPhase) {

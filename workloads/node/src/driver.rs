@@ -217,8 +217,9 @@ impl Driver {
         let now = self.clock.now();
         self.protocol
             .set_wall_time(UNIX_EPOCH.elapsed().unwrap_or_default().into());
-        let mut unsynced = Vec::new();
-        for output in self.protocol.step(now, input) {
+        let (mut outputs, mut unsynced) = (Vec::new(), Vec::new());
+        self.protocol.step(now, input, &mut outputs);
+        for output in outputs {
             if let Output::Persist(record) = output {
                 unsynced.push(record);
                 continue;

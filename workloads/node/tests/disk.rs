@@ -20,13 +20,13 @@ use std::time::{Duration, Instant};
 struct Keeper;
 
 impl Protocol for Keeper {
-    fn step(&mut self, _now: Nanos, input: Input) -> Vec<Output> {
+    fn step(&mut self, _now: Nanos, input: Input, out: &mut Vec<Output>) {
         let Input::Request(request) = input else {
-            return vec![];
+            return;
         };
         let outcome = Outcome::Fail("kept".to_string());
         let answer = Output::from_outcome(request.id, outcome);
-        match request.op {
+        *out = match request.op {
             Op::Set { value } => vec![Output::Persist(value.to_le_bytes().to_vec()), answer],
             Op::Write { value } => vec![Output::Compact(vec![value.to_le_bytes().to_vec()]), answer],
             _ => vec![answer],

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 struct Closure<F>(F);
 
 impl<F: FnMut(Input) -> Vec<Output>> Protocol for Closure<F> {
-    fn step(&mut self, _now: Nanos, input: Input) -> Vec<Output> {
-        (self.0)(input)
+    fn step(&mut self, _now: Nanos, input: Input, out: &mut Vec<Output>) {
+        *out = (self.0)(input);
     }
     fn deadline(&self) -> Nanos {
         Nanos::MAX
@@ -109,7 +109,7 @@ struct Ticker {
 }
 
 impl Protocol for Ticker {
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
+    fn step(&mut self, now: Nanos, input: Input, out: &mut Vec<Output>) {
         assert!(now >= self.last, "time decreased from {} to {now}", self.last);
         self.last = now;
         if input == Input::Tick {
@@ -117,10 +117,7 @@ impl Protocol for Ticker {
             self.ticks += 1;
         }
         self.deadline = now + Nanos::millis(1);
-        match self.ticks {
-            20 => vec![answer(20, "ticks")],
-            _ => vec![],
-        }
+        out.extend((self.ticks == 20).then(|| answer(20, "ticks")));
     }
     fn deadline(&self) -> Nanos {
         if self.ticks < 20 { self.deadline } else { Nanos::MAX }

@@ -51,6 +51,10 @@ pub struct Workload {
     source: Box<dyn OperationSource>,
     /// Clients that invoke operations in the current state of the run, in the order of their hosts.
     active: Vec<Client>,
+    /// No client is due before this time, unless a client in `busy` completes its operation.
+    idle_until: Nanos,
+    /// Clients with a pending operation, each with the time at which it is due.
+    busy: Vec<(Name, ClientKind, Nanos)>,
     /// Phase and leaders for which `active` was computed. `None` if an event may have changed the list.
     active_for: Option<(RunPhase, SmallSet<Name>, SmallSet<Name>)>,
     /// `None` if the system cannot report the state of its servers.
@@ -78,6 +82,8 @@ impl Workload {
             schedule: PollSchedule::new(seed, hosts),
             digests: operations.contains(&Op::Digest.name()).then(Default::default),
             active: Vec::new(),
+            idle_until: Nanos::ZERO,
+            busy: Vec::new(),
             active_for: None,
             source,
         }
@@ -86,6 +92,7 @@ impl Workload {
     #[cold]
     fn find_active_clients(&mut self, now: Nanos, phase: RunPhase, view: &RunView) {
         self.active.clear();
+        self.idle_until = Nanos::ZERO;
         self.active_for = Some((phase, view.beliefs.leaders().clone(), view.waiting_leaders.clone()));
         let is_large = self.schedule.hosts.len() > LARGE_CLUSTER;
         let hosts = self.schedule.hosts.iter().enumerate();
@@ -145,6 +152,12 @@ impl Generator for Workload {
         if !is_current {
             self.find_active_clients(now, phase, view);
         }
+        let is_still_busy = |&(host, lane, _): &_| view.busy_clients.contains(&(host, lane));
+        if now < self.idle_until && self.busy.iter().all(is_still_busy) {
+            return NextCommand::Wait(self.idle_until);
+        }
+        self.idle_until = Nanos::ZERO;
+        self.busy.clear();
         let skipped = if first > 0 {
             self.active.partition_point(|client| client.index < first)
         } else {
@@ -152,7 +165,11 @@ impl Generator for Workload {
         };
         for client in &self.active[skipped..] {
             let due = self.schedule.due(client.index, client.lane);
-            if due >= wake || view.busy_clients.contains(&(client.host, client.lane)) {
+            if due >= wake {
+                continue;
+            }
+            if view.busy_clients.contains(&(client.host, client.lane)) {
+                self.busy.push((client.host, client.lane, due));
                 continue;
             }
             if due > now {
@@ -178,6 +195,8 @@ impl Generator for Workload {
             return NextCommand::Execute(Command::Invoke { host, lane, op });
         }
         self.next_search = (now + SEARCH_INTERVAL, 0);
+        self.busy.retain(|(.., due)| *due < wake);
+        self.idle_until = if is_large { Nanos::ZERO } else { wake };
         NextCommand::Wait(wake)
     }
 

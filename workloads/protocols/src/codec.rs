@@ -35,13 +35,51 @@ impl postcard::ser_flavors::Flavor for Buffer {
     }
 }
 
+/// Reuses the memory of received messages for new messages.
+#[derive(Debug, Default)]
+pub(crate) struct BufferPool(Vec<Vec<u8>>);
+
+impl BufferPool {
+    const MAX_BUFFERS: usize = 16;
+
+    #[inline(always)]
+    pub(crate) fn encode<T: Encoded>(&mut self, value: &T) -> Vec<u8> {
+        encode_into(value, self.take())
+    }
+
+    pub(crate) fn copy(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let mut buffer = self.take();
+        buffer.extend_from_slice(bytes);
+        buffer
+    }
+
+    #[inline(always)]
+    fn take(&mut self) -> Vec<u8> {
+        self.0.pop().unwrap_or_else(|| Vec::with_capacity(TYPICAL_SIZE))
+    }
+
+    #[inline(always)]
+    pub(crate) fn decode<T: Encoded>(&mut self, mut bytes: Vec<u8>) -> Result<T, String> {
+        let value = decode(&bytes);
+        if self.0.len() < BufferPool::MAX_BUFFERS {
+            bytes.clear();
+            self.0.push(bytes);
+        }
+        value
+    }
+}
+
 /// Returns the index of the variant of an encoded enum. The bytes are not checked.
 pub(crate) fn variant(bytes: &[u8]) -> u8 {
     bytes.first().copied().unwrap_or(0)
 }
 
 pub(crate) fn encode<T: Encoded>(value: &T) -> Vec<u8> {
-    let buffer = Vec::with_capacity(TYPICAL_SIZE);
+    encode_into(value, Vec::with_capacity(TYPICAL_SIZE))
+}
+
+#[inline(always)]
+fn encode_into<T: Encoded>(value: &T, buffer: Vec<u8>) -> Vec<u8> {
     let mut bytes = postcard::serialize_with_flavor(value, Buffer(buffer)).expect("plain data is always serializable");
     let sum = crc32c::crc32c_append(T::TYPE_TAG, &bytes);
     bytes.extend_from_slice(&sum.to_le_bytes());

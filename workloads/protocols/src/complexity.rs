@@ -106,7 +106,8 @@ impl MessageCounter {
         if matches!(&input, Input::Message { bytes, .. } if (self.is_counted)(bytes)) {
             self.received += 1;
         }
-        let outputs = self.inner.step(Nanos::ZERO, input);
+        let mut outputs = Vec::new();
+        self.inner.step(Nanos::ZERO, input, &mut outputs);
         let is_counted = |output: &&Output| matches!(output, Output::Send { bytes, .. } if (self.is_counted)(bytes));
         self.sent += outputs.iter().filter(is_counted).count() as u64;
         outputs
@@ -114,10 +115,9 @@ impl MessageCounter {
 }
 
 impl Protocol for MessageCounter {
-    fn step(&mut self, _: Nanos, input: Input) -> Vec<Output> {
-        let mut outputs = Vec::new();
+    fn step(&mut self, _: Nanos, input: Input, outputs: &mut Vec<Output>) {
         if input != Input::Start && std::mem::take(&mut self.must_start) {
-            outputs = self.step_inner(Input::Request(Request {
+            *outputs = self.step_inner(Input::Request(Request {
                 id: 0,
                 op: Op::Campaign,
             }));
@@ -129,7 +129,6 @@ impl Protocol for MessageCounter {
             Input::Request(Request { id, op: RECEIVED }) => outputs.push(answer(id, self.received)),
             _ => outputs.extend(self.step_inner(input)),
         }
-        outputs
     }
 
     fn deadline(&self) -> Nanos {

@@ -306,7 +306,7 @@ impl<A: Algorithm> Node<A> {
 }
 
 impl<A: Algorithm> Protocol for Node<A> {
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
+    fn step(&mut self, now: Nanos, input: Input, out: &mut Vec<Output>) {
         let Node { algorithm, cx } = self;
         cx.now = now;
         if input != Input::Start && algorithm.deadline() <= now {
@@ -326,7 +326,7 @@ impl<A: Algorithm> Protocol for Node<A> {
             Input::StoreReply(reply) => cx.leadership.handle_reply(now, reply, &mut cx.outputs),
             Input::Request(request) => self.handle_request(request),
         }
-        std::mem::take(&mut self.cx.outputs)
+        std::mem::swap(&mut self.cx.outputs, out);
     }
 
     fn deadline(&self) -> Nanos {

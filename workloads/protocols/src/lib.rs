@@ -1,6 +1,6 @@
 //! Election protocols. Each protocol is a state machine without I/O (sans-IO).
 //!
-//! The function [`Protocol::step`] takes the current time and one [`Input`], and returns a list of [`Output`]s. The
+//! The function [`Protocol::step`] takes the current time and one [`Input`], and creates a list of [`Output`]s. The
 //! design is the same as in quinn-proto and in etcd's raft library. A protocol has no socket, clock, channel or thread.
 //! The caller passes the random number generator to the protocol. The same protocol code therefore runs on Tokio and in
 //! the simulator.
@@ -101,10 +101,10 @@ impl Output {
 
 /// The state machine of one node.
 pub trait Protocol {
-    /// Handles one input. Returns a list of actions that the driver must execute in the given order. `now` is the
-    /// monotonic clock of the process. The time never decreases within one process, but a clock fault can make it
-    /// faster or slower.
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output>;
+    /// Handles one input. Fills the empty list `out` with actions that the driver must execute in the given order.
+    /// `now` is the monotonic clock of the process. The time never decreases within one process, but a clock fault can
+    /// make it faster or slower.
+    fn step(&mut self, now: Nanos, input: Input, out: &mut Vec<Output>);
     /// Returns the time at which the driver must send the next [`Input::Tick`]. Returns [`Nanos::MAX`] if no tick is
     /// needed. The driver must call this function after every step, because the result may change.
     fn deadline(&self) -> Nanos;

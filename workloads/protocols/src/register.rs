@@ -61,7 +61,7 @@ impl Default for AppliedState {
         AppliedState {
             index: 0,
             term: 0,
-            digest: 0xcbf2_9ce4_8422_2325, // initial value of the hash function FNV
+            digest: 0xcbf2_9ce4_8422_2325,
             value: None,
             membership: Membership::default(),
         }
@@ -90,12 +90,8 @@ impl AppliedState {
             Command::Cas { from: Some(from), to } => [3, from, to],
             Command::Configure(membership) => [4, 0, membership.change.into()],
         };
-        for byte in [self.index, self.term]
-            .into_iter()
-            .chain(words)
-            .flat_map(u64::to_le_bytes)
-        {
-            self.digest = (self.digest ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        for word in [self.index, self.term].into_iter().chain(words) {
+            self.digest = (self.digest ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
         }
         match entry.command {
             Command::Noop => true,

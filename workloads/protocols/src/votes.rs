@@ -17,9 +17,9 @@ pub(crate) struct VoteReporter {
 }
 
 impl Protocol for VoteReporter {
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
+    fn step(&mut self, now: Nanos, input: Input, outputs: &mut Vec<Output>) {
         let is_message = matches!(input, Input::Message { .. });
-        let mut outputs = self.inner.step(now, input);
+        self.inner.step(now, input, outputs);
         // A node votes only in its reply to a message.
         for at in (0..if is_message { outputs.len() } else { 0 }).rev() {
             if let Output::Send { to, bytes } = &outputs[at]
@@ -29,7 +29,6 @@ impl Protocol for VoteReporter {
                 outputs.insert(at + 1, Output::from_event(UnsolicitedEvent::Voted { candidate, epoch }));
             }
         }
-        outputs
     }
 
     fn deadline(&self) -> Nanos {

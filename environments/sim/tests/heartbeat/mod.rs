@@ -112,8 +112,8 @@ impl Heartbeats {
 }
 
 impl Protocol for Heartbeats {
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
-        match input {
+    fn step(&mut self, now: Nanos, input: Input, out: &mut Vec<Output>) {
+        *out = match input {
             Input::Start => {
                 self.next = now + Nanos::millis(50);
                 vec![

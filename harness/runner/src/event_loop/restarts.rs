@@ -17,6 +17,8 @@ const MIN_UPTIME: Nanos = Nanos::secs(3);
 pub(super) struct Restarts {
     /// State and number of restarts of each host that has crashed or was restarted.
     hosts: SmallMap<Name, (HostState, u32)>,
+    /// `false` if no host waits for its restart.
+    has_crashed: bool,
     /// Action id and host of each restart that is in progress.
     pub pending: SmallMap<u64, Name>,
 }
@@ -61,8 +63,9 @@ impl Restarts {
                     }
                 }
             }
-            _ => {}
+            _ => return,
         }
+        self.has_crashed = true;
     }
 
     pub fn is_abandoned(&self, host: Name) -> bool {
@@ -82,8 +85,12 @@ impl Restarts {
 impl Loop<'_> {
     /// Restarts or abandons one crashed host whose delay has passed.
     pub(super) fn restart_crashed_host(&mut self, now: Nanos) {
-        let has_crashed = (self.restarts.hosts.values()).any(|(state, _)| matches!(state, HostState::CrashedAt(_)));
-        if !has_crashed || !self.state.actions.is_empty() || !self.restarts.pending.is_empty() || self.failure.is_some()
+        self.restarts.has_crashed = self.restarts.has_crashed
+            && (self.restarts.hosts.values()).any(|(state, _)| matches!(state, HostState::CrashedAt(_)));
+        if !self.restarts.has_crashed
+            || !self.state.actions.is_empty()
+            || !self.restarts.pending.is_empty()
+            || self.failure.is_some()
         {
             return;
         }

@@ -7,8 +7,8 @@ use crate::raft::{Completion, Config, Effect, Event, Mutant, Tuning};
 use crate::register::Membership;
 use rand::RngExt as _;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Name, Nanos, SmallMap};
-use std::collections::{BTreeMap, BTreeSet};
+use splitbrain_core::{Name, Nanos, SmallMap, SmallSet};
+use std::collections::BTreeMap;
 
 /// Role of a member in the current term.
 #[derive(Clone, Debug)]
@@ -23,8 +23,8 @@ pub(super) enum Role {
 /// Answers to the vote requests of a candidate.
 #[derive(Clone, Debug)]
 pub(super) struct Votes {
-    pub granted: BTreeSet<Name>,
-    pub refused: BTreeSet<Name>,
+    pub granted: SmallSet<Name>,
+    pub refused: SmallSet<Name>,
     /// Whether the previous leader requested this election (leadership transfer).
     pub is_transfer: bool,
     pub vote_resend_time: Nanos,
@@ -449,11 +449,13 @@ impl Raft {
         self.effects.push(Effect::Compact(records));
     }
 
+    #[inline(always)]
     pub(super) fn send(&mut self, to: Name, body: Body) {
         let term = self.term;
         self.send_in(to, term, body);
     }
 
+    #[inline(always)]
     pub(super) fn send_in(&mut self, to: Name, term: u64, body: Body) {
         let message = Message { term, body };
         self.emit(Effect::Send { to, message });
@@ -465,6 +467,7 @@ impl Raft {
 
     /// Adds an effect to the result of the current step. A changed term or vote is written to disk first, because
     /// `effect` may depend on it.
+    #[inline(always)]
     pub(super) fn emit(&mut self, effect: Effect) {
         self.save_vote();
         self.effects.push(effect);

@@ -66,7 +66,9 @@ const VOTE_REPLY: u8 = 3;
 
 /// The body of a message follows its term.
 fn message_kind(bytes: &[u8]) -> u8 {
-    postcard::take_from_bytes::<u64>(bytes).map_or(0, |(_, body)| codec::variant(body))
+    // The term is a varint: only its last byte is below 128.
+    let term_end = bytes.iter().position(|byte| *byte < 128);
+    term_end.map_or(0, |end| codec::variant(&bytes[end + 1..]))
 }
 
 const COMPLEXITY: Complexity = Complexity {

@@ -6,8 +6,7 @@
 use crate::raft::Mutant;
 use crate::raft::core::{Raft, Role, Votes};
 use crate::raft::message::Body;
-use splitbrain_core::{Name, Nanos};
-use std::collections::BTreeSet;
+use splitbrain_core::{Name, Nanos, SmallSet};
 
 impl Raft {
     /// Starts an election. With the option `pre-vote`, the election begins with a pre-vote.
@@ -37,8 +36,8 @@ impl Raft {
 
     fn votes(&self, now: Nanos, transfer: bool) -> Votes {
         Votes {
-            granted: BTreeSet::from([self.name]),
-            refused: BTreeSet::new(),
+            granted: SmallSet::from_iter([self.name]),
+            refused: SmallSet::default(),
             is_transfer: transfer,
             vote_resend_time: now,
         }

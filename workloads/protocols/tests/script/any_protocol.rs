@@ -147,7 +147,9 @@ impl Cluster {
         let Some(process) = &mut node.process else { return };
         let describe = |bytes: &[u8]| (node.spec.protocol.definition().describe)(bytes).unwrap();
         process.set_wall_time(node.now + node.wall_offset);
-        for output in process.step(node.now, input) {
+        let mut outputs = Vec::new();
+        process.step(node.now, input, &mut outputs);
+        for output in outputs {
             match output {
                 Output::Persist(record) => {
                     self.output.push(format!("{name} writes {}", describe(&record)));

@@ -28,6 +28,7 @@ pub struct Member {
     leadership: Leadership,
     /// Maps request ids to the requests that wait for a result from Raft.
     pending: SmallMap<u64, Pending>,
+    buffers: codec::BufferPool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,16 +52,24 @@ impl Member {
             leadership: Leadership::new(&mut rng, config.tuning.store_timeout),
             raft: Raft::new(config, durable, rng),
             pending: SmallMap::default(),
+            buffers: Default::default(),
         })
     }
 
     fn handle(&mut self, now: Nanos, event: Event, out: &mut Vec<Output>) {
+        // A leader usually sends the same message to all followers.
+        let mut previous = None;
         for effect in self.raft.step(now, event) {
             match effect {
                 Effect::Persist(record) => out.push(Output::Persist(codec::encode(&record))),
                 Effect::Compact(records) => out.push(Output::Compact(records.iter().map(codec::encode).collect())),
                 Effect::Send { to, message } => {
-                    let bytes = codec::encode(&message);
+                    let bytes = match out.last() {
+                        Some(Output::Send { bytes, .. }) if previous.as_ref() == Some(&message) => {
+                            self.buffers.copy(bytes)
+                        }
+                        _ => self.buffers.encode(&*previous.insert(message)),
+                    };
                     out.push(Output::Send { to, bytes });
                 }
                 Effect::Elected { term } => self.leadership.begin_reign(now, Epoch(term), out),
@@ -140,27 +149,25 @@ impl Member {
 }
 
 impl Protocol for Member {
-    fn step(&mut self, now: Nanos, input: Input) -> Vec<Output> {
-        let mut out = Vec::with_capacity(4);
+    fn step(&mut self, now: Nanos, input: Input, out: &mut Vec<Output>) {
         match input {
             Input::Start => {
                 out.push(Output::from_event(UnsolicitedEvent::Ready));
-                self.handle(now, Event::Start, &mut out);
+                self.handle(now, Event::Start, out);
             }
             Input::Tick => {
-                self.handle(now, Event::Tick, &mut out);
-                self.expire(now, &mut out);
+                self.handle(now, Event::Tick, out);
+                self.expire(now, out);
             }
             Input::Message { from, bytes } => {
                 // The member ignores corrupt messages.
-                if let Ok(message) = codec::decode::<Message>(&bytes) {
-                    self.handle(now, Event::Message { from, message }, &mut out);
+                if let Ok(message) = self.buffers.decode::<Message>(bytes) {
+                    self.handle(now, Event::Message { from, message }, out);
                 }
             }
-            Input::Request(request) => self.request(now, request, &mut out),
-            Input::StoreReply(reply) => self.leadership.handle_reply(now, reply, &mut out),
+            Input::Request(request) => self.request(now, request, out),
+            Input::StoreReply(reply) => self.leadership.handle_reply(now, reply, out),
         }
-        out
     }
 
     fn deadline(&self) -> Nanos {

@@ -67,7 +67,9 @@ impl Bench {
     }
 
     fn step(&mut self, input: Input) {
-        for output in self.member.step(self.now, input) {
+        let mut outputs = Vec::new();
+        self.member.step(self.now, input, &mut outputs);
+        for output in outputs {
             match output {
                 Output::Persist(record) => self.disk.push(record),
                 Output::Compact(records) => self.disk = records,
