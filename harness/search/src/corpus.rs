@@ -36,8 +36,11 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// More faults reach more states. Without the division by their number, the schedules would grow with each
+    /// generation, and their runs would become slow.
     fn weight(&self) -> u64 {
-        1 + u64::from(self.reward) * 1000 / (u64::from(self.uses) + 1)
+        let faults = self.script.len() as u64 + 1;
+        1 + u64::from(self.reward) * 1_000_000 / (u64::from(self.uses) + 1) / faults
     }
 }
 

@@ -8,6 +8,9 @@ use splitbrain_core::Nanos;
 use splitbrain_core::fault::Target;
 use splitbrain_core::script::{Condition, ScheduledFault};
 
+/// Number of faults after which [`Mutation::Repeat`] starts no further round.
+const MAX_REPEATED_FAULTS: u64 = 160;
+
 const TARGETS: [Target; 9] = [
     Target::ServerOfLeader,
     Target::Leader,
@@ -35,7 +38,7 @@ pub(crate) enum Mutation {
     Snap,
     /// Replaces the faults after the moment with those of another schedule.
     Splice,
-    /// Repeats the faults that preceded the moment until the end of the run.
+    /// Removes all faults except those near the moment, and repeats these.
     Repeat,
 }
 
@@ -115,7 +118,7 @@ impl Generator {
             (fault.at, fault.lasting) = (fault.at - start, scale(lasting, 1.0));
         }
         let period = end - start + self.timers.short(&mut self.rng);
-        let rounds = (self.time_limit.0 / period.0 + 1).min(1000);
+        let rounds = (self.time_limit.0 / period.0 + 1).min(MAX_REPEATED_FAULTS / (script.len() as u64 + 1) + 1);
         let shifted = |round| {
             script.iter().map(move |fault| ScheduledFault {
                 at: fault.at + period * round,

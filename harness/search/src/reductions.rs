@@ -23,8 +23,8 @@ pub(crate) struct Case {
     pub(crate) lead_time: Nanos,
     /// Number of servers or members.
     pub(crate) nodes: u32,
-    /// Whether the original run had a partition.
-    pub(crate) had_partition: bool,
+    /// Those of the kinds partition and pause that the original run had.
+    pub(crate) outages: Vec<FaultKind>,
 }
 
 /// Returns the size of a plan. Shrinking accepts only smaller plans, so it ends.
@@ -200,27 +200,33 @@ impl Case {
             }
             faults.push(fault);
         }
-        if self.had_partition && rng.random_bool(0.5) && faults.iter().all(|fault| fault.target == Some(Target::Leader))
-        {
-            return self.isolations(faults.len() as u32, rng);
+        let has_only_leaders = faults.iter().all(|fault| fault.target == Some(Target::Leader));
+        let mut plan = match self.outages.choose(rng) {
+            Some(kind) if rng.random_bool(if has_only_leaders { 0.5 } else { 0.3 }) => {
+                self.leader_outages(*kind, faults.len().min(3) as u32, rng)
+            }
+            _ => self.only(faults),
+        };
+        // In a cluster of three, one fault affects a larger part of a quorum.
+        if self.nodes > 3 && plan.script.iter().all(|fault| fault.hosts.is_empty()) && rng.random_bool(0.5) {
+            plan.nodes = 3;
         }
-        self.only(faults)
+        plan
     }
 
-    /// Returns a plan that isolates `count` leaders, each soon after its election. This is the simplest form of several
-    /// faults of leaders.
-    fn isolations(&self, count: u32, rng: &mut Rng) -> Plan {
-        let isolation = |n: u32| {
+    /// Returns a plan that isolates or pauses `count` leaders, each soon after its election. This is the simplest form
+    /// of several faults of leaders.
+    fn leader_outages(&self, kind: FaultKind, count: u32, rng: &mut Rng) -> Plan {
+        let outage = |n: u32| {
             let lasting = self.timers.between(2.0, 2.0 + f64::from(n), rng);
-            let mut fault =
-                ScheduledFault::new(FaultKind::Partition, self.lead_time, lasting).with_target(Target::Leader);
+            let mut fault = ScheduledFault::new(kind, self.lead_time, lasting).with_target(Target::Leader);
             fault.nth = NonZeroU32::new(n);
             fault.when = fault.nth.map(|_| Condition::Event(Trigger::Elected));
             fault.delay = self.timers.between(0.03, 0.12, rng) * u64::from(n > 0 && rng.random_bool(0.5));
             fault
         };
         Plan {
-            script: (0..count).map(isolation).collect(),
+            script: (0..count).map(outage).collect(),
             time_limit: (self.lead_time + self.timers.timeout * (4 * u64::from(count)))
                 .max(MIN_TIME_LIMIT)
                 .min(self.plan.time_limit),

@@ -91,10 +91,10 @@ pub fn shrink(
             ..plan.clone()
         },
         finding: finding.clone(),
-        had_partition: observation
-            .script
-            .iter()
-            .any(|fault| fault.fault == FaultKind::Partition),
+        outages: [FaultKind::Partition, FaultKind::Pause]
+            .into_iter()
+            .filter(|kind| observation.script.iter().any(|fault| fault.fault == *kind))
+            .collect(),
         observation,
         timers: Timers::new(header),
         lead_time: Nanos::millis(if settings.is_deterministic { 500 } else { 2000 }),
