@@ -228,19 +228,23 @@ fn stale_writes(series: &Series) -> Anomaly {
 
 fn lost_updates(series: &Series) -> Anomaly {
     let (over, lost) = (series.first, series.victim);
+    let token = |write: &Write| Some(write.token).filter(|token| *token != Token::NONE);
+    let with_token = |write: &Write| token(write).map_or(String::new(), |token| format!(" with token {token}"));
+    let writer =
+        |write: &Write| token(write).map_or(write.by.to_string(), |token| format!("{} (token {token})", write.by));
     let mut story = vec![
         format!(
-            "The storage accepted write {seq} of {host} with token {token} (#{event}).",
+            "The storage accepted write {seq} of {host}{token} (#{event}).",
             seq = lost.seq,
             host = lost.by,
-            token = lost.token,
+            token = with_token(&lost),
             event = lost.at.index
         ),
         format!(
-            "{host} had not read this write before its own write {seq} with token {token} (#{event}).",
+            "{host} had not read this write before its own write {seq}{token} (#{event}).",
             host = over.by,
             seq = over.seq,
-            token = over.token,
+            token = with_token(&over),
             event = over.at.index
         ),
     ];
@@ -254,12 +258,10 @@ fn lost_updates(series: &Series) -> Anomaly {
         story.push("The leaders have no fencing tokens, so a fenced storage cannot prevent this.".to_string());
     }
     let title = format!(
-        "{host} (token {token}) overwrote write {lost} of {other} (token {other_token}) without reading it first",
-        host = over.by,
-        token = over.token,
-        lost = lost.seq,
-        other = lost.by,
-        other_token = lost.token
+        "{} overwrote write {} of {} without reading it first",
+        writer(&over),
+        lost.seq,
+        writer(&lost)
     );
     let evidence = [lost.at, over.at, series.last.at];
     anomaly(Guarantee::NoDamage, title, story, &evidence, &[over.by, lost.by])

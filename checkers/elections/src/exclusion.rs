@@ -150,14 +150,11 @@ impl Exclusion {
         let (first, second) = if old.from < new.from { (old, new) } else { (new, old) };
         let mut story = vec![first.describe(), second.describe()];
         story.extend(self.fencing(old.reign));
-        let title = format!(
-            "{old} (epoch {old_epoch}) and {new} (epoch {new_epoch}) both led for at least {duration}",
-            old = old.reign.host,
-            old_epoch = old.reign.claim.epoch,
-            new = new.reign.host,
-            new_epoch = new.reign.claim.epoch,
-            duration = to.time - from.time
-        );
+        let [old, new] = [old, new].map(|proven| match proven.reign.claim.epoch.to_option() {
+            Some(epoch) => format!("{} (epoch {epoch})", proven.reign.host),
+            None => proven.reign.host.to_string(),
+        });
+        let title = format!("{old} and {new} both led for at least {}", to.time - from.time);
         let evidence = [a, b].map(|p| [p.from, p.to, p.completed]);
         let hosts = [a.reign.host, b.reign.host];
         let mut found = anomaly(Guarantee::Exclusion, title, story, evidence.as_flattened(), &hosts);
@@ -195,8 +192,11 @@ impl<'a> Proven<'a> {
             true => "last write with its token",
             false => "last answer",
         };
+        let epoch = epoch
+            .to_option()
+            .map_or(String::new(), |epoch| format!(" in epoch {epoch}"));
         format!(
-            "{host} led in epoch {epoch} at least from {start} (#{event}) to {end} ({last}: invoked #{invoked}, \
+            "{host} led{epoch} at least from {start} (#{event}) to {end} ({last}: invoked #{invoked}, \
              completed #{completed}).",
             start = self.from.time,
             event = self.from.index,
