@@ -6,26 +6,34 @@
 //! output to the file. When the file reaches its limit, the middle of the file is replaced with a line that states the
 //! number of omitted bytes. The file therefore keeps the first output and the latest output.
 //!
-//! Caveat: if the disk is full, output is dropped.
+//! The file `logs/HOST-PROCESS.timed` contains the same lines, each after its time of arrival in seconds since the
+//! start of the history. This file has the same limit.
+//!
+//! Caveats: if the disk is full, output is dropped. If a program buffers its output, the times are too late.
 use crate::threads::spawn_named;
 use anyhow::{Context, Result};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use splitbrain_core::Name;
 use splitbrain_core::environment::HostSettings;
 use splitbrain_core::secrets::Secrets;
+use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, PipeReader, Read, Seek, SeekFrom};
+use std::io::{self, BufRead, BufReader, PipeReader, Read, Seek, SeekFrom};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
 /// Number of bytes that are copied at once. This is the default capacity of a pipe.
 const CHUNK: usize = 64 << 10;
-/// Maximum number of bytes of a line that [`Log::watch`] passes on.
+/// Maximum number of bytes of a line with a time, and of a line that [`Log::watch`] passes on.
 const MAX_WATCHED_LINE: usize = 4096;
+
+const TIMED_EXTENSION: &str = "timed";
+/// Start of the line that replaces the middle of a long log.
+const NOTE_START: &str = "[splitbrain: ";
 
 /// Settings for all logs of a run.
 #[derive(Clone, Debug)]
@@ -100,7 +108,10 @@ impl Drop for Logs {
             let mut file = log.flushed();
             let pending = std::mem::take(&mut file.pending);
             let rest = file.config.secrets.mask(&String::from_utf8_lossy(&pending));
-            let _ = file.append(rest.as_bytes());
+            file.add(rest.as_bytes());
+            if !file.line.is_empty() {
+                file.add_lines(b"\n");
+            }
         }
     }
 }
@@ -117,17 +128,14 @@ impl Log {
     pub fn create(path: &Path, config: LogConfig) -> io::Result<Log> {
         let (reader, writer) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
-        let (reader, length) = (
-            Arc::new(reader),
-            File::options().create(true).append(true).open(path)?.metadata()?.len(),
-        );
+        let reader = Arc::new(reader);
         let file = Arc::new(Mutex::new(LogFile {
-            path: path.to_path_buf(),
+            raw: BoundedFile::open(path, config.limit_mb)?,
+            timed: None,
             pipe: reader.clone(),
             config,
             pending: Vec::new(),
-            length,
-            total: length,
+            line: Vec::new(),
             watcher: None,
         }));
         let log = Log {
@@ -149,19 +157,30 @@ impl Log {
 
     /// Passes the first 4 KB of each further line to `receive`, with masked secrets. The log waits for each call.
     pub fn watch(&self, receive: impl FnMut(&str) + Send + 'static) {
-        let (line, receive) = (Vec::new(), Box::new(receive));
-        self.flushed().watcher = Some(Watcher { line, receive });
+        self.flushed().watcher = Some(Box::new(receive));
+    }
+
+    /// Also writes each further line to the file with times. The times are counted from `start`.
+    pub fn record_times(&self, start: Instant) -> Result<()> {
+        let mut log = self.flushed();
+        let path = log.raw.path.with_extension(TIMED_EXTENSION);
+        let file = BoundedFile::open(&path, log.config.limit_mb);
+        log.timed = Some((
+            file.with_context(|| format!("failed to open {}", path.display()))?,
+            start,
+        ));
+        Ok(())
     }
 
     /// Returns the number of bytes that were logged so far, including omitted bytes.
     pub fn position(&self) -> u64 {
-        self.flushed().total
+        self.flushed().raw.total
     }
 
     /// Returns the last three lines after the position `from`, each with at most 300 characters. Stack traces of Java
     /// and Go are ignored. Returns `None` if there are no lines or the log cannot be read.
     pub fn tail(&self, from: u64) -> Option<String> {
-        let file = self.flushed();
+        let file = &self.flushed().raw;
         tail(&file.path, file.length.saturating_sub(file.total - from))
     }
 
@@ -172,65 +191,103 @@ impl Log {
     }
 }
 
-/// The file is open only during a write, because a large cluster could exceed the limit of open files.
+type Watcher = Box<dyn FnMut(&str) + Send>;
+
 struct LogFile {
-    path: PathBuf,
+    raw: BoundedFile,
+    /// File with times, and the start of the history.
+    timed: Option<(BoundedFile, Instant)>,
     pipe: Arc<PipeReader>,
     config: LogConfig,
     /// Output that is not written yet, because it may be the start of a secret.
     pending: Vec<u8>,
-    /// Size of the file in bytes.
-    length: u64,
-    /// Number of logged bytes, including omitted bytes.
-    total: u64,
-    watcher: Option<Watcher>,
-}
-
-struct Watcher {
     /// Start of the current line.
     line: Vec<u8>,
-    receive: Box<dyn FnMut(&str) + Send>,
-}
-
-impl Watcher {
-    fn add(&mut self, bytes: &[u8]) {
-        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.line.extend(part.iter().take(MAX_WATCHED_LINE - self.line.len()));
-            if part.ends_with(b"\n") {
-                (self.receive)(String::from_utf8_lossy(&self.line).trim_end());
-                self.line.clear();
-            }
-        }
-    }
+    watcher: Option<Watcher>,
 }
 
 impl LogFile {
     /// Copies the content of the pipe without waiting. Returns `false` if the pipe is closed.
     fn copy_from_pipe(&mut self) -> bool {
         let read = (&*self.pipe).take(CHUNK as u64).read_to_end(&mut self.pending);
-        for chunk in self.config.secrets.mask_stream(&mut self.pending).chunks(CHUNK) {
-            self.watcher.iter_mut().for_each(|watcher| watcher.add(chunk));
-            let _ = self.append(chunk);
-        }
+        let masked = self.config.secrets.mask_stream(&mut self.pending);
+        self.add(&masked);
         !matches!(read, Ok(0))
     }
 
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let file = File::options().read(true).write(true).open(&self.path)?;
-        let (limit, added) = (u64::from(self.config.limit_mb) * 1_000_000, bytes.len() as u64);
-        if self.length + added > limit {
-            self.omit_middle(&file, limit / 2, limit / 4)?;
+    fn add(&mut self, bytes: &[u8]) {
+        self.add_lines(bytes);
+        let _ = self.raw.append(bytes);
+    }
+
+    fn add_lines(&mut self, bytes: &[u8]) {
+        let time = self
+            .timed
+            .as_ref()
+            .map(|(_, start)| format!("{:.6} ", start.elapsed().as_secs_f64()));
+        let mut timed = String::new();
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.line.extend(part.iter().take(MAX_WATCHED_LINE - self.line.len()));
+            if part.ends_with(b"\n") {
+                let text = String::from_utf8_lossy(&self.line);
+                let text = text.trim_end();
+                self.watcher.iter_mut().for_each(|receive| receive(text));
+                timed.extend(
+                    time.iter()
+                        .filter(|_| !text.is_empty())
+                        .flat_map(|time| [time, text, "\n"]),
+                );
+                self.line.clear();
+            }
         }
-        file.write_all_at(bytes, self.length)?;
-        self.length += added;
-        self.total += added;
+        if let Some((file, _)) = &mut self.timed {
+            let _ = file.append(timed.as_bytes());
+        }
+    }
+}
+
+/// The file is open only during a write, because a large cluster could exceed the limit of open files.
+struct BoundedFile {
+    path: PathBuf,
+    /// Maximum size of the file in bytes.
+    limit: u64,
+    /// Size of the file in bytes.
+    length: u64,
+    /// Number of logged bytes, including omitted bytes.
+    total: u64,
+}
+
+impl BoundedFile {
+    fn open(path: &Path, limit_mb: u32) -> io::Result<BoundedFile> {
+        let length = File::options().create(true).append(true).open(path)?.metadata()?.len();
+        Ok(BoundedFile {
+            path: path.to_path_buf(),
+            limit: u64::from(limit_mb) * 1_000_000,
+            length,
+            total: length,
+        })
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        for chunk in bytes.chunks(CHUNK) {
+            let (file, added) = (
+                File::options().read(true).write(true).open(&self.path)?,
+                chunk.len() as u64,
+            );
+            if self.length + added > self.limit {
+                self.omit_middle(&file, self.limit / 2, self.limit / 4)?;
+            }
+            file.write_all_at(chunk, self.length)?;
+            self.length += added;
+            self.total += added;
+        }
         Ok(())
     }
 
     /// Keeps the first `head` bytes and the last `tail` bytes of the file.
     fn omit_middle(&mut self, file: &File, head: u64, tail: u64) -> io::Result<()> {
         let omitted = self.total - head - tail;
-        let note = format!("\n[splitbrain: {omitted} bytes omitted; --log-limit sets the size of logs]\n");
+        let note = format!("\n{NOTE_START}{omitted} bytes omitted; --log-limit sets the size of logs]\n");
         file.write_all_at(note.as_bytes(), head)?;
         let (from, to) = (self.length - tail, head + note.len() as u64);
         for offset in (0..tail).step_by(CHUNK) {
@@ -240,6 +297,49 @@ impl LogFile {
         }
         self.length = to + tail;
         file.set_len(self.length)
+    }
+}
+
+/// Passes the lines of all files with times to `receive`, with their host, process and time. The note about omitted
+/// lines gets the time of the previous line. Symbolic links and unreadable files are ignored.
+pub fn read_timed_lines(run_dir: &Path, hosts: &[Name], mut receive: impl FnMut(Name, &str, Nanos, &str)) {
+    let folder = Some(run_dir.join("logs")).filter(|folder| !folder.is_symlink());
+    let entries = folder.into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let mut paths = Vec::from_iter(
+        entries
+            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
+            .map(|entry| entry.path()),
+    );
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == TIMED_EXTENSION));
+    paths.sort();
+    for path in paths {
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let split = |host: &Name| Some((*host, stem.strip_prefix(host.as_str())?.strip_prefix('-')?));
+        let (Some((host, process)), Ok(file)) = (hosts.iter().find_map(split), File::open(&path)) else {
+            continue;
+        };
+        let (mut input, mut line, mut time, mut is_cut) = (BufReader::new(file), Vec::new(), Nanos::ZERO, false);
+        while (&mut input)
+            .take(CHUNK as u64)
+            .read_until(b'\n', &mut line)
+            .is_ok_and(|length| length > 0)
+        {
+            let text = String::from_utf8_lossy(&line);
+            // The line after the note has lost its start.
+            let follows_note = std::mem::replace(&mut is_cut, text.starts_with(NOTE_START));
+            match text
+                .split_once(' ')
+                .and_then(|(seconds, text)| Some((seconds.parse::<f64>().ok()?, text)))
+            {
+                _ if is_cut => receive(host, process, time, text.trim_end()),
+                Some((seconds, text)) if !follows_note => {
+                    time = Nanos((seconds * 1e6).round() as u64) * 1000;
+                    receive(host, process, time, text.trim_end());
+                }
+                _ => {}
+            }
+            line.clear();
+        }
     }
 }
 
@@ -280,6 +380,33 @@ mod tests {
             log.position();
         }
         assert_eq!(Vec::from_iter(lines.try_iter()), ["one", &long, "two"]);
+    }
+
+    #[test]
+    fn lines_with_times_are_ordered_and_bounded() {
+        let (dir, host) = (tempfile::tempdir().unwrap(), "n1".parse().unwrap());
+        let config = LogConfig {
+            limit_mb: 1,
+            ..LogConfig::default()
+        };
+        let (logs, start) = (Logs::create(dir.path(), config).unwrap(), Instant::now());
+        let log = logs.process_log(host, "a-b").unwrap();
+        log.record_times(start).unwrap();
+        let output: String = (0..200_000).map(|n| format!("{n} 7 x\n")).collect();
+        log.writer()
+            .unwrap()
+            .write_all((output + "incomplete").as_bytes())
+            .unwrap();
+        drop(logs);
+        let (mut times, mut lines) = (Vec::new(), Vec::new());
+        read_timed_lines(dir.path(), &[host], |_, process, time, text| {
+            times.push(time);
+            lines.push(format!("{process}: {text}"));
+        });
+        assert!(times.is_sorted() && times[0] > Nanos::ZERO && times[times.len() - 1] <= start.elapsed().into());
+        assert_eq!([&lines[0], &lines[lines.len() - 1]], ["a-b: 0 7 x", "a-b: incomplete"]);
+        assert_eq!(lines.iter().filter(|line| line.contains("bytes omitted")).count(), 1);
+        assert!(fs::metadata(dir.path().join("logs/n1-a-b.timed")).unwrap().len() <= 1_000_000);
     }
 
     #[test]

@@ -96,9 +96,15 @@ impl LiveWorld {
     ) -> Result<LiveWorld> {
         let clock = Clock(Instant::now());
         let mailbox = Arc::new(Mailbox::default());
-        for process in processes.iter().filter(|_| !log_patterns.is_empty()) {
-            let matcher = log_patterns::matcher(&log_patterns, process.host, clock, mailbox.clone());
-            backend.logs().process_log(process.host, &process.name)?.watch(matcher);
+        for process in &processes {
+            let log = backend.logs().process_log(process.host, &process.name)?;
+            log.record_times(clock.0)?;
+            log.watch(log_patterns::matcher(
+                &log_patterns,
+                process.host,
+                clock,
+                mailbox.clone(),
+            ));
         }
         let inputs = Inputs::default();
         let shared = Arc::new(Shared::new(backend, clock, mailbox.clone(), &processes));
