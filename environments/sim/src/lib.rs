@@ -42,6 +42,7 @@ mod net;
 mod processes;
 mod queue;
 mod shape_check;
+mod trace;
 mod world;
 mod writes;
 
@@ -49,6 +50,7 @@ use splitbrain_core::{FaultBypass, HostSpec, Name, Nanos};
 use splitbrain_protocols::Protocol;
 
 pub use message_patterns::MessagePattern;
+pub use trace::TracedMessage;
 pub use world::SimWorld;
 
 /// Configuration of the simulator.

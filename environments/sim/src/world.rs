@@ -7,6 +7,7 @@ use crate::message_patterns::{MessagePattern, MessagePatterns};
 use crate::name_map::{HostId, NameMap};
 use crate::net::{Arrival, Fate, LinkId, Net, between};
 use crate::queue::Queue;
+use crate::trace::{Trace, TracedMessage};
 use crate::{ProtocolFactory, SimConfig};
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
@@ -17,6 +18,7 @@ use splitbrain_core::{
 };
 use splitbrain_protocols::storage::{Storage, StoreReply, StoreRequest};
 use splitbrain_protocols::{Input, Output};
+use std::ops::RangeInclusive;
 
 /// Assumed size of a message to or from the storage, in bytes.
 const STORE_MESSAGE_BYTES: usize = 100;
@@ -62,6 +64,7 @@ pub struct SimWorld {
     is_fenced: bool,
     pub(crate) ordered_links: bool,
     message_patterns: MessagePatterns,
+    trace: Option<Trace>,
     build: ProtocolFactory,
     /// Time at which the last action takes effect.
     last_action_at: Nanos,
@@ -101,6 +104,7 @@ impl SimWorld {
             is_fenced: config.fenced,
             ordered_links: config.ordered_links,
             message_patterns: MessagePatterns::new(config.message_kind),
+            trace: None,
             build,
             last_action_at: Nanos::ZERO,
         }
@@ -109,6 +113,49 @@ impl SimWorld {
     /// Returns the orders in which hosts have received messages, each with the time of its first occurrence.
     pub fn message_patterns(&self) -> &[(MessagePattern, Nanos)] {
         &self.message_patterns.found
+    }
+
+    /// Records the first `max_messages` messages that peers send in `window`. Messages on ordered links are omitted.
+    pub fn trace_messages(&mut self, window: RangeInclusive<Nanos>, max_messages: usize) {
+        self.trace = Some(Trace {
+            window,
+            max_messages,
+            messages: Vec::new(),
+        });
+    }
+
+    /// Returns the recorded messages, in the order of their sending.
+    pub fn into_traced_messages(self) -> impl Iterator<Item = TracedMessage> {
+        self.trace
+            .into_iter()
+            .flat_map(|trace| trace.messages)
+            .map(|(_, message)| message)
+    }
+
+    #[cold]
+    fn trace_datagram(&mut self, link: LinkId, bytes: &[u8], fate: Fate) {
+        let (from, to, sent) = (self.hosts.entry(link.0).0, self.hosts.entry(link.1).0, self.now);
+        let has_room = |trace: &&mut Trace| trace.window.contains(&sent) && trace.messages.len() < trace.max_messages;
+        let Some(trace) = self.trace.as_mut().filter(has_room) else {
+            return;
+        };
+        let (first, second) = match fate {
+            Fate::Delivered(first, second) => (first.corruption.is_none().then_some(first.at), second),
+            Fate::Blocked | Fate::Lost => (None, None),
+        };
+        for arrived in [first].into_iter().chain(second.map(|second| Some(second.at))) {
+            let bytes = bytes.to_vec();
+            trace.messages.push((
+                link,
+                TracedMessage {
+                    from,
+                    to,
+                    sent,
+                    arrived,
+                    bytes,
+                },
+            ));
+        }
     }
 
     /// Returns the number of events that the simulator has executed: messages, timers, disk writes, requests, fault
@@ -194,11 +241,14 @@ impl SimWorld {
     fn receive_packet(&mut self, (src, dst): LinkId, packet: Packet) {
         // A partition drops all packets that are on their way when the partition starts.
         if self.net.drops((src, dst)) {
-            return;
+            return self.trace.iter_mut().for_each(|trace| trace.lose((src, dst), self.now));
         }
         let (from, (_, host)) = (self.hosts.entry(src).0, self.hosts.entry(dst));
         let input = match packet {
             Packet::Peer(bytes) => {
+                if let Some(trace) = self.trace.as_mut().filter(|_| host.process.is_none()) {
+                    trace.lose((src, dst), self.now);
+                }
                 self.message_patterns.add(&mut host.received, &bytes, self.now);
                 ProcessInput::Protocol(Input::Message { from, bytes })
             }
@@ -249,7 +299,11 @@ impl SimWorld {
     }
 
     pub(crate) fn send_datagram(&mut self, link: LinkId, bytes: Vec<u8>) {
-        let Fate::Delivered(first, second) = self.net.datagram(link, bytes.len(), self.now) else {
+        let fate = self.net.datagram(link, bytes.len(), self.now);
+        if self.trace.is_some() {
+            self.trace_datagram(link, &bytes, fate);
+        }
+        let Fate::Delivered(first, second) = fate else {
             return;
         };
         if let Some(second) = second {
