@@ -91,7 +91,9 @@ pub fn judge(history: &History) -> Vec<Verdict> {
 
 /// Creates the HTML report of a history.
 pub fn html_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
-    splitbrain_report::html(&report_run(history, verdicts, &replay(history, run), &title(history)))
+    let (replay, title) = (replay(history, run), title(history));
+    let report = report_run(history, verdicts, &replay, &title);
+    splitbrain_report::html(&report, &splitbrain_report::Attachments::new(&report))
 }
 
 /// Creates the JUnit report of a history.
@@ -110,6 +112,7 @@ pub fn terminal_text(history: &History, verdicts: &[Verdict], run: Option<&Path>
         &report_run(history, verdicts, &replay, &title),
         report.as_deref(),
         color,
+        crate::output::terminal_width(),
     )
 }
 

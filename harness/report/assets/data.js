@@ -52,6 +52,17 @@ async function load() {
   return { ops: table, stores: store };
 }
 
+async function loadTexts() {
+  const bytes = await inflate("texts"), column = reader(bytes, run.texts);
+  const loaded = {
+    time: scaled(column(4, true, Float64Array)), index: column(4, false, Float64Array), distance: column(4, false, Float64Array),
+    lane: column(2, false, Uint16Array), name: column(1, false, Uint8Array), code: column(1, false, Uint8Array),
+    text: new TextDecoder().decode(bytes.subarray(16 * run.texts)), offset: new Uint32Array(run.texts + 1),
+  };
+  for (let i = 0; i < run.texts; i++) loaded.offset[i + 1] = loaded.text.indexOf("\n", loaded.offset[i]) + 1;
+  return loaded;
+}
+
 // Returns the index of the first row whose value is at least `value`. The column must be sorted.
 function lower(column, value) {
   let from = 0, to = column.length;

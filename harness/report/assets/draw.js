@@ -6,7 +6,7 @@ const EPOCHS = 10;
 function readColors() {
   const css = getComputedStyle(document.documentElement);
   const get = (name) => css.getPropertyValue(`--${name}`).trim();
-  const names = "ground card ink quiet line soft ok fail info refused none down down-line stop e-ink hazard violation";
+  const names = "ground card ink quiet line soft ok fail info refused none down down-line stop e-ink hazard violation link";
   colors = Object.fromEntries([...names.split(" "), ...run.faults.map((f) => f.kind)].map((n) => [n, get(n)]));
   colors.epochs = Array.from({ length: EPOCHS }, (_, i) => get(`e${i}`));
   patterns = { down: hatch(colors.down, colors["down-line"]), paused: hatch(null, colors.stop) };
@@ -49,7 +49,9 @@ function layout() {
   let y = box.top;
   for (const lane of run.lanes) { lane.y = y; y += lane.low ? LOW_LANE : LANE; }
   box.density = y + 4;
-  box.height = box.density + 44;
+  y = box.density + 44;
+  for (const plot of PLOTS) { plot.y = y; y += plot[1]; }
+  box.height = y;
 }
 
 const X = (t) => box.left + (t - view.from) / (view.to - view.from) * (box.width - box.left);

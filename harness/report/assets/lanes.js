@@ -1,6 +1,6 @@
 // Draws the rows of the hosts and the storage, the operations, and the overview of the run. If the time window
 // contains too many operations, only the number of operations per pixel is drawn.
-let table = null;
+let table = null, texts = null;
 const TICKS = 3000;
 const OUTCOMES = ["ok", "fail", "info", "info"];
 
@@ -61,24 +61,30 @@ function nameReign(c, [from, definite, to, rank, epoch, reign], y) {
 }
 
 // Counts the operations for each pixel and outcome. `all` contains the total numbers, and `by` contains the numbers
-// of each host.
+// of each host. `slowest` contains the longest duration.
 function countOps(first, last) {
   const w = Math.max(1, Math.floor(box.width - box.left)), lanes = run.lanes.length;
-  const all = [new Uint32Array(w), new Uint32Array(w), new Uint32Array(w)];
-  const by = [0, 1, 2].map(() => new Uint32Array(w * lanes));
-  const scale = w / (view.to - view.from), from = view.from, ops = table.ops;
-  for (let i = first; i < last; i++) {
-    const x = Math.min(w - 1, Math.max(0, ((ops.start[i] - from) * scale) | 0)), k = Math.min(2, ops.code[i] & 3);
-    all[k][x]++; by[k][ops.lane[i] * w + x]++;
+  const counts = new Uint32Array(3 * lanes * w), longest = new Float64Array(3 * w);
+  const { start, length, lane, code } = table.ops, span = view.to - view.from;
+  // The loop over pixels avoids a multiplication and a rounding for each operation.
+  for (let x = 0, i = first; x < w; x++) {
+    for (const end = x === w - 1 ? last : lower(start, view.from + (x + 1) * span / w); i < end; i++) {
+      const k = code[i] & 2 || code[i] & 1;
+      counts[(k * lanes + lane[i]) * w + x]++;
+      if (length[i] > longest[k * w + x]) longest[k * w + x] = length[i];
+    }
   }
-  return { w, all, by };
+  const parts = (array) => [0, 1, 2].map((k) => array.subarray(k * array.length / 3, (k + 1) * array.length / 3));
+  const by = parts(counts), slowest = parts(longest), all = parts(new Uint32Array(3 * w));
+  by.forEach((part, k) => { for (let i = 0; i < part.length; i++) all[k][i % w] += part[i]; });
+  return { w, all, by, slowest, first, last };
 }
 
-function bars(c, counts, offset, w, y, height, peak) {
+function bars(c, counts, offset, w, y, height, peak, names = OUTCOMES) {
   // All bars of one colour are drawn as one path, because this is faster than one path per bar.
   const below = new Float32Array(w);
   for (let k = 0; k < 3; k++) {
-    c.fillStyle = colors[OUTCOMES[k]]; c.beginPath();
+    c.fillStyle = colors[names[k]]; c.beginPath();
     for (let x = 0; x < w; x++) {
       const part = counts[k][offset + x];
       if (!part) continue;
@@ -95,7 +101,7 @@ const most = (counts) => { let peak = 1; for (let i = 0; i < counts[0].length; i
 
 function drawOps(c) {
   const first = lower(table.ops.start, view.from), last = lower(table.ops.start, view.to);
-  const { w, all, by } = countOps(first, last);
+  const counts = countOps(first, last), { w, all, by } = counts;
   if (last - first > TICKS) {
     const peak = most(by);
     run.lanes.forEach((lane, i) => bars(c, by, i * w, w, lane.y + 35, 12, peak));
@@ -113,6 +119,7 @@ function drawOps(c) {
   }
   label(c, "operations", box.density + 16, false);
   bars(c, all, 0, w, box.density, 40, most(all));
+  return counts;
 }
 
 function drawStores(c, y) {
@@ -165,8 +172,10 @@ function draw() {
   const c = canvas("lanes", box.height);
   drawAxis(c); drawPhases(c); drawFaults(c);
   run.lanes.forEach((lane, i) => drawLane(c, lane, i));
-  if (table) drawOps(c);
+  drawPlots(c, table && drawOps(c));
   drawAnomalies(c);
+  const selected = explorer.selected === null ? -1 : timeOf(explorer.selected);
+  if (seen(selected, selected)) { c.fillStyle = colors.link; c.fillRect(X(selected) - 1, 16, 2, box.height); }
   drawOverview();
   const span = view.to - view.from;
   $("window").textContent = span >= run.end * 0.9999 ? "whole run" : `${seconds(view.from, span, 80)} – ${seconds(view.to, span, 80)}`;

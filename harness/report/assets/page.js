@@ -1,6 +1,6 @@
 // Handles user input: moves and zooms the timeline, shows tooltips, and copies the command that repeats the run.
 let frame = 0;
-function redraw() { if (!frame) frame = requestAnimationFrame(() => { frame = 0; draw(); }); }
+function redraw() { if (!frame) frame = requestAnimationFrame(() => { frame = 0; draw(); showRows(false); if (explorer.rows) saveAddress(); }); }
 
 function look(from, to) {
   const span = Math.min(Math.max(to - from, 200), run.end);
@@ -48,10 +48,20 @@ function listen() {
     if (copy) copyText(copy);
   });
   addEventListener("resize", redraw);
+  $("theme").addEventListener("click", switchTheme);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColors(); draw(); });
   const print = (on) => { if (on) document.documentElement.dataset.print = ""; else delete document.documentElement.dataset.print; readColors(); draw(); };
   addEventListener("beforeprint", () => print(true));
   addEventListener("afterprint", () => print(false));
+}
+
+// The style sheet has one rule for the dark theme. The button changes the condition of this rule.
+function switchTheme() {
+  const rule = [...document.styleSheets[0].cssRules].find((each) => each.media);
+  const isDark = !matchMedia(rule.media.mediaText).matches;
+  rule.media.mediaText = isDark ? "screen" : "not all";
+  document.documentElement.style.colorScheme = isDark ? "dark" : "light";
+  readColors(); draw();
 }
 
 // Handles touch screens: one finger moves the timeline, two fingers zoom, and a tap shows the tooltip.
@@ -72,11 +82,11 @@ function touch(stage) {
   const end = (e) => {
     const tap = pointers.size === 1 && moved <= 3 && e.type === "pointerup";
     pointers.delete(e.pointerId);
-    if (tap) showTip(e.offsetX, e.offsetY);
+    if (tap) { selectAt(e.offsetX, e.offsetY); showTip(e.offsetX, e.offsetY); }
   };
   stage.addEventListener("pointerup", end);
   stage.addEventListener("pointercancel", end);
-  stage.addEventListener("pointerleave", (e) => { if (e.pointerType === "mouse") $("tip").hidden = true; });
+  stage.addEventListener("pointerleave", (e) => { if (e.pointerType === "mouse") $("tip").hidden = $("crosshair").hidden = true; });
 }
 
 function brush(overview) {
@@ -113,8 +123,18 @@ function report(began) {
 }
 
 const began = performance.now();
-for (const el of document.querySelectorAll(".controls, .stage, .hint, [data-copy]")) el.hidden = false;
+for (const el of document.querySelectorAll(".controls, .stage, .hint, [data-copy], #theme")) el.hidden = false;
 readColors();
 draw();
+document.body.dataset.first = performance.now().toFixed(1);
 listen();
-load().then((loaded) => { table = loaded; report(began); });
+load().then(async (loaded) => {
+  table = loaded;
+  draw();
+  texts = await loadTexts();
+  startExplorer(); showRows(true); loadAddress();
+  // The explorer has moved the elements below it.
+  if (!location.hash.includes("=")) $(location.hash.slice(1))?.scrollIntoView({ behavior: "instant" });
+  addEventListener("hashchange", loadAddress);
+  report(began);
+});

@@ -21,10 +21,13 @@ function linesAt(x, y) {
   } else if (y < box.density) {
     const i = run.lanes.findLastIndex((lane) => lane.y <= y), lane = run.lanes[i];
     if (lane && !lane.low) laneLines(lane, i, t, y - lane.y, inside, lines);
+  } else if (y >= PLOTS[1].y) {
+    plotLines(PLOTS.findLast((plot) => plot.y <= y)[0], t, lines);
   } else if (table) {
     const a = lower(table.ops.start, t - reach), b = lower(table.ops.start, t + reach), n = [0, 0, 0];
-    for (let k = a; k < b; k++) n[Math.min(2, table.ops.code[k] & 3)]++;
-    lines.push(`${b - a} operations within ${took(reach * 2)}`, `${n[0]} ok, ${n[1]} failed, ${n[2]} unknown`);
+    let slowest = 0;
+    for (let k = a; k < b; k++) { n[Math.min(2, table.ops.code[k] & 3)]++; slowest = Math.max(slowest, table.ops.length[k]); }
+    lines.push(`${b - a} operations within ${took(reach * 2)}`, `${n[0]} ok, ${n[1]} failed, ${n[2]} unknown`, ...(b > a ? [`the slowest took ${took(slowest)}`] : []));
   }
   return lines;
 }
@@ -78,6 +81,8 @@ function storageLines(t, lines) {
 
 function showTip(x, y) {
   const tip = $("tip"), lines = linesAt(x, y);
+  $("crosshair").hidden = x < box.left;
+  $("crosshair").style.left = `${x}px`;
   tip.hidden = !lines.length;
   tip.replaceChildren(...lines.slice(0, 12).map((text) => { const line = document.createElement("div"); line.textContent = text; return line; }));
   if (tip.hidden) return;

@@ -19,8 +19,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         title: "raft-unfenced",
         partial_line_bytes: 0,
     };
-    std::fs::write(&path, html(&run))?;
-    println!("{}", terminal_text(&run, None, true));
+    std::fs::write(&path, html(&run, &splitbrain_report::Attachments::new(&run)))?;
+    println!("{}", terminal_text(&run, None, true, 110));
     println!("{}", junit(&run, splitbrain_core::Severity::Violation));
     Ok(())
 }

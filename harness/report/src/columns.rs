@@ -97,25 +97,25 @@ fn stores(timeline: &Timeline, unit: u64) -> (usize, String) {
     (rows.len(), planes.pack())
 }
 
-struct Planes {
+pub(crate) struct Planes {
     rows: usize,
     bytes: Vec<u8>,
 }
 
 impl Planes {
-    fn new(rows: usize) -> Planes {
+    pub(crate) fn new(rows: usize) -> Planes {
         Planes {
             rows,
             bytes: Vec::with_capacity(rows * 16),
         }
     }
 
-    fn deltas(&mut self, values: impl Iterator<Item = u64>) {
+    pub(crate) fn deltas(&mut self, values: impl Iterator<Item = u64>) {
         let mut last = 0;
         self.column(4, values.map(|v| v - std::mem::replace(&mut last, v)));
     }
 
-    fn column(&mut self, width: usize, values: impl Iterator<Item = u64>) {
+    pub(crate) fn column(&mut self, width: usize, values: impl Iterator<Item = u64>) {
         let start = self.bytes.len();
         self.bytes.resize(start + self.rows * width, 0);
         for (row, value) in values.enumerate() {
@@ -126,7 +126,11 @@ impl Planes {
         }
     }
 
-    fn pack(self) -> String {
+    pub(crate) fn append(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
+    pub(crate) fn pack(self) -> String {
         let mut zlib = ZlibEncoder::new(Vec::with_capacity(self.bytes.len() / 4), Compression::new(5));
         let packed = zlib.write_all(&self.bytes).and_then(|()| zlib.finish());
         STANDARD.encode(packed.expect("a vector takes every write"))

@@ -5,25 +5,34 @@
 //! - [`html`] creates one self-contained page. The content security policy of the page forbids all network access.
 //! - [`junit`] creates a JUnit file, which CI services can show.
 //! - [`terminal_text`] and [`run_summary`] format the verdicts as text for a terminal.
+//! - [`run_markdown`] and [`matrix_markdown`] create summaries for CI services.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
+//! - [`linearization`] draws the result of a linearizability check.
+//! - [`messages`] draws the messages of a simulated run.
 //! - [`study`] creates the tables and pages of `splitbrain study`.
 //! - [`timeline`] computes the time intervals that the drawings show, for example the duration of each fault.
 //!
 //! Text from hosts can contain HTML code or control characters. The library maud escapes this text in the page. The
 //! page's script never inserts text as HTML. [`text::show_hidden_chars`] replaces hidden characters by visible
-//! characters. If JavaScript is disabled, the page shows everything except the interactive timeline.
+//! characters. If JavaScript is disabled, the page shows everything except the timeline and the explorer.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
+mod causes;
 mod columns;
 mod junit;
+pub mod linearization;
+mod logs;
+mod markdown;
 pub mod matrix;
+pub mod messages;
 mod page;
-mod page_head;
+pub mod page_head;
 pub mod study;
 mod table;
 mod terminal;
 pub mod text;
+mod texts;
 pub mod timeline;
 mod verdict_text;
 
@@ -32,9 +41,11 @@ mod verdict_text;
 mod synthetic;
 
 pub use junit::junit;
+pub use logs::Logs;
+pub use markdown::{matrix_markdown, run_markdown};
 pub use page::html;
 pub use terminal::terminal_text;
-pub use verdict_text::{anomaly_count, run_summary};
+pub use verdict_text::{anomaly_count, run_summary, severity_name, validity_class, validity_name, validity_symbol};
 
 use splitbrain_core::{Event, Header, Verdict};
 
@@ -53,4 +64,20 @@ pub struct Run<'a> {
     pub title: &'a str,
     /// Number of bytes in an incomplete last line of the history. The number is 0 if the last line is complete.
     pub partial_line_bytes: usize,
+}
+
+/// Parts of the HTML report that are not in the history.
+pub struct Attachments {
+    /// Log lines of the processes.
+    pub logs: Logs,
+    /// Purpose and text of each command that helps to examine an anomaly.
+    pub next_steps: Vec<(&'static str, String)>,
+}
+
+impl Attachments {
+    /// Creates attachments without log lines and commands.
+    pub fn new(run: &Run) -> Attachments {
+        let (logs, next_steps) = (Logs::new(run), Vec::new());
+        Attachments { logs, next_steps }
+    }
 }

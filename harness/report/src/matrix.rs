@@ -14,7 +14,8 @@ use splitbrain_core::Validity;
 use std::fmt::Write;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
-use tabled::settings::{Alignment, Style, Width};
+use tabled::settings::peaker::Priority;
+use tabled::settings::{Alignment, Remove, Style, Width};
 
 /// Result of one run of a matrix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -230,6 +231,13 @@ pub fn table(matrix: &Matrix, width: usize) -> String {
         .with(Style::rounded())
         .modify(Columns::new(1..2), Width::wrap(30).keep_words(true))
         .modify(Columns::new(texts + 1..), Alignment::right());
+    if table.total_width() > width {
+        // The numbers of elections and faults, and the time, are the least important columns.
+        table
+            .with(Remove::column(Columns::last()))
+            .with(Remove::column(Columns::new(texts + 1..texts + 3)));
+        table.with(Width::wrap(width).priority(Priority::max(true)).keep_words(true));
+    }
     let mut text = format!("{table}\n");
     for ending in CellResult::ALL
         .into_iter()

@@ -4,21 +4,25 @@
 //! Therefore, text from a host cannot run scripts or open connections, even if the text is not escaped correctly. The
 //! policy also forbids inline `style` attributes, so colours are CSS classes.
 //!
-//! Only the interactive timeline needs the script. All other parts of the page are text and SVG.
+//! Only the timeline and the explorer need the script. All other parts of the page are text and SVG.
 //!
 //! The size of the page is limited. If a history is too long, drawings and tables show a sample. If the page is still
 //! too large, it contains only the verdict.
-pub(crate) mod anomalies;
+mod anomalies;
 mod charts;
+mod explorer;
 mod interactive;
+mod story;
 mod svg;
 mod tables;
 mod toml;
 
 use crate::columns::CompressedTables;
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars, truncate_text};
+use crate::texts::Texts;
 use crate::timeline::{Detail, Timeline};
-use crate::{Run, verdict_text};
+use crate::{Attachments, Run, verdict_text};
+use interactive::Tables;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use splitbrain_core::event::TargetMatch;
 use splitbrain_core::verdict::worst_validity;
@@ -29,7 +33,7 @@ use std::sync::LazyLock;
 const FAULT_COLORS: usize = 8;
 /// Style sheet of the page. Each kind of fault has its own colour.
 static STYLE: LazyLock<String> = LazyLock::new(|| {
-    let mut style = include_str!("../assets/page.css").to_string() + include_str!("../assets/timeline.css");
+    let mut style = crate::page_head::PAGE_STYLE.to_string() + include_str!("../assets/timeline.css");
     for (i, kind) in FaultKind::ALL.iter().enumerate() {
         let (name, color) = (kind.name(), i % FAULT_COLORS);
         style += &format!(":root {{ --{name}: var(--f{color}); }} .{name} {{ --fault: var(--f{color}); }}\n");
@@ -41,7 +45,9 @@ const SCRIPT: &str = concat!(
     include_str!("../assets/data.js"),
     include_str!("../assets/draw.js"),
     include_str!("../assets/lanes.js"),
+    include_str!("../assets/plots.js"),
     include_str!("../assets/tooltip.js"),
+    include_str!("../assets/explorer.js"),
     include_str!("../assets/page.js"),
     "})();\n"
 );
@@ -59,20 +65,24 @@ const MAX_HOSTS: usize = 500;
 const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), (30, 20), (3, 3)];
 
 /// Creates the HTML report of a run. The report is smaller than 20 MB.
-pub fn html(run: &Run) -> String {
+pub fn html(run: &Run, attachments: &Attachments) -> String {
     let mut timeline = Timeline::from_events(run.header, run.events);
     if timeline.host_timelines.len() > MAX_HOSTS {
         return verdict_page(run);
     }
     let columns = CompressedTables::from_timeline(&timeline);
+    let column_bytes = columns.ops.len() + columns.storage_writes.len();
+    let free_bytes = (MAX_BYTES - MAX_TEXT_BYTES).saturating_sub(column_bytes);
+    let texts = Texts::new(run, &timeline, &attachments.logs, columns.time_unit_nanos, free_bytes);
+    let tables = Tables { columns, texts };
     let omits_rows = timeline.detail.is_reduced();
     let mut pages = DETAIL_LEVELS.into_iter().map(|(max_items, max_anomalies)| {
         timeline.detail = Detail::new(max_items);
-        full_page(run, &timeline, &columns, max_anomalies, omits_rows)
+        full_page(run, &timeline, &tables, attachments, max_anomalies, omits_rows)
     });
     let fits = |page: &String| {
         page.len() <= MAX_BYTES
-            && page.len() - columns.ops.len() - columns.storage_writes.len() <= MAX_TEXT_BYTES
+            && page.len() - column_bytes - tables.texts.table.len() <= MAX_TEXT_BYTES
             && page.matches('<').count() <= MAX_TAGS
     };
     pages.find(fits).unwrap_or_else(|| verdict_page(run))
@@ -81,16 +91,19 @@ pub fn html(run: &Run) -> String {
 fn full_page(
     run: &Run,
     timeline: &Timeline,
-    columns: &CompressedTables,
+    tables: &Tables,
+    attachments: &Attachments,
     max_anomalies: usize,
     omits_rows: bool,
 ) -> String {
-    let mut anomalies = anomalies::number_anomalies(run.verdicts);
+    let mut anomalies = crate::causes::number_anomalies(run.verdicts);
     anomalies.truncate(max_anomalies);
-    let data = interactive::script_data(timeline, &anomalies, columns);
+    let data = interactive::script_data(timeline, &anomalies, tables, &attachments.logs);
+    let lead = story::first_anomaly(run, timeline, &attachments.logs, &anomalies);
     let sections = html! {
         (interactive::timeline_section(timeline, &anomalies))
-        (anomalies::anomalies_section(run, timeline, &anomalies))
+        (explorer::explorer_section(&tables.texts, &attachments.logs))
+        (anomalies::anomalies_section(run, timeline, attachments, &anomalies))
         (tables::promises_section(run))
         (tables::checkers_section(run))
         (charts::charts_section(timeline, run.verdicts))
@@ -105,7 +118,7 @@ fn full_page(
             body {
                 (hatch_patterns())
                 header.top {
-                    (verdict(run, timeline))
+                    (verdict(run, timeline, lead))
                     @if omits_rows || timeline.detail.is_reduced() {
                         p.warning {
                             b { "! Drawings and tables show only a sample of this long history." }
@@ -120,7 +133,7 @@ fn full_page(
                     }
                     (navigation(anomalies.len()))
                 }
-                main.long[timeline.detail.is_reduced() || columns.op_count > LONG_HISTORY] { (sections) }
+                main.long[timeline.detail.is_reduced() || tables.columns.op_count > LONG_HISTORY] { (sections) }
                 footer.quiet {
                     "Generated by splitbrain from the history of the run. "
                     "All times are in seconds since the start of the run."
@@ -158,7 +171,7 @@ fn head(run: &Run) -> Markup {
     crate::page_head::head(&title, &STYLE, Some(SCRIPT))
 }
 
-fn verdict(run: &Run, timeline: &Timeline) -> Markup {
+fn verdict(run: &Run, timeline: &Timeline, first_anomaly: Markup) -> Markup {
     let merged = worst_validity(run.verdicts);
     let class = verdict_text::validity_class(merged);
     html! {
@@ -176,6 +189,7 @@ fn verdict(run: &Run, timeline: &Timeline) -> Markup {
             p.sentence { (verdict_text::run_summary(run.header, run.verdicts)) }
             (incomplete(run, timeline))
             (stalls(run))
+            (first_anomaly)
             (facts(run, timeline))
             div.copy {
                 span.quiet #replay-label { "Replay" }
@@ -241,7 +255,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
             .sum::<u64>()
     };
     let storage = match (timeline.storage_host_index(), plan.storage) {
-        (None, _) => "none",
+        (None, _) => "",
         (_, splitbrain_core::plan::Storage::Fenced) => "fenced",
         (_, splitbrain_core::plan::Storage::Unfenced) => "unfenced",
         (_, splitbrain_core::plan::Storage::Guarded) => "guarded",
@@ -262,7 +276,7 @@ fn facts(run: &Run, timeline: &Timeline) -> Markup {
             (fact("environment", plan.environment.to_string(), plural(run.header.hosts.len() as u64, "host",
                 "hosts")))
             (fact("workload", plan.workload.name().into(), String::new()))
-            (fact("storage", storage.into(), stonith.unwrap_or_default()))
+            @if !storage.is_empty() { (fact("storage", storage.into(), stonith.unwrap_or_default())) }
             (fact("seed", run.header.seed.to_string(), String::new()))
             (fact("duration", format_duration(timeline.end), String::new()))
             (fact("operations", format_count(timeline.ops.len() as u64), String::new()))
@@ -294,12 +308,14 @@ fn navigation(anomalies: usize) -> Markup {
     html! {
         nav aria-label="Sections" {
             a href="#timeline" { "Timeline" }
+            a href="#explorer" { "Explorer" }
             a href="#anomalies" { "Anomalies (" (anomalies) ")" }
             a href="#promises" { "Promises" }
             a href="#checkers" { "Checkers" }
             a href="#availability" { "Availability" }
             a href="#faults" { "Faults" }
             a href="#plan" { "Plan" }
+            button #theme type="button" hidden { "Switch theme" }
         }
     }
 }

@@ -5,13 +5,23 @@ use base64::engine::general_purpose::STANDARD;
 use maud::{Markup, PreEscaped, html};
 use sha2::{Digest, Sha256};
 
-/// Creates the head of a page. Its content security policy allows only `style` and `script`.
-pub(crate) fn head(title: &str, style: &str, script: Option<&str>) -> Markup {
+/// Colours and layout that all pages share.
+pub const PAGE_STYLE: &str = include_str!("../assets/page.css");
+
+/// Returns a content security policy that allows only `style` and `script`. `form_action` is `'none'` or `'self'`.
+pub fn policy(style: &str, script: Option<&str>, form_action: &str) -> String {
     let scripts = script.map_or(String::new(), |script| format!(" script-src {};", hash_source(script)));
-    let policy = format!(
-        "default-src 'none'; style-src {};{scripts} img-src data:; base-uri 'none'; form-action 'none'",
-        hash_source(style)
-    );
+    let style = hash_source(style);
+    format!("default-src 'none'; style-src {style};{scripts} img-src data:; base-uri 'none'; form-action {form_action}")
+}
+
+/// Creates the head of a page without forms. Its content security policy allows only `style` and `script`.
+pub(crate) fn head(title: &str, style: &str, script: Option<&str>) -> Markup {
+    head_with_policy(title, style, &policy(style, script, "'none'"))
+}
+
+/// Creates the head of a page.
+pub fn head_with_policy(title: &str, style: &str, policy: &str) -> Markup {
     html! {
         head {
             meta charset="utf-8";

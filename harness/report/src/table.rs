@@ -4,11 +4,15 @@ use crate::verdict_text;
 use splitbrain_core::{Severity, Validity, Verdict};
 use tabled::builder::Builder;
 use tabled::settings::object::{Columns, Rows};
-use tabled::settings::{Alignment, Color, Style, Width};
+use tabled::settings::peaker::Priority;
+use tabled::settings::{Alignment, Color, Remove, Style, Width};
 
-/// Creates a table with one row per checker. The table fits a terminal with 120 columns. If `color` is true, the table
-/// has ANSI colours.
-pub fn verdict_table(verdicts: &[Verdict], color: bool) -> String {
+/// A narrower table has no columns for the numbers of anomalies.
+const WIDE: usize = 100;
+
+/// Creates a table with one row per checker, and at most `width` columns. If `color` is true, the table has ANSI
+/// colours.
+pub fn verdict_table(verdicts: &[Verdict], color: bool, width: usize) -> String {
     let mut builder = Builder::default();
     builder.push_record(["checker", "verdict", "violations", "hazards", "summary"]);
     for v in verdicts {
@@ -29,10 +33,12 @@ pub fn verdict_table(verdicts: &[Verdict], color: bool) -> String {
         ]);
     }
     let mut table = builder.build();
-    table
-        .with(Style::rounded())
-        .modify(Columns::last(), Width::wrap(summary_width(verdicts)).keep_words(true))
-        .modify(Columns::new(2..4), Alignment::right());
+    table.with(Style::rounded());
+    match width < WIDE {
+        true => table.with(Remove::column(Columns::new(2..4))),
+        false => table.modify(Columns::new(2..4), Alignment::right()),
+    };
+    table.with(Width::wrap(width).priority(Priority::max(true)).keep_words(true));
     if color {
         table.modify(Rows::first(), Color::BOLD);
         for (row, v) in verdicts.iter().enumerate() {
@@ -48,17 +54,6 @@ pub fn verdict_table(verdicts: &[Verdict], color: bool) -> String {
     table.to_string()
 }
 
-fn summary_width(verdicts: &[Verdict]) -> usize {
-    let checker = verdicts
-        .iter()
-        .map(|v| show_hidden_chars(&v.checker).chars().count())
-        .max()
-        .unwrap_or(0);
-    let names = verdicts.iter().map(|v| verdict_text::validity_name(v.validity).len());
-    let others = "| ?  | violations | hazards |  |".len() + names.max().unwrap_or(0) + 4;
-    120usize.saturating_sub(checker.max("checker".len()) + others).max(30)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,7 +67,7 @@ mod tests {
 
     #[test]
     fn plain_table_has_no_escapes_and_fits() {
-        let table = verdict_table(&verdicts(), false);
+        let table = verdict_table(&verdicts(), false, 120);
         assert!(!table.contains('\u{1b}'), "{table}");
         assert!(
             table.contains("✓ valid") && table.contains("? unknown") && table.contains("␛[2J"),
@@ -83,12 +78,12 @@ mod tests {
 
     #[test]
     fn colours_do_not_change_the_text() {
-        let painted = verdict_table(&verdicts(), true);
+        let painted = verdict_table(&verdicts(), true, 120);
         assert!(painted.contains("\u{1b}[32m"), "{painted:?}");
         let stripped = painted.split('\u{1b}').enumerate().map(|(i, part)| match i {
             0 => part,
             _ => part.split_once('m').map_or(part, |(_, rest)| rest),
         });
-        assert_eq!(stripped.collect::<String>(), verdict_table(&verdicts(), false));
+        assert_eq!(stripped.collect::<String>(), verdict_table(&verdicts(), false, 120));
     }
 }

@@ -1,5 +1,5 @@
 //! Formats the result of a run for a terminal: faults and leaders, the verdicts, and the first anomalies.
-use crate::page::anomalies::{NumberedAnomaly, number_anomalies};
+use crate::causes::{NumberedAnomaly, describe_faults, key_sentences, number_anomalies, related_faults};
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use crate::{Run, table, verdict_text};
@@ -12,18 +12,20 @@ use std::fmt::Write;
 const MAX_INTERVALS: usize = 16;
 /// Number of anomalies that are printed with details.
 const MAX_ANOMALIES: usize = 3;
+/// Number of faults that are printed for each anomaly.
+const MAX_FAULTS: usize = 4;
 /// Maximum number of characters of a text from the history.
 const MAX_TEXT: usize = 400;
 
 /// Formats the result of a run. `report` is the path of the HTML report, if the run has one. If `color` is true, the
-/// text has ANSI colours.
-pub fn terminal_text(run: &Run, report: Option<&str>, color: bool) -> String {
+/// text has ANSI colours. The table has at most `width` columns.
+pub fn terminal_text(run: &Run, report: Option<&str>, color: bool, width: usize) -> String {
     let timeline = Timeline::from_events(run.header, run.events);
-    let mut text = faults_and_leaders(run, &timeline) + &table::verdict_table(run.verdicts, color) + "\n\n";
+    let mut text = faults_and_leaders(run, &timeline) + &table::verdict_table(run.verdicts, color, width) + "\n\n";
     let mut anomalies = number_anomalies(run.verdicts);
     anomalies.truncate(MAX_ANOMALIES);
     for numbered in &anomalies {
-        text += &anomaly(numbered, &timeline, report);
+        text += &anomaly(numbered, run, &timeline, report);
     }
     let total: u64 = run.verdicts.iter().map(|verdict| verdict.total_anomalies).sum();
     let rest = total.saturating_sub(anomalies.len() as u64);
@@ -83,7 +85,7 @@ fn faults_and_leaders(run: &Run, timeline: &Timeline) -> String {
     text
 }
 
-fn anomaly(numbered: &NumberedAnomaly, timeline: &Timeline, report: Option<&str>) -> String {
+fn anomaly(numbered: &NumberedAnomaly, run: &Run, timeline: &Timeline, report: Option<&str>) -> String {
     let anomaly = numbered.anomaly;
     let mut text = format!(
         "{} {} of {}: {}\n",
@@ -103,19 +105,11 @@ fn anomaly(numbered: &NumberedAnomaly, timeline: &Timeline, report: Option<&str>
         "hosts:",
         &splitbrain_core::name::format_list(anomaly.hosts.iter().copied()),
     );
-    let overlaps = |(from, to)| from <= anomaly.to && anomaly.from <= to;
-    let active = timeline
-        .faults
-        .iter()
-        .filter(|fault| fault.interval(timeline.end).is_some_and(overlaps));
-    let active: Vec<String> = active.map(|fault| fault.label()).collect();
-    match active.is_empty() {
-        true => line("faults:", "none active"),
-        false => line("faults:", &active.join("; ")),
+    let faults = describe_faults(&related_faults(run.header, timeline, anomaly), timeline, MAX_FAULTS);
+    for (n, fault) in faults.iter().enumerate() {
+        line(if n == 0 { "faults:" } else { "" }, fault);
     }
-    // A sentence with `#` refers to an event. The first and the last of these sentences describe the conflict.
-    let mut events = anomaly.explanation.iter().filter(|sentence| sentence.contains('#'));
-    for sentence in events.next().into_iter().chain(events.next_back()) {
+    for sentence in key_sentences(anomaly) {
         line("evidence:", sentence);
     }
     if let Some(report) = report {

@@ -5,25 +5,32 @@
 
 #[path = "browser/chromium.rs"]
 mod chromium;
+#[path = "browser/explorer.rs"]
+mod explorer;
 #[path = "synthetic/mod.rs"]
 mod synthetic;
 
 use chromium::Chromium;
 use serde_json::{Value, json};
 use splitbrain_core::{Body, Nanos};
-use splitbrain_report::{Run, html};
+use splitbrain_report::{Attachments, Run, html};
 use std::time::Instant;
 use synthetic::Synthetic;
 
-fn page(made: &Synthetic, torn: usize) -> String {
-    html(&Run {
+fn run_of(made: &Synthetic, torn: usize) -> Run<'_> {
+    Run {
         header: &made.header,
         events: &made.events,
         verdicts: &made.verdicts,
         replay_command: synthetic::REPLAY,
         title: "raft-unfenced",
         partial_line_bytes: torn,
-    })
+    }
+}
+
+fn page(made: &Synthetic, torn: usize) -> String {
+    let run = run_of(made, torn);
+    html(&run, &Attachments::new(&run))
 }
 
 fn made() -> Synthetic {

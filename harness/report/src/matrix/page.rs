@@ -210,7 +210,7 @@ fn problems(matrix: &Matrix) -> Markup {
     html! {
         section aria-labelledby="problems-h" {
             h2 #problems-h { "Problems" }
-            @if cells.is_empty() { p.quiet { "None: all runs are valid and have no hazards." } }
+            @if cells.is_empty() { p.quiet { "All runs are valid and have no hazards." } }
             @for cell in cells {
                 article.card.cell {
                     p {

@@ -1,43 +1,21 @@
 //! Creates the section about anomalies. For each anomaly, the section has a drawing, an explanation, the events that
-//! prove the anomaly, and a replay command.
+//! prove the anomaly, and the log lines near these events.
+use super::story;
 use super::svg::{AnomalyMark, Size, SvgTimeline, host_indices};
+use crate::causes::{NumberedAnomaly, related_faults};
+use crate::logs::Logs;
 use crate::text::{format_count, format_time, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{Run, verdict_text};
+use crate::{Attachments, Run, verdict_text};
 use maud::{Markup, html};
-use splitbrain_core::{Anomaly, Body, Event, Kind, Nanos, Process, Severity, Verdict};
-
-/// Anomaly with its number on the page.
-pub struct NumberedAnomaly<'a> {
-    /// Number of the anomaly, counted from 1. Violations have lower numbers than hazards.
-    pub anomaly_number: usize,
-    /// Name of the checker that found the anomaly.
-    pub checker: &'a str,
-    /// Anomaly that the checker found.
-    pub anomaly: &'a Anomaly,
-}
-
-/// Assigns numbers to the anomalies of all verdicts. Violations come first, and anomalies of the same severity are
-/// ordered by time.
-pub fn number_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
-    let mut all: Vec<(&str, &Anomaly)> = verdicts
-        .iter()
-        .flat_map(|v| v.anomalies.iter().map(|a| (v.checker.as_str(), a)))
-        .collect();
-    all.sort_by_key(|(_, a)| (std::cmp::Reverse(a.severity), a.from));
-    let number = |(i, (checker, anomaly))| NumberedAnomaly {
-        anomaly_number: i + 1,
-        checker,
-        anomaly,
-    };
-    all.into_iter().enumerate().map(number).collect()
-}
+use splitbrain_core::{Anomaly, Body, Event, Kind, Nanos, Process, Severity};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of hazards whose details are visible when the page opens. For all other hazards, only the title is visible.
 const OPEN_HAZARDS: usize = 3;
 
 /// Creates the section about anomalies.
-pub fn anomalies_section(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]) -> Markup {
+pub fn anomalies_section(run: &Run, timeline: &Timeline, attachments: &Attachments, all: &[NumberedAnomaly]) -> Markup {
     let total: u64 = run.verdicts.iter().map(|v| v.total_anomalies).sum();
     let left_out = total.saturating_sub(all.len() as u64);
     let violations = all.iter().filter(|n| n.anomaly.severity == Severity::Violation).count();
@@ -45,16 +23,17 @@ pub fn anomalies_section(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]
         section #anomalies aria-labelledby="anomalies-h" {
             h2 #anomalies-h { "Anomalies" }
             @if all.is_empty() {
-                p.quiet { "None: there are no violations and no hazards." }
+                p.quiet { "There are no violations and no hazards." }
             } @else {
                 p.quiet {
                     "A " b { "violation" } " breaks a promise of the system. A " b { "hazard" }
                     " is harmful, but the system does not promise to prevent it. The numbered events prove the anomaly."
                 }
+                (story::next_steps(&attachments.next_steps))
             }
-            @for n in all {
+            @for (n, first) in all.iter().zip(first_with_same_faults(run, timeline, all)) {
                 @let folded = n.anomaly.severity == Severity::Hazard && n.anomaly_number > violations + OPEN_HAZARDS;
-                (article(run, timeline, n, folded))
+                (article(run, timeline, &attachments.logs, n, folded || first.is_some(), first))
             }
             @if left_out > 0 { p.quiet { (format_count(left_out))
                 " more anomalies are counted but not shown." } }
@@ -62,7 +41,26 @@ pub fn anomalies_section(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]
     }
 }
 
-fn article(run: &Run, timeline: &Timeline, n: &NumberedAnomaly, folded: bool) -> Markup {
+/// For each anomaly, returns the number of the first other anomaly with the same related faults.
+fn first_with_same_faults(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]) -> Vec<Option<usize>> {
+    let mut firsts = BTreeMap::new();
+    let first = |n: &NumberedAnomaly| {
+        let faults = related_faults(run.header, timeline, n.anomaly);
+        let numbers = BTreeSet::from_iter(faults.iter().map(|fault| fault.fault_number));
+        let first = *firsts.entry(numbers).or_insert(n.anomaly_number);
+        (first != n.anomaly_number && !faults.is_empty()).then_some(first)
+    };
+    all.iter().map(first).collect()
+}
+
+fn article(
+    run: &Run,
+    timeline: &Timeline,
+    logs: &Logs,
+    n: &NumberedAnomaly,
+    folded: bool,
+    first: Option<usize>,
+) -> Markup {
     let word = verdict_text::severity_name(n.anomaly.severity);
     html! {
         article class=(format!("card anomaly {word}")) id=(format!("a{}", n.anomaly_number)) {
@@ -73,19 +71,20 @@ fn article(run: &Run, timeline: &Timeline, n: &NumberedAnomaly, folded: bool) ->
                             (word) }
                         " " (n.anomaly_number) ". " (show_hidden_chars(&n.anomaly.title))
                     }
+                    @if let Some(first) = first { " " span.quiet { "(same faults as anomaly " (first) ")" } }
                 }
                 p.quiet {
                     "Guarantee " code { (n.anomaly.guarantee.name()) } ", found by the checker "
                         code { (show_hidden_chars(n.checker)) }
                     ", " (format_time(n.anomaly.from)) " to " (format_time(n.anomaly.to)) " s."
                 }
-                (body(run, timeline, n))
+                (body(run, timeline, logs, n))
             }
         }
     }
 }
 
-fn body(run: &Run, timeline: &Timeline, n: &NumberedAnomaly) -> Markup {
+fn body(run: &Run, timeline: &Timeline, logs: &Logs, n: &NumberedAnomaly) -> Markup {
     let evidence: Vec<&Event> = n
         .anomaly
         .evidence
@@ -94,15 +93,16 @@ fn body(run: &Run, timeline: &Timeline, n: &NumberedAnomaly) -> Markup {
         .collect();
     let (from, to) = window(n.anomaly, timeline);
     html! {
+        dl.related { dt { "faults" } dd { (story::faults(run, timeline, n.anomaly)) } }
         (drawing(timeline, n, &evidence, from, to).svg())
         @if !n.anomaly.explanation.is_empty() {
             ol.story { @for line in &n.anomaly.explanation { li { (linked(line, n, &evidence)) } } }
         }
         @if !evidence.is_empty() { (table(n.anomaly_number, &evidence)) }
+        (story::log_lines(run, logs, n))
         p.actions {
             a.button href="#timeline" data-from=(from.0 / 1_000) data-to=(to.0 / 1_000) { "Show on the timeline" }
-            " " span.quiet { "Replay: " }
-            code.replay { (show_hidden_chars(run.replay_command)) }
+            a.button href=(story::explorer_link(n.anomaly)) { "Open in the explorer" }
         }
     }
 }

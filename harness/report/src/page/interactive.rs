@@ -1,8 +1,10 @@
 //! Creates the interactive timeline: the canvas, the controls, the legend, and the data for the script.
-use super::anomalies::NumberedAnomaly;
 use super::svg::{Size, SvgTimeline, ticks};
+use crate::causes::NumberedAnomaly;
 use crate::columns::{CompressedTables, operations_per_interval};
+use crate::logs::Logs;
 use crate::text::{escape_script_json, show_hidden_chars, truncate_text};
+use crate::texts::Texts;
 use crate::timeline::{Detail, HostTimeline, OPERATIONS, Timeline};
 use crate::verdict_text;
 use maud::{Markup, PreEscaped, html};
@@ -12,6 +14,12 @@ use splitbrain_core::fault::FaultKind;
 
 /// Number of bars in the overview of the run. Each bar shows the number of operations in one time interval.
 const BINS: usize = 600;
+
+/// Compressed data for the script.
+pub struct Tables {
+    pub columns: CompressedTables,
+    pub texts: Texts,
+}
 
 /// Creates the section with the interactive timeline. The buttons of the timeline are hidden until the script of the
 /// page runs.
@@ -43,6 +51,7 @@ pub fn timeline_section(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> M
                 div.stage hidden {
                     canvas #lanes tabindex="0" role="img" aria-label=(label) {}
                     canvas #overview aria-hidden="true" {}
+                    div #crosshair hidden {}
                     div #tip role="tooltip" hidden {}
                 }
                 (legend(timeline))
@@ -105,7 +114,8 @@ fn legend(timeline: &Timeline) -> Markup {
 }
 
 /// Creates the HTML elements that contain the data for the page's script.
-pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], columns: &CompressedTables) -> Markup {
+pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &Tables, logs: &Logs) -> Markup {
+    let Tables { columns, texts } = tables;
     let detail = &timeline.detail;
     let json = json!({
         "end": timeline.end.0 / 1_000,
@@ -113,6 +123,10 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], columns: 
         "ops": columns.op_count,
         "stores": columns.write_count,
         "operations": OPERATIONS,
+        "texts": texts.rows,
+        "names": texts.names,
+        "logs": logs.density,
+        "omitsLogs": texts.log_lines < logs.total,
         "storage": timeline.storage_host_index(),
         "lanes": timeline.host_timelines.iter().map(|host| lane(host, detail)).collect::<Vec<_>>(),
         "faults": detail.sample_data(&timeline.faults).into_iter().filter_map(|f| {
@@ -139,6 +153,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], columns: 
         script #data type="application/json" { (PreEscaped(escape_script_json(&json))) }
         script #ops type="application/octet-stream" { (PreEscaped(&columns.ops)) }
         script #stores type="application/octet-stream" { (PreEscaped(&columns.storage_writes)) }
+        script #texts type="application/octet-stream" { (PreEscaped(&texts.table)) }
     }
 }
 

@@ -5,6 +5,7 @@ use crate::text::{
 use crate::timeline::{FaultSpan, Timeline};
 use crate::{Run, verdict_text};
 use maud::{Markup, html};
+use splitbrain_core::HostRole;
 use splitbrain_core::event::TargetMatch;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{Body, Guarantee, Holds, Promise, Proof, Severity, Validity, Verdict};
@@ -304,7 +305,22 @@ pub fn problems_section(timeline: &Timeline) -> Markup {
 
 /// Creates the section with the plan of the run in TOML.
 pub fn plan_section(run: &Run) -> Markup {
-    let json = serde_json::to_value(&run.header.plan).unwrap_or_default();
+    let mut json = serde_json::to_value(&run.header.plan).unwrap_or_default();
+    // In a plan, 0 selects the default of the system.
+    let (nodes, candidates) = ([HostRole::Member, HostRole::Server], [HostRole::Candidate]);
+    for (key, roles) in [("nodes", &nodes[..]), ("candidates", &candidates)] {
+        match run
+            .header
+            .hosts
+            .iter()
+            .filter(|host| roles.contains(&host.role))
+            .count()
+        {
+            _ if json[key] != 0 => {}
+            0 => drop(json.as_object_mut().and_then(|plan| plan.remove(key))),
+            count => json[key] = count.into(),
+        }
+    }
     html! {
         section #plan aria-labelledby="plan-h" {
             h2 #plan-h { "Plan" }

@@ -5,14 +5,15 @@ use splitbrain_core::fault::FaultKind;
 use splitbrain_core::{Body, Nanos, Process};
 
 fn page(made: &Synthetic, replay: &str, torn: usize) -> String {
-    html(&Run {
+    let run = Run {
         header: &made.header,
         events: &made.events,
         verdicts: &made.verdicts,
         replay_command: replay,
         title: "raft-unfenced",
         partial_line_bytes: torn,
-    })
+    };
+    html(&run, &Attachments::new(&run))
 }
 
 fn made() -> Synthetic {
@@ -55,7 +56,7 @@ fn page_has_all_sections() {
         ],
     );
     assert!(!page.contains("This history is incomplete"));
-    assert_eq!(page.matches("<script").count(), 4, "three data elements and one script");
+    assert_eq!(page.matches("<script").count(), 5, "four data elements and one script");
 }
 
 #[test]
@@ -213,8 +214,8 @@ fn hostile_text_is_escaped() {
         }
     }
     let page = page(&made, EVIL, 0);
-    assert_eq!(page.matches("<script").count(), 4);
-    assert_eq!(page.matches("</script>").count(), 4);
+    assert_eq!(page.matches("<script").count(), 5);
+    assert_eq!(page.matches("</script>").count(), 5);
     assert!(!page.contains("<img"));
     assert!(!page.contains("<!--"));
     assert!(!page.contains(['\u{202e}', '\u{1b}', '\0']));

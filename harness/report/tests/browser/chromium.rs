@@ -132,6 +132,17 @@ impl Chromium {
         std::fs::write(&path, html).unwrap();
         self.loaded = false;
         self.call("Page.navigate", json!({"url": format!("file://{}", path.display())}));
+        self.await_load();
+    }
+
+    /// Evaluates an expression that opens another page, and waits for the `load` event of this page.
+    pub fn follow(&mut self, expression: &str) {
+        self.loaded = false;
+        self.eval(&format!("void setTimeout(() => {{ {expression} }})"));
+        self.await_load();
+    }
+
+    fn await_load(&mut self) {
         while !self.loaded {
             let event = self.read("a page to load");
             self.told(&event);

@@ -1,0 +1,109 @@
+//! Numbers the anomalies of a run, and finds the faults that may have caused them.
+//!
+//! A fault is related to an anomaly if it was active during the anomaly, or within three timeouts of the system before
+//! it. Faults of other hosts also count, because a restarted voter can cause an anomaly between two leaders.
+//!
+//! Caveat: a related fault is not a proven cause. `splitbrain shrink` tests which faults are necessary.
+use crate::text::{format_time, truncate_text};
+use crate::timeline::{FaultSpan, Timeline};
+use splitbrain_core::{Anomaly, Header, Nanos, Verdict};
+
+/// Replaces the three timeouts if the system declares no timeout.
+const DEFAULT_LOOKBACK: Nanos = Nanos::secs(5);
+
+/// Anomaly with its number on the page.
+pub struct NumberedAnomaly<'a> {
+    /// Number of the anomaly, counted from 1. Violations have lower numbers than hazards.
+    pub anomaly_number: usize,
+    /// Name of the checker that found the anomaly.
+    pub checker: &'a str,
+    /// Anomaly that the checker found.
+    pub anomaly: &'a Anomaly,
+}
+
+/// Assigns numbers to the anomalies of all verdicts. Violations come first, and anomalies of the same severity are
+/// ordered by time.
+pub fn number_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
+    let mut all: Vec<(&str, &Anomaly)> = verdicts
+        .iter()
+        .flat_map(|v| v.anomalies.iter().map(|a| (v.checker.as_str(), a)))
+        .collect();
+    all.sort_by_key(|(_, a)| (std::cmp::Reverse(a.severity), a.from));
+    let number = |(i, (checker, anomaly))| NumberedAnomaly {
+        anomaly_number: i + 1,
+        checker,
+        anomaly,
+    };
+    all.into_iter().enumerate().map(number).collect()
+}
+
+/// Returns the related faults. Faults of the anomaly's hosts are first, and then those that are closest to its start.
+/// If no fault is recent enough, returns the last fault before the anomaly.
+pub fn related_faults<'a>(header: &Header, timeline: &'a Timeline, anomaly: &Anomaly) -> Vec<&'a FaultSpan> {
+    let timeout = header.promises.iter().find_map(|promise| promise.failure_timeout);
+    let since = anomaly.from - timeout.map_or(DEFAULT_LOOKBACK, |timeout| timeout * 3);
+    let spans = (timeline.faults.iter()).filter_map(|fault| Some((fault, fault.interval(timeline.end)?)));
+    let earlier = spans.filter(|(fault, _)| fault.requested_at <= anomaly.to);
+    let mut related = Vec::from_iter(earlier.clone().filter(|(_, (_, end))| *end >= since));
+    if related.is_empty() {
+        related.extend(earlier.max_by_key(|(_, (_, end))| *end));
+    }
+    related.sort_by_key(|(fault, (start, end))| {
+        let affects_hosts = fault.targets.iter().any(|host| anomaly.hosts.contains(host));
+        (!affects_hosts, (*start - anomaly.from).max(anomaly.from - *end))
+    });
+    related.into_iter().map(|(fault, _)| fault).collect()
+}
+
+/// Describes the first `max` faults, for example `fault 3, pause n1 (2.100 to 4.300 s)`. The last element states the
+/// number of omitted faults.
+pub fn describe_faults(faults: &[&FaultSpan], timeline: &Timeline, max: usize) -> Vec<String> {
+    let mut shown = faults[..faults.len().min(max)].to_vec();
+    shown.sort_by_key(|fault| fault.active_since);
+    let describe = |fault: &&FaultSpan| {
+        let (from, to) = fault.interval(timeline.end).unwrap_or_default();
+        let (number, description) = (fault.fault_number, truncate_text(&fault.description, 120));
+        format!(
+            "fault {number}, {description} ({} to {} s)",
+            format_time(from),
+            format_time(to)
+        )
+    };
+    let omitted = (faults.len() > max).then(|| format!("and {} more", faults.len() - max));
+    shown.iter().map(describe).chain(omitted).collect()
+}
+
+/// Returns the first and the last sentence that refers to an event. These sentences describe the conflict.
+pub fn key_sentences(anomaly: &Anomaly) -> impl Iterator<Item = &String> {
+    let mut sentences = anomaly.explanation.iter().filter(|sentence| sentence.contains('#'));
+    sentences.next().into_iter().chain(sentences.next_back())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::synthetic;
+
+    #[test]
+    fn healed_faults_count_and_the_faults_of_the_hosts_are_first() {
+        let made = synthetic::run(Nanos::millis(60));
+        let mut timeline = Timeline::from_events(&made.header, &made.events);
+        let mut anomaly = made.verdicts.iter().flat_map(|v| &v.anomalies).next().unwrap().clone();
+        let fault = |(fault_number, host, from, to): (u32, &str, u64, u64)| FaultSpan {
+            fault_number,
+            targets: vec![host.parse().unwrap()],
+            requested_at: Nanos::secs(from),
+            active_since: Some(Nanos::secs(from)),
+            healed: Some(Nanos::secs(to)),
+            ..timeline.faults[0].clone()
+        };
+        let faults = [(1, "n1", 1, 2), (2, "n1", 15, 16), (3, "n2", 19, 25), (4, "n1", 22, 23)];
+        timeline.faults = faults.map(fault).to_vec();
+        anomaly.hosts = vec!["n1".parse().unwrap()];
+        for (start, expected) in [(20, vec![2, 3]), (10, vec![1])] {
+            (anomaly.from, anomaly.to) = (Nanos::secs(start), Nanos::secs(start + 1));
+            let related = related_faults(&made.header, &timeline, &anomaly);
+            assert_eq!(Vec::from_iter(related.iter().map(|fault| fault.fault_number)), expected);
+        }
+    }
+}

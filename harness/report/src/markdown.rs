@@ -1,0 +1,103 @@
+//! Formats results as Markdown, for example for the step summary of GitHub Actions.
+use crate::causes::{describe_faults, number_anomalies, related_faults};
+use crate::matrix::{CellResult, Matrix};
+use crate::text::{format_time, show_hidden_chars, truncate_text};
+use crate::timeline::Timeline;
+use crate::{Run, verdict_text};
+use splitbrain_core::verdict::worst_validity;
+use splitbrain_core::{Severity, Validity};
+
+const MAX_ANOMALIES: usize = 10;
+const MAX_CELLS: usize = 100;
+
+/// Summarizes a run: its verdict, its first anomalies, its checkers, and the command that repeats it.
+pub fn run_markdown(run: &Run) -> String {
+    let validity = worst_validity(run.verdicts);
+    let summary = escape(&verdict_text::run_summary(run.header, run.verdicts));
+    let mut text = format!("## {}: {}\n\n{summary}\n\n", result(validity), escape(run.title));
+    let timeline = Timeline::from_events(run.header, run.events);
+    let anomalies = number_anomalies(run.verdicts).into_iter().take(MAX_ANOMALIES).map(|n| {
+        let faults = related_faults(run.header, &timeline, n.anomaly);
+        [
+            verdict_text::severity_name(n.anomaly.severity).to_string(),
+            n.anomaly.title.clone(),
+            format!("{} s", format_time(n.anomaly.from)),
+            describe_faults(&faults, &timeline, 3).join("; "),
+        ]
+    });
+    text += &table(["severity", "anomaly", "time", "recent faults"], anomalies);
+    let checkers = run.verdicts.iter().map(|v| {
+        let count = |severity| verdict_text::anomaly_count(v, severity).to_string();
+        let (violations, hazards) = (count(Severity::Violation), count(Severity::Hazard));
+        [
+            v.checker.clone(),
+            result(v.validity),
+            violations,
+            hazards,
+            v.summary.clone(),
+        ]
+    });
+    text += &table(["checker", "verdict", "violations", "hazards", "summary"], checkers);
+    // The text has no newline, so it cannot end an indented code block.
+    text + &format!("Replay:\n\n    {}\n\n", show_hidden_chars(run.replay_command))
+}
+
+/// Summarizes a matrix, and lists the runs that are not valid.
+pub fn matrix_markdown(matrix: &Matrix) -> String {
+    let mut cells = Vec::from_iter(matrix.cells.iter());
+    cells.retain(|cell| cell.result != CellResult::Judged(Validity::Valid));
+    cells.sort_by_key(|cell| CellResult::ALL.iter().position(|result| *result == cell.result));
+    let rows = cells.iter().take(MAX_CELLS).map(|cell| {
+        let result = format!("{} {}", cell.result.symbol(), cell.result.name());
+        [
+            result,
+            cell.system.clone(),
+            cell.summary.clone(),
+            cell.replay_command.clone(),
+        ]
+    });
+    let rows = table(["result", "system", "summary", "replay"], rows);
+    format!(
+        "## Matrix {}\n\n{}.\n\n{rows}",
+        escape(&matrix.title),
+        escape(&matrix.summary())
+    )
+}
+
+fn result(validity: Validity) -> String {
+    format!(
+        "{} {}",
+        verdict_text::validity_symbol(validity),
+        verdict_text::validity_name(validity)
+    )
+}
+
+/// Returns an empty text if there are no rows.
+fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows = String::from_iter(rows.map(|row| format!("| {} |\n", row.map(|cell| escape(&cell)).join(" | "))));
+    match rows.is_empty() {
+        true => rows,
+        false => format!("| {} |\n{}|\n{rows}\n", head.join(" | "), "|---".repeat(N)),
+    }
+}
+
+/// Escapes the characters that start formatting, links, HTML, mentions or table cells.
+fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for c in truncate_text(text, 1000).chars() {
+        escaped.extend(r"\`*_[]<>|&#!~$@:".contains(c).then_some('\\').into_iter().chain([c]));
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hostile_text_stays_in_its_cell() {
+        let rows = [["a|b\n# ![x](http://e) <img>".to_string()]];
+        let expected = "| h |\n|---|\n| a\\|b␤\\# \\!\\[x\\](http\\://e) \\<img\\> |\n\n";
+        assert_eq!(table(["h"], rows.into_iter()), expected);
+    }
+}

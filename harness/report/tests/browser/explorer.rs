@@ -1,0 +1,168 @@
+//! Tests of the explorer, the log lines, the address of the page and the theme.
+use super::{Chromium, Synthetic, check, made, number, operations, run_of, synthetic};
+use serde_json::{Value, json};
+use splitbrain_core::{Body, Kind, Nanos};
+use splitbrain_report::{Attachments, html};
+
+const EVIL: &str = "</script><img src=x> became leader";
+
+/// Creates the page with one log line of `length` bytes in each `interval`.
+fn page(made: &Synthetic, interval: Nanos, length: usize) -> String {
+    let (run, host) = (run_of(made, 0), made.header.hosts[1].name);
+    let mut attachments = Attachments::new(&run);
+    let anomaly = made
+        .verdicts
+        .iter()
+        .flat_map(|verdict| &verdict.anomalies)
+        .next()
+        .unwrap();
+    attachments.logs.add(anomaly.hosts[0], "server", anomaly.from, EVIL);
+    for n in 0..made.events.last().unwrap().time.0 / interval.0 {
+        let text = format!(
+            "line={n} {:x} {}",
+            n.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            "-".repeat(length)
+        );
+        attachments.logs.add(host, "server", interval * n, &text);
+    }
+    html(&run, &attachments)
+}
+
+/// Sets all filters. Returns the number of rows.
+fn filter(browser: &mut Chromium, values: Value) -> usize {
+    let count = browser.eval(&format!(
+        "(() => {{ for (const id of ['host', 'kind', 'outcome', 'q'])
+             document.getElementById(id).value = {values}[id] || '';
+           document.getElementById('q').dispatchEvent(new Event('input'));
+           return parseInt(document.getElementById('count').textContent); }})()"
+    ));
+    count.as_u64().unwrap() as usize
+}
+
+fn shown(browser: &mut Chromium) -> Value {
+    browser.frame();
+    browser.eval("['window', 'count', 'pinned'].map((id) => document.getElementById(id).textContent)")
+}
+
+#[test]
+fn filters_select_the_same_rows_as_the_history() {
+    let (mut browser, made) = (Chromium::start("filters"), made());
+    check(&mut browser, &page(&made, Nanos::secs(1), 0), operations(&made), 1280);
+    let count = |select: &dyn Fn(&Body, Kind) -> bool| made.events.iter().filter(|e| select(&e.body, e.kind)).count();
+    let n2 = Some(made.header.hosts[1].name);
+    for (values, expected) in [
+        (
+            json!({"kind": "elected"}),
+            count(&|body, _| matches!(body, Body::Elected { .. })),
+        ),
+        (
+            json!({"kind": "write", "outcome": "fail"}),
+            count(&|body, kind| matches!(body, Body::Write { .. }) && kind == Kind::Fail),
+        ),
+        (
+            json!({"kind": "observe", "host": "n2"}),
+            count(&|body, kind| matches!(body, Body::Observe { .. }) && kind == Kind::Invoke && body.host() == n2),
+        ),
+        (
+            json!({"q": "ELECTED epoch=3"}),
+            count(&|body, _| matches!(body, Body::Elected { epoch, .. } if epoch.0 == 3)),
+        ),
+        (json!({"q": "line=4"}), 1),
+        (json!({"q": "</script>"}), 1),
+        (json!({"outcome": "about the election"}), 1),
+    ] {
+        assert!(
+            expected > 0 && filter(&mut browser, values.clone()) == expected,
+            "{values}: {expected}"
+        );
+    }
+    assert!(
+        browser
+            .eval("document.getElementById('visible').innerText")
+            .as_str()
+            .unwrap()
+            .contains(EVIL)
+    );
+    assert!(
+        browser
+            .eval("document.querySelector('.log .marked').textContent")
+            .as_str()
+            .unwrap()
+            .contains(EVIL)
+    );
+    assert_eq!(browser.eval("document.images.length"), 0);
+}
+
+#[test]
+fn the_address_restores_window_filter_and_selection() {
+    let (mut browser, made) = (Chromium::start("address"), made());
+    let html = page(&made, Nanos::secs(1), 0);
+    check(&mut browser, &html, operations(&made), 1280);
+    let all = filter(&mut browser, json!({"kind": "write"}));
+    browser.eval("document.querySelector('[data-do=in]').click()");
+    browser.frame();
+    assert!(
+        filter(&mut browser, json!({"kind": "write"})) < all,
+        "the table follows the window"
+    );
+    browser.eval("document.getElementById('rows').focus()");
+    for key in ["End", "ArrowUp"] {
+        browser.call("Input.dispatchKeyEvent", json!({"type": "keyDown", "key": key}));
+    }
+    let before = shown(&mut browser);
+    let event = before[2]
+        .as_str()
+        .unwrap()
+        .split(['#', ' '])
+        .skip_while(|word| *word != "event")
+        .nth(2)
+        .unwrap();
+    let event = String::from_iter(event.chars().take_while(char::is_ascii_digit));
+    let hash = browser.eval(&format!(
+        "new Promise((done) => {{
+           const look = () => location.hash.endsWith('e={event}') ? done(location.hash) : setTimeout(look, 20);
+           look(); }})"
+    ));
+    assert!(hash.as_str().unwrap().starts_with("#t=11.75"), "{hash}");
+    browser.follow("location.reload()");
+    browser.ready();
+    assert_eq!(shown(&mut browser), before);
+    assert_eq!(
+        browser.eval("document.querySelectorAll('.row[aria-selected=true]').length"),
+        1
+    );
+
+    browser.eval("document.getElementById('theme').click()");
+    assert_eq!(
+        browser.eval("getComputedStyle(document.body).backgroundColor"),
+        "rgb(15, 19, 24)"
+    );
+    assert_eq!(browser.errors, [""; 0]);
+}
+
+/// Prints the times. They depend on the machine, so the test has no limits for them.
+#[test]
+fn a_million_operations_and_200_mb_of_logs_fit() {
+    let made = synthetic::run(Nanos::micros(224));
+    let (html, mut browser) = (page(&made, Nanos::micros(47), 170), Chromium::start("large"));
+    let data = check(&mut browser, &html, operations(&made), 1400);
+    assert!(html.len() <= 20_000_000 && html.contains("Lines near anomalies and faults are preferred"));
+    assert_eq!(filter(&mut browser, json!({"q": "</script>"})), 1);
+    let times = browser.eval(
+        "(async () => { const q = document.getElementById('q');
+           const search = (text) => { q.value = text; q.dispatchEvent(new Event('input')); };
+           let start = performance.now(); search('epoch=3'); const searching = performance.now() - start; search('');
+           const press = (action) => document.querySelector(`[data-do=${action}]`).click(), frames = [];
+           press('in');
+           for (let i = 0; i < 60; i++) {
+             press(i % 2 ? 'left' : 'right'); start = performance.now();
+             await new Promise(requestAnimationFrame); frames.push(performance.now() - start);
+           }
+           return [searching, frames.sort((a, b) => a - b)[57]]; })()",
+    );
+    let (bytes, first) = (html.len(), number(&data, "first", 0));
+    println!(
+        "{bytes} bytes, first picture {first} ms, loaded {} ms, search and p95 of frames {times} ms",
+        data["load"]
+    );
+}
