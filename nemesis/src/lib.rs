@@ -120,6 +120,20 @@ impl Nemesis {
         })
     }
 
+    /// Returns the faults of a run in which no fault waits for a leader and each fault has an effect. The faults that
+    /// wait for an event are last. This method replaces the run.
+    pub fn into_planned_faults(mut self) -> impl Iterator<Item = ScheduledFault> {
+        let mut kinds = std::collections::BTreeSet::new();
+        let mut triggered = Vec::from_iter(std::iter::from_fn(|| self.triggers.pop_unused()));
+        triggered.reverse();
+        let timed = std::iter::from_fn(move || {
+            let planned = self.schedule.pop(|| kinds.clone())?;
+            kinds.insert(planned.entry.fault);
+            Some(planned)
+        });
+        timed.chain(triggered).map(|planned| planned.entry)
+    }
+
     /// Returns the faults of the finished run as script entries, in order of time.
     pub fn into_script(mut self) -> Vec<ScheduledFault> {
         // Faults with the same time start in the order of the script.

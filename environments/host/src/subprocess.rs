@@ -18,7 +18,7 @@ use std::marker::PhantomData;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -47,6 +47,17 @@ impl CancelToken {
             .take()
             .is_some()
     }
+}
+
+/// Opens a file or a URL with the program `xdg-open`, and does not wait for the browser.
+pub fn open_with_desktop(target: &std::ffi::OsStr) -> io::Result<()> {
+    let mut command = Command::new("xdg-open");
+    command
+        .arg(target)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null());
+    command.process_group(0).spawn().map(drop)
 }
 
 /// Result of [`Subprocess::wait`].

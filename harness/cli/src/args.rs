@@ -1,6 +1,7 @@
 //! Defines the command line: commands, flags and their help texts.
 mod help;
 pub mod search;
+pub mod store;
 pub mod study;
 
 use crate::backends::EnvironmentArgs;
@@ -14,6 +15,7 @@ use splitbrain_core::{Environment, Nanos};
 use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
 use std::path::PathBuf;
+pub use store::{ListArgs, Listing, ReportArgs};
 
 const STYLES: Styles = Styles::styled()
     .header(AnsiColor::Green.on_default().bold())
@@ -31,6 +33,15 @@ const STYLES: Styles = Styles::styled()
 pub struct Args {
     #[command(subcommand)]
     pub command: Command,
+    /// Whether the output has colours
+    #[arg(
+        long,
+        global = true,
+        value_name = "WHEN",
+        default_value = "auto",
+        help_heading = "Terminal"
+    )]
+    pub color: clap::ColorChoice,
 }
 
 #[derive(Debug, Subcommand)]
@@ -42,6 +53,8 @@ pub enum Command {
         flags: Box<RunArgs>,
         #[command(flatten)]
         repeat: search::RepeatArgs,
+        #[command(flatten)]
+        single: store::SingleRunArgs,
     },
     /// Search for fault schedules that cause violations or hazards, and shrink these schedules
     #[command(after_help = SEARCH_HELP)]
@@ -73,6 +86,18 @@ pub enum Command {
     Convert(ConvertArgs),
     /// Write the HTML report of a stored run again
     Report(ReportArgs),
+    /// Show the runs of a store in a browser: lists, anomalies, trends, differences and active runs
+    Serve(store::ServeArgs),
+    /// Compare the settings, verdicts and measurements of two stored runs
+    Diff(store::DiffArgs),
+    /// Delete old runs that are valid
+    ///
+    /// A run is deleted only if no flag keeps it. The command never deletes an active run, or the run that the link
+    /// `latest` points to. A matrix counts as one run, and is valid if all its runs are valid.
+    Prune(store::PruneArgs),
+    /// Manage the known anomalies that the flag --baseline reads
+    #[command(subcommand)]
+    Baseline(store::BaselineCommand),
     /// List systems, workloads, faults, checkers, models, environments or runs
     List(ListArgs),
     /// Check which environments and systems work on this machine, and print a remedy for each problem
@@ -126,7 +151,7 @@ pub struct RunArgs {
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub candidates: Option<u32>,
     /// Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk, membership, resign; or none
-    /// [default: partition,kill,pause]
+    /// [default without a plan file: partition,kill,pause]
     #[arg(long, value_delimiter = ',', value_parser = fault_choice)]
     pub faults: Option<Vec<FaultChoice>>,
     /// Mean time between fault injections [default: 4s]
@@ -175,7 +200,7 @@ pub struct RunArgs {
     /// Option of the system, see `list system NAME`; the flag may be repeated
     #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
     pub options: Vec<String>,
-    /// Lease duration of the candidates of etcd-election; same as -o ttl=TIME
+    /// Duration of the lease or the lock of a candidate; same as -o ttl=TIME
     #[arg(long, value_name = "TIME")]
     pub ttl: Option<String>,
     /// Restart one server after the other with this program or class path, while the other faults continue
@@ -255,6 +280,8 @@ pub struct MatrixArgs {
     pub skip_missing: bool,
     #[command(flatten)]
     pub fail_on: FailOn,
+    #[command(flatten)]
+    pub ci: store::CiArgs,
     /// Folder in which runs are stored
     #[arg(long, value_name = "DIR", default_value = "store")]
     pub store: PathBuf,
@@ -334,8 +361,10 @@ pub struct CheckArgs {
     pub coverage: bool,
     #[command(flatten)]
     pub fail_on: FailOn,
+    #[command(flatten)]
+    pub ci: store::CiArgs,
     /// Check the operations against this model instead of the system's promises, see `list models`
-    #[arg(long, value_parser = str::parse::<ModelKind>)]
+    #[arg(long, value_parser = str::parse::<ModelKind>, conflicts_with_all = ["summary", "baseline"])]
     pub model: Option<ModelKind>,
     /// Format of the files: auto, splitbrain, edn (Jepsen, Knossos, key-value logs), jepsen-log or jsonl
     #[arg(long, default_value = "auto", requires = "model", value_parser = format_choice)]
@@ -366,6 +395,9 @@ pub struct CheckArgs {
     /// Maximum number of times that one holder can acquire a reentrant mutex
     #[arg(long, default_value_t = 2, requires = "model")]
     pub depth: u32,
+    /// Draw the operations with a linearization, or with the conflicting operations, in this file
+    #[arg(long, value_name = "FILE", requires = "model")]
+    pub html: Option<PathBuf>,
     /// Print a linearization, which is a valid sequential order of the operations
     #[arg(long, requires = "model")]
     pub order: bool,
@@ -410,48 +442,6 @@ pub enum FormatChoice {
     Native,
     /// The file is a history of another tool.
     Foreign(Format),
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct ReportArgs {
-    /// Maximum memory for the events of the history, in MiB
-    #[arg(long, value_name = "MB", default_value_t = 1024)]
-    pub memory: u32,
-    /// Run folder or history file
-    pub path: PathBuf,
-    /// Output file [default: report.html in the run's folder]
-    #[arg(short, long, value_name = "FILE")]
-    pub output: Option<PathBuf>,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct ListArgs {
-    /// Kind of entries to list [default: all kinds except runs]
-    #[arg(value_enum)]
-    pub what: Option<Listing>,
-    /// Names of systems whose details are printed
-    pub names: Vec<String>,
-    /// Show the details of each system: promises with their sources, and options
-    #[arg(short, long)]
-    pub verbose: bool,
-    /// Folder in which the runs are stored
-    #[arg(long, value_name = "DIR", default_value = "store")]
-    pub store: PathBuf,
-    /// Print JSON
-    #[arg(long)]
-    pub json: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Listing {
-    #[value(alias = "system")]
-    Systems,
-    Workloads,
-    Faults,
-    Checkers,
-    Models,
-    Environments,
-    Runs,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -1,6 +1,6 @@
 //! Defines the exit codes of the program, and the error type of its commands.
 use serde::{Deserialize, Serialize};
-use splitbrain_core::escape::escape_lines;
+use splitbrain_core::escape::{escape_json, escape_lines};
 use splitbrain_core::{Severity, Validity};
 use splitbrain_runner::run_store::OpenError;
 use std::io::Write;
@@ -114,10 +114,60 @@ impl Failure {
         for (_, remedy) in LIMIT_REMEDIES.iter().filter(|(error, _)| self.message.contains(error)) {
             text += &format!("  {remedy}\n");
         }
+        text.extend(suggestion(&self.message).map(|name| format!("  did you mean '{name}'?\n")));
         // A write error is ignored, because standard error can be a file on a full disk.
         let _ = anstream::stderr().write_all(text.as_bytes());
         ExitCode::from(self.code)
     }
+
+    /// Prints the error that has ended a command. With `--json`, also prints it as JSON to standard output.
+    pub fn end_command(self) -> ExitCode {
+        print_as_json(&self.message, self.code);
+        self.print_error()
+    }
+}
+
+/// Prints an error of the command line, or the help text. Returns the exit code.
+pub fn print_usage_error(error: &clap::Error) -> ExitCode {
+    let _ = error.print();
+    if !error.use_stderr() {
+        return ExitCode::SUCCESS;
+    }
+    let text = error.to_string();
+    let message = text
+        .split("\n\n")
+        .next()
+        .unwrap_or_default()
+        .trim_start_matches("error: ");
+    print_as_json(message, USAGE_ERROR);
+    suggestion(message).map(|name| writeln!(std::io::stderr(), "did you mean '{name}'?"));
+    ExitCode::from(USAGE_ERROR)
+}
+
+/// The arguments are searched directly, because they may be invalid.
+fn print_as_json(message: &str, code: u8) {
+    if std::env::args_os()
+        .take_while(|word| word != "--")
+        .any(|word| word == "--json")
+    {
+        let json = serde_json::json!({"error": message, "exit": code});
+        let _ = writeln!(std::io::stdout(), "{}", escape_json(&json.to_string()));
+    }
+}
+
+/// Returns the valid name that is most similar to a mistyped one. The message must have the form
+/// `unknown KIND 'NAME' ...`, and must list the valid names.
+fn suggestion(message: &str) -> Option<&str> {
+    let (_, rest) = message.rsplit_once("unknown ")?.1.split_once(['\'', '`'])?;
+    let (typed, rest) = rest.split_once(['\'', '`']).filter(|(typed, _)| typed.len() < 64)?;
+    let names = rest
+        .split_once("expected")?
+        .1
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+    let (distance, name) = names
+        .map(|name| (strsim::damerau_levenshtein(typed, name), name))
+        .min()?;
+    (1..=(typed.len() / 3).min(3)).contains(&distance).then_some(name)
 }
 
 impl From<anyhow::Error> for Failure {

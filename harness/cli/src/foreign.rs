@@ -3,6 +3,7 @@
 //! Several files, or the keys of a single file, are checked in parallel. If a check exceeds its time limit or its
 //! memory limit, the verdict is unknown.
 mod input;
+mod page;
 
 use crate::args::{CheckArgs, ConvertArgs, FormatChoice};
 use crate::exit::{self, Failure};
@@ -16,6 +17,7 @@ use splitbrain_linear::formats::{Process, Writer};
 use splitbrain_linear::models::Verdict;
 use splitbrain_linear::models::{self, Explanation, History, HistoryBuilder, ModelKind, Options, PartitionVerdict};
 use splitbrain_report::text::show_hidden_chars;
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};
@@ -40,15 +42,23 @@ struct Checked {
     partitions: Vec<PartitionVerdict>,
     verdict: Verdict,
     time: Duration,
+    /// The explanation depends on a time limit, so all outputs share one.
+    explanation: OnceCell<Option<(usize, Explanation)>>,
 }
 
 /// Runs `splitbrain check --model`.
 pub fn check_with_model(args: &CheckArgs, kind: ModelKind) -> Result<ExitCode, Failure> {
+    if args.html.is_some() && args.paths.len() > 1 {
+        return Err(Failure::usage_error("--html draws one history: name only one file"));
+    }
     let (mut results, mut files, mut has_error, mut printed) = (Vec::new(), Vec::new(), false, Ok(()));
     let check = |n: usize| {
         let path = &args.paths[n];
         let checked = check_file(args, kind, path)?;
         let result = validity(checked.verdict.validity);
+        if let Some(target) = &args.html {
+            write_page(args, format!("{}, {}", path.display(), kind.name()), &checked, target)?;
+        }
         if args.json {
             return Ok((result, String::new(), to_json(args, kind, path, &checked)));
         }
@@ -164,6 +174,7 @@ fn check_file(args: &CheckArgs, kind: ModelKind, path: &Path) -> Result<Checked,
         history,
         partitions,
         time: start.elapsed(),
+        explanation: OnceCell::new(),
     })
 }
 
@@ -233,7 +244,11 @@ fn valid_orders(args: &CheckArgs, checked: &Checked) -> Vec<Option<Vec<u32>>> {
 }
 
 /// If several keys have violations, only the first violation is explained.
-fn explanation(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanation)> {
+fn explanation<'a>(args: &CheckArgs, checked: &'a Checked) -> Option<&'a (usize, Explanation)> {
+    checked.explanation.get_or_init(|| explain(args, checked)).as_ref()
+}
+
+fn explain(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanation)> {
     let is_invalid = |p: &PartitionVerdict| p.validity == models::Validity::Invalid;
     let partition = checked.partitions.iter().position(is_invalid)?;
     let start = Instant::now();
@@ -243,6 +258,23 @@ fn explanation(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanatio
         partition,
         checked.history.explain_violation(partition, &limits(args, &stop))?,
     ))
+}
+
+fn write_page(args: &CheckArgs, title: String, checked: &Checked, target: &Path) -> Result<(), Failure> {
+    let validity = validity(checked.verdict.validity);
+    let orders = match validity {
+        Validity::Valid => valid_orders(args, checked),
+        _ => Vec::new(),
+    };
+    let page = page::Page {
+        title,
+        validity,
+        summary: &checked.verdict.summary,
+        history: &checked.history,
+        explanation: explanation(args, checked),
+        order: orders.first().and_then(Option::as_deref).unwrap_or_default(),
+    };
+    page.write(target)
 }
 
 fn verdict_text(path: &Path, checked: &Checked) -> String {
@@ -271,7 +303,7 @@ fn verdict_text(path: &Path, checked: &Checked) -> String {
 fn details_text(args: &CheckArgs, checked: &Checked) -> String {
     let mut text = String::new();
     if let Some((partition, explanation)) = explanation(args, checked) {
-        text += &explanation_text(&checked.history, partition, &explanation);
+        text += &explanation_text(&checked.history, *partition, explanation);
     } else if checked.verdict.validity == models::Validity::Invalid {
         text += "  no explanation was found within the limits: increase --explain or --memory\n";
     }
@@ -352,7 +384,7 @@ fn to_json(args: &CheckArgs, kind: ModelKind, path: &Path, checked: &Checked) ->
         json!({"process": process, "asked": source.invocation_line, "answered": source.completion_line,
                "what": operation})
     };
-    let explanation = explanation(args, checked).map(|(partition, e)| {
+    let explanation = explanation(args, checked).map(|&(partition, ref e)| {
         let calls = |calls: &[u32]| calls.iter().map(|n| call(partition, *n)).collect::<Vec<_>>();
         let candidates = e.unplaced_calls.iter();
         let next = candidates.map(|c| json!({"call": call(partition, c.call), "possible": c.can_be_next}));

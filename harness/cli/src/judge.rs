@@ -1,16 +1,17 @@
-//! Implements `splitbrain check` and `splitbrain report`, which read stored histories and require no hosts.
-use crate::args::{CheckArgs, ReportArgs};
+//! Implements `splitbrain check`, which needs no hosts. Also creates the reports of a history.
+use crate::args::CheckArgs;
+use crate::ci::Ci;
 use crate::exit::{FailOn, Failure};
 use crate::follow::follow_run;
-use crate::output::{coverage_table, print, print_json, print_styled, to_json};
+use crate::output::{coverage_table, print, print_json, print_styled, terminal_width, to_json};
 use crate::{foreign, plan_file};
 use serde::Serialize;
 use splitbrain_core::history::History;
 use splitbrain_core::{Validity, Verdict, verdict};
+use splitbrain_report::Attachments;
 use splitbrain_runner::run_store;
 use splitbrain_search::{CoverageGrid, Observer};
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -93,7 +94,25 @@ pub fn judge(history: &History) -> Vec<Verdict> {
 pub fn html_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
     let (replay, title) = (replay(history, run), title(history));
     let report = report_run(history, verdicts, &replay, &title);
-    splitbrain_report::html(&report, &splitbrain_report::Attachments::new(&report))
+    let mut attachments = Attachments::new(&report);
+    if let Some(run) = run {
+        let hosts = Vec::from_iter(history.header.hosts.iter().map(|host| host.name));
+        let add = |host, process: &str, time, text: &str| attachments.logs.add(host, process, time, text);
+        splitbrain_host::logs::read_timed_lines(run, &hosts, add);
+        let command =
+            |name, path: &Path| format!("splitbrain {name} {}", plan_file::shell_quote(&path.to_string_lossy()));
+        attachments.next_steps = vec![
+            ("Find the necessary faults", command("shrink", run)),
+            ("Repeat the same faults", command("run", &run.join("schedule.toml"))),
+            ("Search for other anomalies", command("search", &run.join("plan.toml"))),
+        ];
+    }
+    splitbrain_report::html(&report, &attachments)
+}
+
+/// Summarizes a run in Markdown.
+pub fn markdown(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
+    splitbrain_report::run_markdown(&report_run(history, verdicts, &replay(history, run), &title(history)))
 }
 
 /// Creates the JUnit report of a history.
@@ -104,15 +123,14 @@ pub fn junit(history: &History, verdicts: &[Verdict], run: Option<&Path>, fail_o
 
 /// Formats the result of a run for the terminal.
 pub fn terminal_text(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
-    let color = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
     let report = run.map(|run| run.join("report.html")).filter(|file| file.is_file());
     let report = report.map(|file| file.display().to_string());
     let (replay, title) = (replay(history, run), title(history));
     splitbrain_report::terminal_text(
         &report_run(history, verdicts, &replay, &title),
         report.as_deref(),
-        color,
-        crate::output::terminal_width(),
+        true,
+        terminal_width(),
     )
 }
 
@@ -121,6 +139,7 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
     if let Some(kind) = args.model {
         return foreign::check_with_model(args, kind);
     }
+    let ci = Ci::open(&args.ci)?;
     let mut results = Vec::new();
     let mut outcomes = Vec::new();
     let mut error_code = None;
@@ -128,12 +147,17 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
         let (history, verdicts) = match read_and_judge(args, path) {
             Ok(judged) => judged,
             Err(failure) => {
-                error_code = Some(failure.print_error());
+                error_code = Some(if args.paths.len() == 1 {
+                    failure.end_command()
+                } else {
+                    failure.print_error()
+                });
                 continue;
             }
         };
         let outcome = Outcome::new(&history, &verdicts, run_folder(path).as_deref());
-        results.extend(verdicts.iter().map(|verdict| verdict.validity));
+        results.extend(ci.results(&history.header.plan, &verdicts));
+        ci.summarize(|| markdown(&history, &verdicts, outcome.run_dir.as_deref()))?;
         if args.json {
             outcomes.push(serde_json::to_value(&outcome).expect("serialization to JSON cannot fail"));
             continue;
@@ -167,43 +191,21 @@ fn read_and_judge(args: &CheckArgs, path: &Path) -> Result<(History, Vec<Verdict
     Ok((history, verdicts))
 }
 
-/// Runs `splitbrain report`.
-pub fn write_report(args: &ReportArgs) -> Result<ExitCode, Failure> {
-    let history = run_store::read_history_within(&args.path, u64::from(args.memory) << 20)?;
-    let verdicts = judge(&history);
-    let target = match &args.output {
-        Some(file) => file.clone(),
-        None if args.path.is_dir() => args.path.join("report.html"),
-        None => {
-            return Err(Failure::usage_error(
-                "no output file: a report for a single history file needs --output FILE",
-            ));
-        }
-    };
-    std::fs::write(
-        &target,
-        html_report(&history, &verdicts, run_folder(&args.path).as_deref()),
-    )
-    .map_err(|e| Failure::harness_error(format!("failed to write {file}: {e}", file = target.display())))?;
-    print(&format!("{}\n", target.display()))?;
-    Ok(ExitCode::SUCCESS)
-}
-
 fn replay(history: &History, run: Option<&Path>) -> String {
     plan_file::replay_command(&history.header.plan, history.header.seed, run)
 }
 
 /// Returns the absolute path of a run's folder, or `None` if `path` is a file.
-fn run_folder(path: &Path) -> Option<PathBuf> {
+pub fn run_folder(path: &Path) -> Option<PathBuf> {
     let absolute = || path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
     path.is_dir().then(absolute)
 }
 
-fn title(history: &History) -> String {
+pub fn title(history: &History) -> String {
     format!("{}, seed {}", history.header.plan.name, history.header.seed)
 }
 
-fn report_run<'a>(
+pub fn report_run<'a>(
     history: &'a History,
     verdicts: &'a [Verdict],
     replay: &'a str,

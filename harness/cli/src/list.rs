@@ -6,12 +6,15 @@ use crate::backends::BACKENDS;
 use crate::exit::Failure;
 use crate::output::{print, print_json, table};
 use serde_json::{Value, json};
+use splitbrain_core::Severity;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::Workload;
 use splitbrain_linear::models::ModelKind;
 use splitbrain_nemesis::InjectionSupport;
-use splitbrain_runner::run_store;
+use splitbrain_serve::{Filter, Index, RunSummary};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 /// Runs `splitbrain list`.
 pub fn list(args: &ListArgs) -> Result<ExitCode, Failure> {
@@ -27,6 +30,9 @@ pub fn list(args: &ListArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::usage_error(
             "only systems have details: use `list systems --verbose` or `list system NAME`",
         ));
+    }
+    if args.what != Some(Listing::Runs) && args.filter != Default::default() {
+        return Err(Failure::usage_error("only runs have filters: use `list runs`"));
     }
     let kinds: Vec<Listing> = args.what.map_or(all.to_vec(), |what| vec![what]);
     if args.json {
@@ -83,11 +89,21 @@ fn as_text(kind: Listing, args: &ListArgs) -> Result<String, Failure> {
         Listing::Models => simple("model"),
         Listing::Environments => simple("environment"),
         Listing::Runs => {
-            let runs = run_store::list_runs(&args.store).map_err(Failure::harness_error)?;
+            let runs = selected_runs(args)?;
             if runs.is_empty() {
                 return Ok(format!("no runs in {dir}\n", dir = args.store.display()));
             }
-            table(&["run", "system", "seed", "verdict"], runs.iter().map(run_row))
+            let head = ["run", "started (UTC)", "system", "verdict", "hazards"];
+            // Without a filter, a matrix has only one row.
+            let is_grouped = args.filter == Default::default();
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for run in &runs {
+                let id = run.matrix.as_ref().filter(|_| is_grouped).unwrap_or(&run.id);
+                groups.entry(id).or_default().push(run.as_ref());
+            }
+            let mut rows = Vec::from_iter(groups.into_iter().map(|(id, runs)| run_row(id, &runs)));
+            rows.sort_by(|a, b| a[1].cmp(&b[1]));
+            table(&head, rows)
         }
     })
 }
@@ -99,15 +115,7 @@ fn as_json(kind: Listing, args: &ListArgs) -> Result<Value, Failure> {
             .iter()
             .map(|w| json!({"name": w.name(), "what": w.describe(), "operations": w.operations()}))
             .collect(),
-        Listing::Runs => {
-            let runs = run_store::list_runs(&args.store).map_err(Failure::harness_error)?;
-            let json = |run: &run_store::RunEntry| {
-                let header = run.header.as_ref();
-                json!({"run": run.id, "system": header.map(|h| &h.plan.system), "seed": header.map(|h| h.seed),
-                       "state": format!("{:?}", run.state).to_lowercase(), "verdict": verdict(run)})
-            };
-            runs.iter().map(json).collect()
-        }
+        Listing::Runs => selected_runs(args)?.iter().map(|run| json!(**run)).collect(),
         _ => entries(kind)
             .iter()
             .map(|(name, text)| json!({"name": name, "what": text}))
@@ -138,24 +146,29 @@ fn fault_details() -> String {
         )
 }
 
-fn run_row(run: &run_store::RunEntry) -> Vec<String> {
-    let (system, seed) = run.header.as_ref().map_or(("?".into(), "?".into()), |header| {
-        let plan = &header.plan;
-        (
-            format!("{} in {}", plan.system, plan.environment),
-            header.seed.to_string(),
-        )
-    });
-    let state = match run.state {
-        run_store::RunStatus::Ended => verdict(run),
-        run_store::RunStatus::Running => "running".to_string(),
-        run_store::RunStatus::Incomplete => "incomplete".to_string(),
-    };
-    vec![run.id.clone(), system, seed, state]
+/// Returns the runs that the filters accept, with the newest one last.
+fn selected_runs(args: &ListArgs) -> Result<Vec<Arc<RunSummary>>, Failure> {
+    let (runs, filter) = (
+        Index::new(&args.store).runs().map_err(Failure::harness_error)?,
+        args.filter.filter(),
+    );
+    Ok(runs.into_iter().rev().filter(|run| filter.accepts(run)).collect())
 }
 
-fn verdict(run: &run_store::RunEntry) -> String {
-    let text = std::fs::read_to_string(run.path.join("verdicts.json")).unwrap_or_default();
-    let value: Value = serde_json::from_str(&text).unwrap_or_default();
-    value["validity"].as_str().unwrap_or("not checked").to_string()
+/// Describes one run, or all runs of a matrix by their worst outcome.
+fn run_row(id: &str, runs: &[&RunSummary]) -> Vec<String> {
+    let system = match runs {
+        [run] => run.subject(),
+        _ => format!("{} runs", runs.len()),
+    };
+    let worst = Filter::OUTCOMES
+        .into_iter()
+        .rfind(|outcome| runs.iter().any(|run| run.outcome() == *outcome));
+    let hazards = runs
+        .iter()
+        .fold(0, |sum, run| run.count(Severity::Hazard).saturating_add(sum));
+    let minute = runs[0].started.rsplit_once(':').unwrap_or_default().0;
+    [id, minute, &system, worst.unwrap_or_default(), &hazards.to_string()]
+        .map(str::to_string)
+        .into()
 }

@@ -7,6 +7,7 @@
 //! - [`search`] searches for schedules with anomalies, shrinks them, and repeats runs.
 //! - [`study`] compares protocols, and protections of the storage.
 //! - [`judge`] checks stored histories of Splitbrain, and [`foreign`] checks histories of other tools.
+//! - [`store`] serves, compares and deletes stored runs. [`ci`] implements baselines and summaries.
 //! - [`conform`] tests whether a user's program implements the candidate protocol.
 //! - [`list`] prints information, and [`maintenance`] implements the commands `doctor` and `heal`.
 //! - [`host_commands`] implements the commands that only the harness itself uses.
@@ -16,6 +17,8 @@
 mod args;
 mod backends;
 mod cancellation;
+mod ci;
+mod completions;
 mod conform;
 mod exit;
 mod fault_inputs;
@@ -32,9 +35,11 @@ mod plan_check;
 mod plan_file;
 mod plan_keys;
 mod progress;
+mod report;
 mod run;
 mod search;
 mod status_line;
+mod store;
 mod study;
 mod uploads;
 
@@ -48,10 +53,15 @@ fn main() -> ExitCode {
     if let Some(code) = host_commands::run_internal_process() {
         return code;
     }
-    let result = match Args::parse().command {
-        Command::Run { flags, repeat } => match repeat.repeat.or(repeat.until_fail) {
+    let args = match Args::try_parse() {
+        Ok(args) => args,
+        Err(error) => return exit::print_usage_error(&error),
+    };
+    output::set_color(args.color);
+    let result = match args.command {
+        Command::Run { flags, repeat, single } => match repeat.repeat.or(repeat.until_fail) {
             Some(_) => search::repeat(&flags, &repeat),
-            None => run::run(&flags),
+            None => run::run(&flags, &single),
         },
         Command::Search { flags, search } => search::search(&flags, &search),
         Command::Shrink(args) => search::shrink_run(&args),
@@ -61,19 +71,20 @@ fn main() -> ExitCode {
         Command::Study(args) => study::run_study(&args),
         Command::Check(args) => judge::check_stored_runs(&args),
         Command::Convert(args) => foreign::convert(&args),
-        Command::Report(args) => judge::write_report(&args),
+        Command::Report(args) => report::write_report(&args),
+        Command::Serve(args) => store::serve(&args),
+        Command::Diff(args) => store::diff(&args),
+        Command::Prune(args) => store::prune(&args),
+        Command::Baseline(command) => ci::change_baseline(&command),
         Command::List(args) => list::list(&args),
         Command::Doctor(args) => maintenance::doctor(&args),
         Command::Heal(args) => maintenance::heal(&args),
-        Command::Completions { shell } => {
-            clap_complete::generate(shell, &mut Args::command(), "splitbrain", &mut std::io::stdout());
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::Completions { shell } => completions::print_script(shell),
         Command::Man => man(),
         Command::Node { role, config } => host_commands::run_node(&role, &config),
         Command::Helper { kind, config } => host_commands::run_helper(&kind, &config),
     };
-    result.unwrap_or_else(|failure| failure.print_error())
+    result.unwrap_or_else(Failure::end_command)
 }
 
 fn man() -> Result<ExitCode, Failure> {

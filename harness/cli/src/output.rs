@@ -8,6 +8,9 @@ use tabled::builder::Builder;
 use tabled::settings::peaker::Priority;
 use tabled::settings::{Style, Width};
 
+/// Narrower tables would not be readable.
+const MIN_WIDTH: usize = 40;
+
 /// Prints text to standard output. Control characters other than newlines are replaced by visible characters.
 pub fn print(text: &str) -> Result<(), Failure> {
     print_styled(&escape_lines(text))
@@ -36,11 +39,30 @@ pub fn to_json(value: &impl Serialize) -> String {
     escape_json(&serde_json::to_string_pretty(value).expect("serialization to JSON cannot fail")) + "\n"
 }
 
-/// Returns the width of the terminal in columns, from the environment variable `COLUMNS`. If this variable is not set,
-/// the width is 110.
+/// Returns the width of the output in columns: the environment variable `COLUMNS`, the width of the terminal, or 110.
 pub fn terminal_width() -> usize {
     let columns = std::env::var("COLUMNS").ok().and_then(|c| c.parse().ok());
-    columns.unwrap_or(110)
+    let of_terminal = || terminal_size::terminal_size().map(|(width, _)| width.0.into());
+    columns.or_else(of_terminal).unwrap_or(110).max(MIN_WIDTH)
+}
+
+/// Applies the flag `--color`. Without colours, [`print_styled`] removes them.
+pub fn set_color(choice: clap::ColorChoice) {
+    match choice {
+        clap::ColorChoice::Auto => {}
+        clap::ColorChoice::Always => anstream::ColorChoice::Always.write_global(),
+        clap::ColorChoice::Never => anstream::ColorChoice::Never.write_global(),
+    }
+}
+
+/// Opens a file or a URL in the browser. A failure is only a warning.
+pub fn open_in_browser(target: &std::ffi::OsStr) {
+    if let Err(e) = splitbrain_host::subprocess::open_with_desktop(target) {
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: failed to run xdg-open: {e}: install xdg-utils"
+        );
+    }
 }
 
 /// Formats a table that fits the width of the terminal.

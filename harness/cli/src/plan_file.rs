@@ -258,7 +258,7 @@ fn apply_options(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
 }
 
 /// Checks the parts of the plan that do not depend on the system.
-fn check(plan: &Plan) -> Result<(), String> {
+pub fn check(plan: &Plan) -> Result<(), String> {
     let only_servers = Deploy {
         server_system: plan.deploy.server_system.clone(),
         ..Deploy::default()

@@ -1,16 +1,44 @@
-//! Progress line of a run: phase, leaders with epochs, faults, and operations per second.
-use splitbrain_core::Nanos;
+//! Progress of a run on standard error: phase, leaders with epochs, faults, and operations per second.
+use crate::args::store::SingleRunArgs;
 use splitbrain_core::belief::Beliefs;
+use splitbrain_core::escape::show_hidden_chars;
 use splitbrain_core::event::{Body, Event, Kind, RunPhase};
+use splitbrain_core::{Environment, Nanos};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-/// Progress line of a run on the terminal.
+/// Maximum time between two permanent lines.
+const LINE_INTERVAL: Nanos = Nanos::secs(10);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ProgressStyle {
+    Hidden,
+    /// One line on a terminal, which each update replaces.
+    Updated,
+    /// A permanent line for each fault and each change of the leaders.
+    Lines,
+}
+
+impl ProgressStyle {
+    pub fn select(args: &SingleRunArgs, is_json: bool, environment: Environment) -> ProgressStyle {
+        match environment {
+            _ if args.verbose => ProgressStyle::Lines,
+            _ if args.quiet || is_json => ProgressStyle::Hidden,
+            _ if std::io::stderr().is_terminal() => ProgressStyle::Updated,
+            Environment::Sim => ProgressStyle::Hidden,
+            _ => ProgressStyle::Lines,
+        }
+    }
+}
+
+/// Progress of a run.
 pub struct Progress {
     drawn: Option<Instant>,
     start: Instant,
-    visible: bool,
+    style: ProgressStyle,
+    /// Time of the last permanent line.
+    printed_at: Nanos,
     phase: RunPhase,
     limit: Nanos,
     beliefs: Beliefs,
@@ -22,13 +50,13 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Creates the progress line. The line is shown only if standard error is a terminal and `quiet` is false.
-    pub fn new(limit: Nanos, quiet: bool) -> Progress {
-        let visible = !quiet && std::io::stderr().is_terminal();
+    /// `limit` is the duration of the faults phase.
+    pub fn new(limit: Nanos, style: ProgressStyle) -> Progress {
         Progress {
             drawn: None,
             start: Instant::now(),
-            visible,
+            style,
+            printed_at: Nanos::ZERO,
             phase: RunPhase::Setup,
             limit,
             beliefs: Beliefs::default(),
@@ -42,10 +70,14 @@ impl Progress {
 
     /// Updates the progress line after an event. The line is drawn at most five times per second.
     pub fn apply_event(&mut self, event: &Event) {
-        if !self.visible {
+        if self.style == ProgressStyle::Hidden {
             return;
         }
+        let leaders = self.beliefs.leaders().clone();
         self.update(event);
+        if self.style == ProgressStyle::Lines {
+            return self.print_line(event, leaders != *self.beliefs.leaders());
+        }
         let due = self.drawn.is_none_or(|at| at.elapsed() >= Duration::from_millis(200));
         if due {
             let span = self.drawn.map_or(self.start.elapsed(), |at| at.elapsed()).as_secs_f64();
@@ -55,6 +87,26 @@ impl Progress {
             let line = self.line(event.time);
             let _ = write!(std::io::stderr(), "\r\x1b[2K{line}");
         }
+    }
+
+    fn print_line(&mut self, event: &Event, has_new_leaders: bool) {
+        let text = match (&event.body, event.kind) {
+            (Body::Fault(step), Kind::Ok) => format!("fault {}: {}", step.fault, step.description),
+            (Body::Heal(step), Kind::Ok) if step.ends_fault() => format!("fault {} is healed", step.fault),
+            _ if has_new_leaders => self.leaders(),
+            _ if event.time >= self.printed_at + LINE_INTERVAL => {
+                format!(
+                    "{}, {}, {} operations",
+                    self.phase_name(),
+                    self.leaders(),
+                    self.operations
+                )
+            }
+            _ => return,
+        };
+        self.printed_at = event.time;
+        let line = format!("{:8.3} s  {}\n", event.time.as_secs_f64(), show_hidden_chars(&text));
+        let _ = std::io::stderr().write_all(line.as_bytes());
     }
 
     fn update(&mut self, event: &Event) {
@@ -73,27 +125,36 @@ impl Progress {
         }
     }
 
-    fn line(&self, now: Nanos) -> String {
-        let phase = match self.phase {
+    fn phase_name(&self) -> &'static str {
+        match self.phase {
             RunPhase::Setup => "starting",
             RunPhase::Faults => "running",
             RunPhase::Heal => "healing",
             RunPhase::Recovery => "recovering",
             RunPhase::Final | RunPhase::End => "finishing",
-        };
+        }
+    }
+
+    fn leaders(&self) -> String {
         let claims = self
             .beliefs
             .current_beliefs()
             .filter_map(|belief| Some((belief.host, belief.claim()?)));
-        let leaders: Vec<_> = claims.map(|(host, claim)| format!("{host}@{}", claim.epoch)).collect();
-        let leaders = if leaders.is_empty() {
-            "none".to_string()
-        } else {
-            leaders.join(" ")
-        };
+        let leaders = Vec::from_iter(claims.map(|(host, claim)| match claim.epoch.to_option() {
+            Some(epoch) => format!("{host}@{epoch}"),
+            None => host.to_string(),
+        }));
+        match leaders.is_empty() {
+            true => "no leader".to_string(),
+            false => format!("leader {}", leaders.join(" ")),
+        }
+    }
+
+    fn line(&self, now: Nanos) -> String {
+        let (phase, leaders) = (self.phase_name(), self.leaders());
         let faults: Vec<_> = self.open_faults.values().map(String::as_str).collect();
         let line = format!(
-            "{phase} {time:.1}/{time_limit:.0}s  leader {leaders}  elections {elections}  faults {faults}  {rate:.0} \
+            "{phase} {time:.1}/{time_limit:.0}s  {leaders}  elections {elections}  faults {faults}  {rate:.0} \
              ops/s  {active_faults}",
             time = now.as_secs_f64(),
             time_limit = self.limit.as_secs_f64(),
@@ -109,7 +170,7 @@ impl Progress {
 
     /// Removes the line from the terminal.
     pub fn clear(&mut self) {
-        if self.visible && self.drawn.is_some() {
+        if self.drawn.is_some() {
             let _ = write!(std::io::stderr(), "\r\x1b[2K");
         }
     }

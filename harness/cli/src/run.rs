@@ -1,11 +1,13 @@
 //! Implements `splitbrain run`, which executes one experiment and writes its report.
+use crate::args::store::SingleRunArgs;
 use crate::args::{RunArgs, StopOn};
 use crate::backends::{RunStartInput, backend};
+use crate::ci::Ci;
 use crate::exit::{self, FailOn, Failure};
 use crate::follow::format_violation;
 use crate::judge::{self, Outcome};
-use crate::output::{print, print_styled};
-use crate::progress::Progress;
+use crate::output::{open_in_browser, print, print_json, print_styled};
+use crate::progress::{Progress, ProgressStyle};
 use crate::uploads::Uploads;
 use crate::{interrupts, plan_check, plan_file};
 use splitbrain_core::environment::Isolation;
@@ -13,7 +15,7 @@ use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::{Header, History, SCHEMA};
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Validity, World, verdict};
+use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Validity, World};
 use splitbrain_elections::Judge;
 use splitbrain_host::isolation::is_machine_root;
 use splitbrain_nemesis::{Nemesis, Platform};
@@ -40,11 +42,13 @@ const ACCESS_ERRORS: [&str; 8] = [
 ];
 /// File that contains all faults of a run as a script.
 pub const SCHEDULE_FILE: &str = "schedule.toml";
+/// Maximum number of faults that `--dry-run` prints.
+const MAX_PLANNED_FAULTS: usize = 10_000;
 /// Time limit of the recovery phase if the system promises no recovery time.
 const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);
 
 /// Runs `splitbrain run`.
-pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
+pub fn run(args: &RunArgs, single: &SingleRunArgs) -> Result<ExitCode, Failure> {
     let mut plan = plan_file::plan_from_args(args)?;
     let system = plan_check::system_for_plan(&plan)?;
     let uploads = Uploads::read(&mut plan)?;
@@ -52,9 +56,14 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
     plan.seed = Some(seed);
     let header = header(&plan, seed, system.as_ref());
     let mut nemesis = Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
+    if single.dry_run {
+        return print_planned_faults(nemesis, seed, args.json);
+    }
+    let ci = Ci::open(&single.ci)?;
 
     let new_folders = run_store::missing_folders(&args.store.join(&plan.name));
     let dir = RunDir::create(&args.store, &plan.name).map_err(Failure::usage_error)?;
+    let _active = dir.mark_as_active();
     let launch = RunStartInput {
         plan: &plan,
         system: system.as_ref(),
@@ -72,19 +81,54 @@ pub fn run(args: &RunArgs) -> Result<ExitCode, Failure> {
         Err(_) if interrupted.load(Ordering::Relaxed) > 0 => return Ok(ExitCode::from(exit::INTERRUPTED)),
         Err(why) => return Err(Failure::usage_error(why)),
     };
-    if !args.json {
+    if !args.json && !single.quiet {
         let (system, environment) = (&plan.system, plan.environment);
         print(&format!(
             "{system} in {environment}, seed {seed}: {dir}\n",
             dir = dir.path.display()
         ))?;
     }
-    let ended = record(args, &launch, world, &mut nemesis, recorder, &interrupted);
+    let progress = Progress::new(
+        plan.time_limit,
+        ProgressStyle::select(single, args.json, plan.environment),
+    );
+    let ended = record(args, &launch, progress, world, &mut nemesis, recorder, &interrupted);
     let ended = match (ended, write_schedule(&dir, &header, nemesis.into_script())) {
         (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
         (ended, Ok(())) => ended,
     };
-    conclude(args, &dir, ended)
+    let code = conclude(args, &ci, &dir, ended)?;
+    if code == ExitCode::SUCCESS && !single.keep_hosts {
+        // The disks of one host can contain 100 MB. Errors are ignored, because remaining files are harmless.
+        let _ = std::fs::remove_dir_all(dir.file_path(run_store::HOSTS_FOLDER));
+    }
+    single
+        .open
+        .then(|| open_in_browser(dir.file_path("report.html").as_ref()));
+    Ok(code)
+}
+
+/// Implements `--dry-run`.
+fn print_planned_faults(nemesis: Nemesis, seed: u64, as_json: bool) -> Result<ExitCode, Failure> {
+    let mut planned = nemesis.into_planned_faults();
+    let faults = Vec::from_iter(planned.by_ref().take(MAX_PLANNED_FAULTS));
+    let is_complete = planned.next().is_none();
+    if as_json {
+        print_json(&serde_json::json!({"seed": seed, "script": faults, "complete": is_complete}))?;
+    } else {
+        let round = |time: Nanos| Nanos::millis(time.0 / 1_000_000);
+        let rounded = |fault: ScheduledFault| ScheduledFault {
+            at: round(fault.at),
+            lasting: round(fault.lasting),
+            ..fault
+        };
+        let lines = String::from_iter(faults.into_iter().map(|fault| format!("{}\n", rounded(fault))));
+        print(&format!(
+            "seed {seed}\n{lines}{}A run differs if a fault waits for a leader, or has no effect.\n",
+            if is_complete { "" } else { "Later faults are omitted. " }
+        ))?;
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Stores the plan, starts the hosts and creates the history. After an error, no event was recorded.
@@ -174,6 +218,7 @@ pub fn header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
 fn record(
     args: &RunArgs,
     launch: &RunStartInput,
+    mut progress: Progress,
     mut world: Box<dyn World>,
     nemesis: &mut Nemesis,
     mut recorder: Recorder,
@@ -181,7 +226,6 @@ fn record(
 ) -> RunOutcome {
     let RunStartInput { plan, header, .. } = *launch;
     let operations = launch.system.manifest().operations;
-    let mut progress = Progress::new(plan.time_limit, args.json);
     let has_real_hosts = backend(plan.environment).platform != Platform::Simulator;
     let mut judge = args.stop_on.map(|StopOn::Violation| Judge::new(header));
     let violated = RefCell::new(None);
@@ -276,7 +320,7 @@ fn count_interrupts(dir: RunDir, remove_folder: impl Fn() + Send + 'static) -> R
 }
 
 /// Checks the history and writes the files of the run, even if the run failed.
-fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode, Failure> {
+fn conclude(args: &RunArgs, ci: &Ci, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode, Failure> {
     let run = Some(dir.path.as_path());
     let history = judge::load_history(&dir.path).map_err(|e| Failure::harness_error(e.message()))?;
     let verdicts = judge::judge(&history);
@@ -310,13 +354,16 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             .chain([dir.compress_history()])
             .filter_map(Result::err),
     );
+    let summarized = ci.summarize(|| judge::markdown(&history, &verdicts, run));
+    failures.extend(summarized.err().map(|failure| failure.message().to_string()));
     if args.json {
         print(&outcome.to_json())?;
     } else {
         print_styled(&format!("\n{}", judge::terminal_text(&history, &verdicts, run)))?;
     }
+    let results = ci.results(&history.header.plan, &verdicts);
     // After a violation, the exit code is 1, even if the run also failed for another reason.
-    let invalid = verdict::worst_validity(&verdicts) == Validity::Invalid;
+    let invalid = results.contains(&Validity::Invalid);
     if !failures.is_empty() {
         let code = Failure::harness_error(failures.join("\n  ")).print_error();
         return Ok(if invalid {
@@ -325,7 +372,6 @@ fn conclude(args: &RunArgs, dir: &RunDir, ended: RunOutcome) -> Result<ExitCode,
             code
         });
     }
-    let results: Vec<Validity> = verdicts.iter().map(|verdict| verdict.validity).collect();
     Ok(match ended {
         RunOutcome::Interrupted if !invalid => ExitCode::from(exit::INTERRUPTED),
         _ => ExitCode::from(args.fail_on.exit_code(&results)),

@@ -7,8 +7,11 @@
 //! only complete lines, with at most [`MAX_FRAME_BYTES`] bytes in total. A reader can therefore start at any frame, and
 //! a damaged frame does not affect other frames. The uncompressed file is deleted only after the compressed file was
 //! synced and verified.
+mod listing;
+
 use crate::follow::FollowReader;
-use splitbrain_core::history::{Header, History, ReadError};
+pub use listing::*;
+use splitbrain_core::history::{History, ReadError};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -22,6 +25,9 @@ pub const MAX_FRAME_BYTES: usize = 64 << 10;
 pub const HISTORY_FILE: &str = "history.jsonl";
 /// File name of the compressed history.
 pub const COMPRESSED_HISTORY_FILE: &str = "history.jsonl.zst";
+
+/// Folder of a run that contains the disks of its hosts.
+pub const HOSTS_FOLDER: &str = "hosts";
 
 /// Folder that contains the files of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +65,12 @@ impl RunDir {
             }
         }
         unreachable!("some number is free")
+    }
+
+    /// Locks the folder until the result is dropped. Meanwhile, the run counts as active, even after its last event.
+    /// Returns `None` if the file system cannot lock folders.
+    pub fn mark_as_active(&self) -> Option<File> {
+        File::open(&self.path).ok().filter(|folder| folder.lock().is_ok())
     }
 
     /// Removes the folder of a run that did not start. Also removes each of `new_parents` that is then empty.
@@ -173,7 +185,7 @@ fn point_latest(parent: &Path, id: &Path) -> std::io::Result<()> {
 }
 
 /// Formats a time as `20261120T190512.345Z`. Timestamps in this format can be sorted as text.
-fn timestamp(now: SystemTime) -> String {
+pub fn timestamp(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let (days, secs) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
     let (year, month, day) = civil(days as i64);
@@ -324,80 +336,6 @@ impl<R: Read> Read for IncompleteFrameIsEnd<R> {
             other => other,
         }
     }
-}
-
-/// State of a run in the store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RunStatus {
-    /// The run has ended, and its history is compressed.
-    Ended,
-    /// The run is still active.
-    Running,
-    /// The run was killed, and its history is incomplete.
-    Incomplete,
-}
-
-fn state(file: &Path) -> RunStatus {
-    if file.ends_with(COMPRESSED_HISTORY_FILE) {
-        return RunStatus::Ended;
-    }
-    // The recorder locks the file until the run ends.
-    match File::open(file).map(|file| file.try_lock_shared()) {
-        Ok(Err(fs::TryLockError::WouldBlock)) => RunStatus::Running,
-        _ => RunStatus::Incomplete,
-    }
-}
-
-/// An entry in the list of runs.
-#[derive(Clone, Debug)]
-pub struct RunEntry {
-    /// Id of the run: `NAME/TIMESTAMP`.
-    pub id: String,
-    /// Folder of the run.
-    pub path: PathBuf,
-    /// Header of the history. `None` if the header is not readable.
-    pub header: Option<Header>,
-    /// State of the run.
-    pub state: RunStatus,
-}
-
-/// Lists all runs of a store, ordered by name and time. The list is empty if the store does not exist.
-pub fn list_runs(store: &Path) -> Result<Vec<RunEntry>, String> {
-    let folders = |path: &Path| -> Result<Vec<PathBuf>, String> {
-        let entries = match fs::read_dir(path) {
-            Ok(entries) => entries,
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(e) => return Err(format!("failed to list {dir}: {e}", dir = path.display())),
-        };
-        let real = |p: &PathBuf| p.symlink_metadata().is_ok_and(|m| m.is_dir());
-        let mut found: Vec<_> = entries.flatten().map(|e| e.path()).filter(real).collect();
-        found.sort();
-        Ok(found)
-    };
-    let mut runs = Vec::new();
-    for name in folders(store)? {
-        for path in folders(&name)? {
-            let Ok(file) = history_file(&path) else { continue };
-            let id = path.strip_prefix(store).unwrap_or(&path).display().to_string();
-            runs.push(RunEntry {
-                id,
-                header: header_of(&file),
-                state: state(&file),
-                path,
-            });
-        }
-    }
-    Ok(runs)
-}
-
-fn header_of(file: &Path) -> Option<Header> {
-    let mut input: Box<dyn BufRead> = Box::new(BufReader::new(File::open(file).ok()?));
-    if file.ends_with(COMPRESSED_HISTORY_FILE) {
-        input = Box::new(BufReader::new(zstd::Decoder::with_buffer(input).ok()?));
-    }
-    splitbrain_core::history::Reader::new(input)
-        .ok()
-        .map(|reader| reader.header)
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Flags of the commands that execute one plan many times.
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use splitbrain_core::Nanos;
 use std::path::PathBuf;
 
@@ -9,6 +9,7 @@ fn jobs() -> clap::builder::RangedI64ValueParser<u32> {
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Repetition")]
+#[command(group = ArgGroup::new("repeated").conflicts_with_all(["summary", "baseline"]))]
 pub struct RepeatArgs {
     /// Execute N runs, and store the first run with each kind of anomaly; each run has a new seed; on real hosts, all
     /// runs use the seed of --seed or of the plan, if there is one

@@ -157,6 +157,9 @@ fn compact(rows: Vec<Vec<String>>) -> String {
     let rest = terminal_width()
         .saturating_sub(fixed.iter().sum::<usize>() + borders)
         .max(30);
+    if fixed.iter().sum::<usize>() + borders + rest > terminal_width() {
+        return table(&head.each_ref().map(String::as_str), rows);
+    }
     let widths = [fixed[0], fixed[1], fixed[2], rest];
     let fit = |row: Vec<String>| -> Vec<String> {
         let cells = row.iter().zip(widths);

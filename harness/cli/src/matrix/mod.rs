@@ -30,9 +30,10 @@ mod variants;
 
 use crate::args::MatrixArgs;
 use crate::cancellation::Cancellation;
+use crate::ci::Ci;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, terminal_width};
-use crate::{interrupts, run};
+use crate::{interrupts, judge, run};
 pub use plan::{CpuDemand, cpu_demand};
 use plan::{MatrixPlan, PLAN_FILE};
 use pool::Pool;
@@ -40,8 +41,8 @@ pub use pool::processors;
 use progress::Progress;
 use record::Records;
 use splitbrain_core::Validity;
-use splitbrain_report::matrix::{self as report, Cell, CellResult, Matrix};
-use splitbrain_runner::run_store::RunDir;
+use splitbrain_report::matrix::{self as report, CellResult, Matrix};
+use splitbrain_runner::run_store::{MATRIX_LOCK, MATRIX_NAME, RunDir};
 use splitbrain_search::CoverageGrid;
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -55,6 +56,7 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `splitbrain matrix`.
 pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
+    let ci = Ci::open(&args.ci)?;
     let (dir, plan, lock) = match &args.resume {
         Some(path) => resume(path)?,
         None => create(args)?,
@@ -79,33 +81,27 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
         lock_file: &lock,
         cancellation: &cancellation,
     };
-    let result = pool.run(&pending, progress, |cell| {
-        records.add(cell)?;
-        delete_disks(&dir.path, cell);
-        Ok(())
-    });
+    let result = pool.run(&pending, progress, |cell| records.add(cell));
     let matrix = write_reports(&dir, &plan, &records)?;
     result.map_err(Failure::harness_error)?;
     let code = match cancellation.was_interrupted() && matrix.count(CellResult::NotRun) > 0 {
         true => exit::INTERRUPTED,
-        false => exit_code(&matrix, &plan.fail_on),
+        false => exit_code(&dir, &plan, &matrix, &ci),
     };
+    ci.summarize(|| splitbrain_report::matrix_markdown(&matrix))?;
     print_result(args, &dir, &matrix, &record::total_coverage(&dir.path, &plan), code)
 }
 
-/// Deletes the disks of the hosts if the verdict of the run is valid. The disks of one host can contain 100 MB. Errors
-/// are ignored, because remaining files are harmless.
-fn delete_disks(dir: &Path, cell: &Cell) {
-    if let (CellResult::Judged(Validity::Valid | Validity::ValidWithHazards), Some(run)) = (&cell.result, &cell.run_dir)
-    {
-        let _ = std::fs::remove_dir_all(dir.join(run).join("hosts"));
-    }
+/// Returns the number of runs that a matrix has when it is complete, or `None` if `dir` has no readable plan.
+pub fn planned_runs(dir: &Path) -> Option<usize> {
+    let plan = MatrixPlan::parse(&std::fs::read_to_string(dir.join(PLAN_FILE)).ok()?).ok()?;
+    Some(plan.cells.iter().filter(|cell| cell.skip_reason.is_none()).count())
 }
 
 fn create(args: &MatrixArgs) -> Result<(RunDir, MatrixPlan, File), Failure> {
     let seed = args.seed.unwrap_or_else(run::random_seed);
     let plan = plan::create_plan(args, seed)?;
-    let dir = RunDir::create(&args.store, "matrix").map_err(Failure::harness_error)?;
+    let dir = RunDir::create(&args.store, MATRIX_NAME).map_err(Failure::harness_error)?;
     let lock = lock(&dir.path)?;
     dir.write(PLAN_FILE, &plan.to_toml()).map_err(Failure::harness_error)?;
     dir.update_latest_link().map_err(Failure::harness_error)?;
@@ -131,7 +127,7 @@ fn resume(path: &Path) -> Result<(RunDir, MatrixPlan, File), Failure> {
 
 /// Waits until the active runs of a killed matrix have ended.
 fn lock(dir: &Path) -> Result<File, Failure> {
-    let path = dir.join("lock");
+    let path = dir.join(MATRIX_LOCK);
     let failed =
         |e: std::io::Error| Failure::harness_error(format!("failed to lock {file}: {e}", file = path.display()));
     let file = File::options().create(true).append(true).read(true).open(&path);
@@ -205,54 +201,28 @@ fn print_result(
 
 /// Returns the exit code for the worst result of all runs. Skipped runs are ignored. If all runs were skipped, the
 /// result is unknown.
-fn exit_code(matrix: &Matrix, fail_on: &exit::FailOn) -> u8 {
-    let mut results = Vec::new();
-    for cell in &matrix.cells {
-        if let CellResult::Judged(validity) = cell.result {
+fn exit_code(dir: &RunDir, plan: &MatrixPlan, matrix: &Matrix, ci: &Ci) -> u8 {
+    let (mut results, mut has_failed) = (Vec::new(), matrix.count(CellResult::Failed) > 0);
+    for (planned, cell) in plan.cells.iter().zip(&matrix.cells) {
+        let CellResult::Judged(validity) = cell.result else {
+            continue;
+        };
+        let run = cell
+            .run_dir
+            .as_ref()
+            .filter(|_| ci.has_baseline() && cell.hazards + cell.violations > 0);
+        if let Some(history) = run.and_then(|run| judge::load_history(&dir.path.join(run)).ok()) {
+            results.extend(ci.results(&history.header.plan, &judge::judge(&history)));
+            // A run with a violation has exit code 1, even if it has also failed.
+            has_failed |= record::has_printed_error(&dir.path, planned);
+        } else {
             results.push(validity);
             // A run with an unknown verdict can also have hazards.
             results.extend((cell.hazards > 0).then_some(Validity::ValidWithHazards));
         }
     }
-    match fail_on.exit_code(&results) {
-        code if code != exit::PROMISE_VIOLATED && matrix.count(CellResult::Failed) > 0 => exit::HARNESS_ERROR,
+    match plan.fail_on.exit_code(&results) {
+        code if code != exit::PROMISE_VIOLATED && has_failed => exit::HARNESS_ERROR,
         code => code,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn disks_are_deleted_for_valid_cells_only() {
-        let dir = tempfile::tempdir().unwrap();
-        let disks = dir.path().join("cells/1/raft/run/hosts");
-        let planned = plan::PlannedCell {
-            id: "1".to_string(),
-            system: "raft".to_string(),
-            faults: "kill".to_string(),
-            workload: "leadership".to_string(),
-            seed: 7,
-            args: Vec::new(),
-            time_limit_secs: 1,
-            cpu_demand: plan::CpuDemand::Simulated,
-            skip_reason: None,
-        };
-        for (ending, kept) in [
-            (CellResult::Judged(Validity::Invalid), true),
-            (CellResult::Failed, true),
-            (CellResult::Judged(Validity::Valid), false),
-        ] {
-            std::fs::create_dir_all(disks.join("n1")).unwrap();
-            let cell = Cell {
-                result: ending,
-                run_dir: Some("cells/1/raft/run".to_string()),
-                ..record::unfinished_cell(&planned)
-            };
-            delete_disks(dir.path(), &cell);
-            assert_eq!(disks.exists(), kept);
-        }
-        assert!(disks.parent().unwrap().exists());
     }
 }

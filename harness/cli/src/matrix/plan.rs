@@ -269,10 +269,16 @@ fn template(
         add("-o", option);
     }
     words.extend(args.rest.iter().cloned());
-    if args.rest.iter().any(|word| word.starts_with("--fail-on")) {
-        return Err(Failure::usage_error(
-            "--fail-on is a flag of the matrix: put it before `--`",
-        ));
+    let used = |flag: &&str| args.rest.iter().any(|word| word.starts_with(flag));
+    if let Some(flag) = ["--fail-on", "--baseline", "--summary"].into_iter().find(used) {
+        return Err(Failure::usage_error(format!(
+            "{flag} is a flag of the matrix: put it before `--`"
+        )));
+    }
+    if let Some(flag) = ["--dry-run", "--open"].into_iter().find(used) {
+        return Err(Failure::usage_error(format!(
+            "{flag} needs a single run: use it with `splitbrain run`"
+        )));
     }
     let run = parse(&words)?;
     let plan = plan_file::plan_from_args(&run)?;

@@ -42,6 +42,11 @@ pub fn stderr_path(dir: &Path, cell: &PlannedCell) -> PathBuf {
     dir.join("logs").join(format!("{}.err", cell.id))
 }
 
+/// Returns `true` if the standard error output of a run contains an error message.
+pub fn has_printed_error(dir: &Path, cell: &PlannedCell) -> bool {
+    String::from_utf8_lossy(&read_start(&stderr_path(dir, cell))).contains("error:")
+}
+
 /// Fields that the matrix reads from the output of `run --json`.
 #[derive(Deserialize)]
 struct RunResult {

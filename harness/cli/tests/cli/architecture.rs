@@ -16,11 +16,17 @@ const LINEAR: &str = "splitbrain-linear";
 
 /// Name, folder and allowed dependencies of each crate, and whether the crate must be pure. All crates may use
 /// `splitbrain-core`. The crate `splitbrain` is not in this list, because it may use all crates.
-const CRATES: [(&str, &str, bool, &[&str]); 18] = [
+const CRATES: [(&str, &str, bool, &[&str]); 19] = [
     (CORE, "harness/core", true, &[]),
     ("splitbrain-runner", "harness/runner", false, &[]),
     ("splitbrain-report", "harness/report", true, &[]),
     ("splitbrain-search", "harness/search", true, &["splitbrain-nemesis"]),
+    (
+        "splitbrain-serve",
+        "harness/serve",
+        false,
+        &["splitbrain-runner", "splitbrain-report"],
+    ),
     ("splitbrain-nemesis", "nemesis", true, &[]),
     ("splitbrain-workloads", "workloads/ops", true, &[]),
     ("splitbrain-protocols", "workloads/protocols", true, &[]),

@@ -186,3 +186,40 @@ fn fenced_storage_rejects_stale_writes() {
     );
     assert_eq!(verdict(&fenced.verdicts("raft"), "no-damage")["total"], 0);
 }
+
+#[test]
+fn messages_are_drawn_only_for_a_run_that_can_be_repeated() {
+    let bench = Bench::new();
+    let plan = "system = 'raft'\nenvironment = 'sim'\nnodes = 3\ntime-limit = '9s'\n\
+        script = [{ at = '1s', lasting = '3s', fault = 'kill', target = 'leader' }]";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    bench.run("run plan.toml --seed 1").exits(0);
+    let page = |window: &str| {
+        bench
+            .run(&format!("report store/raft/latest --messages {window}"))
+            .exits(0);
+        std::fs::read_to_string(bench.latest("raft").join("messages.html")).unwrap()
+    };
+    let (failover, calm) = (page("1-3"), page("8-9"));
+    for part in [
+        "term 2 RequestVote",
+        "term 2 VoteReply granted",
+        "elected: epoch 2",
+        "class=\"cross\"",
+    ] {
+        assert!(failover.contains(part) && !calm.contains(part), "{part}");
+    }
+    bench.run("report store/raft/latest --messages 3-1").exits(2);
+    let history = splitbrain_runner::run_store::open_decompressed(&bench.latest("raft").join("history.jsonl.zst"));
+    let changed = std::io::read_to_string(history.unwrap())
+        .unwrap()
+        .replace("\"seed\":1,", "\"seed\":2,");
+    std::fs::write(bench.dir.path().join("changed"), changed).unwrap();
+    assert!(
+        bench
+            .run("report changed --messages 1-3 -o page")
+            .exits(2)
+            .err
+            .contains("does not repeat")
+    );
+}

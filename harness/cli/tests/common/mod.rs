@@ -4,6 +4,7 @@
 pub mod machines;
 pub mod outcomes;
 pub mod pty;
+pub mod server;
 
 use splitbrain_core::History;
 use splitbrain_core::event::{Body, Event, Kind};

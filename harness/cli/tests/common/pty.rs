@@ -8,15 +8,22 @@ use std::ptr::{null, null_mut};
 /// Text that overwrites the line, sets the clipboard (OSC 52), hides text, and reverses the text direction.
 pub const HOSTILE: &str = "\rEVIL\x1b]52;c;eA==\x07\x1b[8m\u{9b}2J\u{202e}";
 
-/// Runs the program on a pseudo-terminal. Asserts that the hostile text is shown, but none of its control characters.
-#[track_caller]
-pub fn check(bench: &Bench, line: &str, more: &[&str]) -> String {
+/// Returns the master and the slave of a new pseudo-terminal.
+pub fn open() -> (File, File) {
     let (mut master, mut slave) = (0, 0);
     // SAFETY: openpty writes two new file descriptors, which nothing else owns.
-    let (mut master, slave) = unsafe {
+    let (master, slave) = unsafe {
         assert_eq!(libc::openpty(&mut master, &mut slave, null_mut(), null(), null()), 0);
         (File::from_raw_fd(master), File::from_raw_fd(slave))
     };
+    // The copies are closed at `exec`, so that the programs of other tests do not keep the terminal open.
+    (master.try_clone().unwrap(), slave.try_clone().unwrap())
+}
+
+/// Runs the program on a pseudo-terminal. Asserts that the hostile text is shown, but none of its control characters.
+#[track_caller]
+pub fn check(bench: &Bench, line: &str, more: &[&str]) -> String {
+    let (mut master, slave) = open();
     let mut command = bench.command(line);
     command
         .args(more)

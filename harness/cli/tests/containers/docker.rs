@@ -1,5 +1,5 @@
 //! Tests of runs in docker containers: faults, faults without effect, and cleanup.
-use crate::common::machines::{base_image, eventually, labelled, one_docker_run};
+use crate::common::machines::{base_image, eventually, labelled, one_docker_run, sh};
 use crate::common::{Bench, Ran, elections, faults, verdict};
 use splitbrain_core::event::{Body, Kind};
 use splitbrain_core::fault::FaultKind;
@@ -201,4 +201,45 @@ fn fetched_programs_are_mounted() {
         .run(&format!("run --env docker --image {} {flags}", base_image()))
         .exits(0);
     assert_eq!(bench.history("etcd-election-go").header.versions["etcd"], "3.6.16");
+}
+
+#[test]
+fn the_runner_image_runs_the_local_environment() {
+    let (bench, tag) = (Bench::new(), format!("splitbrain-test-runner-{}", std::process::id()));
+    std::fs::copy(crate::common::PROGRAM, bench.dir.path().join("splitbrain")).unwrap();
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../environments/docker/runner.Dockerfile"
+    );
+    let (base, context) = (format!("BASE={}", base_image()), bench.dir.path().display().to_string());
+    sh(
+        "docker",
+        &[
+            "build",
+            "--quiet",
+            "--file",
+            file,
+            "--build-arg",
+            &base,
+            "--tag",
+            &tag,
+            &context,
+        ],
+    );
+    let run = |options: &str| {
+        let line = format!("run --rm --network none {options} {tag} run --system etcd --faults none --time-limit 2s");
+        Ran::of(
+            std::process::Command::new("docker")
+                .args(line.split_whitespace())
+                .output()
+                .unwrap(),
+        )
+    };
+    let (refused, allowed) = (
+        run(""),
+        run("--security-opt seccomp=unconfined --security-opt apparmor=unconfined"),
+    );
+    sh("docker", &["image", "rm", &tag]);
+    assert!(refused.exits(2).err.contains("user namespace"));
+    allowed.exits(0);
 }

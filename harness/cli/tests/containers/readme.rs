@@ -1,6 +1,7 @@
 //! Runs all commands of the README and checks their exit codes.
 use crate::common::Bench;
 use crate::common::machines::{self, SshHosts, base_image};
+use crate::common::server::Server;
 
 const README: &str = include_str!("../../../../README.md");
 
@@ -86,7 +87,10 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
                 .replace("nemesis/plans/", plans)
                 .replace("checkers/samples/", samples)
                 .replace("workloads/examples/", examples);
-            bench.run(&rest).exits(code);
+            match rest.as_str() {
+                "serve" => drop(Server::start(&bench).get("/", 200)),
+                _ => drop(bench.run(&rest).exits(code)),
+            }
             ran += 1;
         } else if let Some(arguments) = command.strip_prefix("environments/versions/fetch ") {
             let fetch = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/versions/fetch");

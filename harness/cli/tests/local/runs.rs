@@ -385,6 +385,21 @@ fn search_stores_only_the_run_of_a_finding() {
     nothing_is_left(bench.dir.path());
 }
 
+fn disks_are_kept_only_after_a_failure_or_on_request() {
+    let bench = Bench::new();
+    let failing = "--mutant fail-restart --faults kill --every 500ms --lasting 300ms --time-limit 3s";
+    let clean = "--faults none --time-limit 1s";
+    for (flags, code, is_kept) in [
+        (clean, 0, false),
+        (&format!("{clean} --keep-hosts"), 0, true),
+        (failing, 1, true),
+    ] {
+        let ran = bench.run(&format!("run {flags} --seed 1")).exits(code);
+        assert_eq!(bench.latest("raft").join("hosts").exists(), is_kept, "{flags}");
+        assert!(ran.err.contains(" s  leader n"), "no progress: {}", ran.err);
+    }
+}
+
 pub fn trials() -> Vec<Trial> {
     trials::list!(
         search_stores_only_the_run_of_a_finding,
@@ -392,6 +407,7 @@ pub fn trials() -> Vec<Trial> {
         stonith_stops_a_paused_leader,
         hosts_run_the_example_protocol,
         run_has_a_verdict_and_a_report,
+        disks_are_kept_only_after_a_failure_or_on_request,
         pcap_records_the_network,
         interrupt_heals_and_exits_with_130,
         hangup_is_an_interrupt,

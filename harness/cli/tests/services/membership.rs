@@ -15,7 +15,7 @@ fn a_leader_is_replaced_during_a_partition() {
             format!("system = '{system}'\n{plan}"),
         )
         .unwrap();
-        bench.run("run plan.toml --seed 7").exits(0);
+        bench.run("run plan.toml --seed 7 --keep-hosts").exits(0);
         let history = bench.history(system);
         assert_eq!(history.events.iter().filter_map(Event::reconfiguration).count(), 4);
         assert!(elections(&history) >= 2);

@@ -1,0 +1,203 @@
+//! Flags of the commands that read or change a store, and flags for the output of a run.
+use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::PossibleValuesParser};
+use splitbrain_core::{FaultKind, Nanos};
+use splitbrain_serve::Filter;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Single run")]
+pub struct SingleRunArgs {
+    /// Print the faults that the seed selects, and start no hosts
+    #[arg(long, conflicts_with = "repeated")]
+    pub dry_run: bool,
+    /// Keep the disks of the hosts; without this flag, they are deleted if the exit code is 0
+    #[arg(long, conflicts_with = "repeated")]
+    pub keep_hosts: bool,
+    /// Open the report in the browser
+    #[arg(long, conflicts_with = "repeated")]
+    pub open: bool,
+    /// Print each fault and each change of the leader, even on a terminal and in the simulator
+    #[arg(short, long, conflicts_with_all = ["repeated", "quiet"])]
+    pub verbose: bool,
+    /// Print no progress
+    #[arg(short, long, conflicts_with = "repeated")]
+    pub quiet: bool,
+    #[command(flatten)]
+    pub ci: CiArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct CiArgs {
+    /// Append a summary in Markdown to this file, for example to $GITHUB_STEP_SUMMARY
+    #[arg(long, value_name = "FILE")]
+    pub summary: Option<PathBuf>,
+    /// File with known anomalies, which do not cause exit code 1; see `baseline add`
+    #[arg(long, value_name = "FILE")]
+    pub baseline: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BaselineCommand {
+    /// Add the anomalies of stored runs to a baseline
+    ///
+    /// An entry matches all anomalies with the same system, mutant, checker and severity, whatever their cause.
+    Add {
+        /// Folders of runs
+        #[arg(required = true, value_name = "RUN")]
+        runs: Vec<PathBuf>,
+        /// Baseline that is created or extended
+        #[arg(long, value_name = "FILE", default_value = "baseline.toml")]
+        baseline: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct ServeArgs {
+    /// Folder in which the runs are stored
+    #[arg(default_value = "store")]
+    pub store: PathBuf,
+    /// Address and port of the server; everyone who can reach this address can read all runs
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080")]
+    pub listen: SocketAddr,
+    /// Open the page in the browser
+    #[arg(long)]
+    pub open: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DiffArgs {
+    /// Folder of the first run
+    pub a: PathBuf,
+    /// Folder of the second run
+    pub b: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("selection").required(true).multiple(true))]
+pub struct PruneArgs {
+    /// Keep the newest N runs of each name
+    #[arg(long, value_name = "N", group = "selection")]
+    pub keep: Option<usize>,
+    /// Keep the runs that started within this time, for example 30d
+    #[arg(long, value_name = "TIME", group = "selection")]
+    pub older_than: Option<Nanos>,
+    /// Delete only the disks of the hosts, whatever the verdict; histories, logs and reports remain
+    #[arg(long, group = "selection")]
+    pub hosts_only: bool,
+    /// Also delete runs with anomalies, unknown verdicts or failures
+    #[arg(long, conflicts_with = "hosts_only")]
+    pub all: bool,
+    /// Print the folders, and delete nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Folder in which the runs are stored
+    #[arg(long, value_name = "DIR", default_value = "store")]
+    pub store: PathBuf,
+}
+
+#[derive(Debug, Args, PartialEq, Default)]
+#[command(next_help_heading = "Filters of `list runs`")]
+pub struct RunFilterArgs {
+    /// Name of the system
+    #[arg(long)]
+    system: Option<String>,
+    /// Text in the version of a program
+    #[arg(long, value_name = "TEXT")]
+    program_version: Option<String>,
+    /// Kind of fault in the plan
+    #[arg(long)]
+    fault: Option<FaultKind>,
+    /// Verdict or state of the run
+    #[arg(long, value_parser = PossibleValuesParser::new(Filter::OUTCOMES))]
+    outcome: Option<String>,
+    /// Checker that has found an anomaly
+    #[arg(long)]
+    checker: Option<String>,
+    /// Earliest day in UTC
+    #[arg(long, value_name = "YYYY-MM-DD", value_parser = day)]
+    since: Option<String>,
+}
+
+impl RunFilterArgs {
+    pub fn filter(&self) -> Filter {
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        Filter {
+            system: text(&self.system),
+            version: text(&self.program_version),
+            fault: self.fault.map_or("", FaultKind::name).to_string(),
+            outcome: text(&self.outcome),
+            checker: text(&self.checker),
+            since: text(&self.since),
+        }
+    }
+}
+
+fn window(text: &str) -> Result<(Nanos, Nanos), &'static str> {
+    let time = |seconds: &str| Some(Nanos::from(Duration::try_from_secs_f64(seconds.parse().ok()?).ok()?));
+    let window = text.split_once('-').and_then(|(from, to)| time(from).zip(time(to)));
+    window
+        .filter(|(from, to)| from < to)
+        .ok_or("expected two increasing times in seconds, such as 10.6-11.5")
+}
+
+fn day(text: &str) -> Result<String, &'static str> {
+    let is_day = text.replace(|c: char| c.is_ascii_digit(), "0") == "0000-00-00";
+    is_day
+        .then(|| text.to_string())
+        .ok_or("expected a day such as 2026-11-20")
+}
+
+#[derive(Debug, Args)]
+pub struct ReportArgs {
+    /// Maximum memory for the events of the history, in MiB
+    #[arg(long, value_name = "MB", default_value_t = 1024)]
+    pub memory: u32,
+    /// Run folder or history file
+    pub path: PathBuf,
+    /// Output file [default: report.html in the run's folder]
+    #[arg(short, long, value_name = "FILE")]
+    pub output: Option<PathBuf>,
+    /// Draw the messages of a simulated run in this time window, in seconds; the default output is messages.html
+    #[arg(long, value_name = "FROM-TO", value_parser = window)]
+    pub messages: Option<(Nanos, Nanos)>,
+    /// Open the report in the browser
+    #[arg(long)]
+    pub open: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    /// Kind of entries to list [default: all kinds except runs]
+    #[arg(value_enum)]
+    pub what: Option<Listing>,
+    /// Names of systems whose details are printed
+    pub names: Vec<String>,
+    /// Show the details of each system: promises with their sources, and options
+    #[arg(short, long)]
+    pub verbose: bool,
+    /// Folder in which the runs are stored
+    #[arg(long, value_name = "DIR", default_value = "store")]
+    pub store: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub filter: RunFilterArgs,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Listing {
+    #[value(alias = "system")]
+    Systems,
+    Workloads,
+    Faults,
+    Checkers,
+    Models,
+    Environments,
+    Runs,
+}

@@ -1,0 +1,61 @@
+//! Implements `splitbrain completions`. The scripts complete commands, flags, files, and the names from the registries.
+use crate::args::Args;
+use crate::exit::Failure;
+use crate::output::print_styled;
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, CommandFactory};
+use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::plan::{FencingDevice, Storage, Workload};
+use splitbrain_linear::models::ModelKind;
+use splitbrain_systems::Manifest;
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+/// Prints the script for a shell.
+pub fn print_script(shell: clap_complete::Shell) -> Result<ExitCode, Failure> {
+    let systems = Vec::from_iter(splitbrain_systems::all_systems().iter().map(|system| system.manifest()));
+    let add_values = |arg: Arg| match values(arg.get_id().as_str(), &systems) {
+        values if values.is_empty() || !arg.get_action().takes_values() => arg,
+        values => arg.value_parser(PossibleValuesParser::new(values)),
+    };
+    let mut command = Args::command().mut_subcommands(|command| command.mut_args(add_values));
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command, "splitbrain", &mut script);
+    print_styled(&String::from_utf8_lossy(&script))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the known values of the argument with this id.
+fn values(id: &str, systems: &[Manifest]) -> BTreeSet<&'static str> {
+    let systems = systems.iter();
+    match id {
+        "system" | "systems" | "names" => systems.map(|system| system.name).collect(),
+        "mutant" => systems
+            .flat_map(|system| system.mutants)
+            .map(|mutant| mutant.name)
+            .collect(),
+        // The process ends after the script is printed.
+        "options" => systems
+            .flat_map(|system| system.options)
+            .map(|(key, _)| &*format!("{key}=").leak())
+            .collect(),
+        "env" => splitbrain_core::Environment::ALL
+            .map(|environment| environment.name())
+            .into(),
+        "faults" | "fault" => FaultKind::ALL.map(FaultKind::name).into(),
+        "shapes" => Grudge::ALL.map(Grudge::name).into(),
+        "targets" => Target::TEXT_FORMS
+            .split(", ")
+            .filter(|form| !form.contains(':'))
+            .collect(),
+        "workload" | "workloads" => Workload::ALL.map(Workload::name).into(),
+        "storage" => Storage::ALL.map(Storage::name).into(),
+        "stonith" => FencingDevice::ALL.map(FencingDevice::name).into(),
+        "model" => ModelKind::ALL.iter().map(|model| model.name()).collect(),
+        "checker" => splitbrain_elections::CHECKERS
+            .iter()
+            .map(|checker| checker.name)
+            .collect(),
+        _ => BTreeSet::new(),
+    }
+}

@@ -1,0 +1,133 @@
+//! Implements the commands `serve`, `diff` and `prune`.
+use crate::args::store::{DiffArgs, PruneArgs, ServeArgs};
+use crate::exit::Failure;
+use crate::judge;
+use crate::output::{open_in_browser, print, print_json, table};
+use splitbrain_report::text::plural;
+use splitbrain_runner::run_store::{self, HOSTS_FOLDER};
+use splitbrain_serve::{Index, RunSummary};
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime};
+
+/// Maximum memory for the events of an active run, in bytes.
+const LIVE_MEMORY: u64 = 512 << 20;
+
+fn check_store(store: &Path) -> Result<(), Failure> {
+    let missing = || {
+        format!(
+            "the store {} does not exist: name the folder that contains the runs",
+            store.display()
+        )
+    };
+    store
+        .is_dir()
+        .then_some(())
+        .ok_or_else(|| Failure::usage_error(missing()))
+}
+
+/// Runs `splitbrain serve`.
+pub fn serve(args: &ServeArgs) -> Result<ExitCode, Failure> {
+    check_store(&args.store)?;
+    let busy = |e| {
+        Failure::usage_error(format!(
+            "failed to listen on {}: {e}: use another --listen",
+            args.listen
+        ))
+    };
+    let listener = TcpListener::bind(args.listen).map_err(busy)?;
+    let url = format!("http://{}/", listener.local_addr().map_err(busy)?);
+    let announce = |runs| {
+        let _ = print(&format!("serving {} at {url}\n", plural(runs as u64, "run", "runs")));
+        args.open.then(|| open_in_browser(url.as_ref()));
+    };
+    let live_report = |run: &Path| {
+        let history = run_store::read_history_within(run, LIVE_MEMORY).map_err(|e| e.to_string())?;
+        Ok(judge::html_report(&history, &judge::judge(&history), Some(run)))
+    };
+    let served = splitbrain_serve::serve(&args.store, listener, live_report, announce);
+    served.map_err(|e| Failure::harness_error(format!("failed to serve {}: {e}", args.store.display())))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `splitbrain diff`.
+pub fn diff(args: &DiffArgs) -> Result<ExitCode, Failure> {
+    let rows = splitbrain_serve::differences(&args.a, &args.b).map_err(Failure::usage_error)?;
+    if args.json {
+        let object = |[name, a, b]: &[String; 3]| serde_json::json!({"property": name, "a": a, "b": b});
+        print_json(&Vec::from_iter(rows.iter().map(object)))?;
+    } else if rows.is_empty() {
+        print("the settings, the verdicts and the measurements are equal\n")?;
+    } else {
+        let table = table(&["property", "A", "B"], rows.into_iter().map(Vec::from));
+        print(&format!("A: {}\nB: {}\n{table}", args.a.display(), args.b.display()))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs `splitbrain prune`.
+pub fn prune(args: &PruneArgs) -> Result<ExitCode, Failure> {
+    check_store(&args.store)?;
+    let runs = Index::new(&args.store).runs().map_err(Failure::harness_error)?;
+    // A matrix is deleted as a whole.
+    let mut units = BTreeMap::<PathBuf, Vec<&RunSummary>>::new();
+    for run in runs.iter().filter(|run| run.seed.is_some()) {
+        units
+            .entry(args.store.join(run.matrix.as_ref().unwrap_or(&run.id)))
+            .or_default()
+            .push(run);
+    }
+    let age = args.older_than.map_or(Duration::ZERO, Duration::from);
+    let limit = run_store::timestamp(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
+    let (mut folders, mut newer) = (Vec::new(), BTreeMap::new());
+    for (folder, runs) in units
+        .iter()
+        .rev()
+        .filter(|(folder, _)| run_store::start_time(folder).is_some())
+    {
+        let rank = newer.entry(folder.parent()).and_modify(|rank| *rank += 1).or_insert(0);
+        let is_kept = *rank < args.keep.unwrap_or(0) || folder.file_name() > Some(limit.as_ref());
+        if is_kept || runs.iter().any(|run| run.state == "running") || run_store::is_running_matrix(folder) {
+            continue;
+        }
+        if args.hosts_only {
+            let disks = runs.iter().map(|run| args.store.join(&run.id).join(HOSTS_FOLDER));
+            folders.extend(disks.filter(|disks| disks.is_dir()));
+        } else if !is_latest(folder) && (args.all || is_valid(folder, runs)) {
+            folders.push(folder.clone());
+        }
+    }
+    for folder in folders.iter().rev() {
+        print(&format!("{}\n", folder.display()))?;
+        let deleted = if args.dry_run {
+            Ok(())
+        } else {
+            std::fs::remove_dir_all(folder)
+        };
+        deleted.map_err(|e| Failure::harness_error(format!("failed to delete {}: {e}", folder.display())))?;
+    }
+    let verb = if args.dry_run { "would delete" } else { "deleted" };
+    print(&format!(
+        "{verb} {}\n",
+        plural(folders.len() as u64, "folder", "folders")
+    ))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn is_latest(folder: &Path) -> bool {
+    folder
+        .with_file_name("latest")
+        .read_link()
+        .is_ok_and(|target| target.file_name() == folder.file_name())
+}
+
+/// A matrix lacks runs if it was interrupted, or if a run has failed before its start.
+fn is_valid(folder: &Path, runs: &[&RunSummary]) -> bool {
+    let planned = runs[0]
+        .matrix
+        .as_ref()
+        .map_or(Some(1), |_| crate::matrix::planned_runs(folder));
+    planned.is_some_and(|planned| runs.len() >= planned) && runs.iter().all(|run| run.outcome() == "valid")
+}

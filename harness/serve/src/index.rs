@@ -1,0 +1,241 @@
+//! Summaries of all runs in a store, including the runs of matrices.
+use serde::{Deserialize, Serialize};
+use splitbrain_core::history::Header;
+use splitbrain_core::{Severity, Validity, Verdict};
+use splitbrain_report::text::truncate_text;
+use splitbrain_report::{anomaly_count, validity_name};
+use splitbrain_runner::run_store::{self, RunStatus};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const MAX_VERDICT_BYTES: u64 = 16 << 20;
+const MAX_CHARACTERS: usize = 200;
+
+/// Content of `verdicts.json`.
+#[derive(Deserialize)]
+pub(crate) struct StoredOutcome {
+    pub validity: Validity,
+    pub failed: Option<String>,
+    pub verdicts: Vec<Verdict>,
+}
+
+impl StoredOutcome {
+    /// Returns `None` if the file is missing or invalid.
+    pub(crate) fn read(run: &Path) -> Option<StoredOutcome> {
+        let (path, mut bytes) = (run.join("verdicts.json"), Vec::new());
+        let file = (path.is_file() && !path.is_symlink()).then(|| File::open(path))?.ok()?;
+        file.take(MAX_VERDICT_BYTES).read_to_end(&mut bytes).ok()?;
+        serde_json::from_slice(&bytes).ok()
+    }
+}
+
+/// All anomalies of a run that have the same checker and severity.
+#[derive(Clone, Debug, Serialize)]
+pub struct AnomalyKind {
+    /// Name of the checker.
+    pub checker: String,
+    /// Severity of the anomalies.
+    pub severity: Severity,
+    /// Number of the anomalies.
+    pub count: u64,
+    /// Title of the first anomaly.
+    pub title: String,
+}
+
+/// Settings and result of one run. Settings that cannot be read are empty.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct RunSummary {
+    /// Folder of the run, relative to the store.
+    #[serde(rename = "run")]
+    pub id: String,
+    /// Start of the run in UTC, for example `2026-11-20 19:05:12`.
+    pub started: String,
+    /// Folder of the matrix that contains the run, relative to the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub matrix: Option<String>,
+    /// Name of the system.
+    pub system: String,
+    /// Name of the planted bug.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mutant: Option<String>,
+    /// Name of the environment.
+    pub environment: String,
+    /// Names and versions of the programs.
+    pub versions: String,
+    /// Kinds of fault in the plan.
+    pub faults: Vec<&'static str>,
+    /// Seed of the run.
+    pub seed: Option<u64>,
+    /// `ended`, `running` or `incomplete`.
+    pub state: &'static str,
+    /// Name of the stored verdict, or `not checked`.
+    pub verdict: &'static str,
+    /// Whether the harness or a host has failed.
+    pub failed: bool,
+    /// Anomalies of the run.
+    pub anomalies: Vec<AnomalyKind>,
+    /// Median and maximum of the failover times, in seconds.
+    #[serde(skip)]
+    pub failover: Option<(f64, f64)>,
+}
+
+impl RunSummary {
+    /// Returns `None` if the folder has no history.
+    pub(crate) fn read(store: &Path, folder: &Path) -> Option<RunSummary> {
+        let (header, status) = run_store::read_header(folder)?;
+        let id = folder.strip_prefix(store).ok()?.to_str()?;
+        let mut summary = RunSummary {
+            id: id.to_string(),
+            started: run_store::start_time(folder).unwrap_or_default(),
+            matrix: id.split_once("/cells/").map(|(matrix, _)| matrix.to_string()),
+            state: match status {
+                RunStatus::Ended => "ended",
+                RunStatus::Running => "running",
+                RunStatus::Incomplete => "incomplete",
+            },
+            verdict: "not checked",
+            ..RunSummary::default()
+        };
+        header.inspect(|header| summary.add_header(header));
+        StoredOutcome::read(folder).inspect(|outcome| summary.add_outcome(outcome));
+        Some(summary)
+    }
+
+    fn add_header(&mut self, header: &Header) {
+        let (plan, shorten) = (&header.plan, |text: &String| truncate_text(text, MAX_CHARACTERS));
+        let versions = header
+            .versions
+            .iter()
+            .map(|(name, version)| format!("{name} {version}"));
+        (self.system, self.mutant) = (shorten(&plan.system), plan.mutant.as_ref().map(shorten));
+        (self.environment, self.seed) = (plan.environment.to_string(), Some(header.seed));
+        self.versions = shorten(&Vec::from_iter(versions).join(", "));
+        self.faults = plan.fault_kinds().into_iter().map(|kind| kind.name()).collect();
+    }
+
+    fn add_outcome(&mut self, outcome: &StoredOutcome) {
+        (self.verdict, self.failed) = (validity_name(outcome.validity), outcome.failed.is_some());
+        for verdict in &outcome.verdicts {
+            for equal in verdict.anomalies.chunk_by(|a, b| a.severity == b.severity) {
+                self.anomalies.push(AnomalyKind {
+                    checker: truncate_text(&verdict.checker, MAX_CHARACTERS),
+                    severity: equal[0].severity,
+                    count: anomaly_count(verdict, equal[0].severity),
+                    title: truncate_text(&equal[0].title, MAX_CHARACTERS),
+                });
+            }
+        }
+        let measurements = outcome.verdicts.iter().flat_map(|verdict| &verdict.measurements);
+        let value = |name: String| Some(measurements.clone().find(|each| each.name == name)?.value);
+        let percentiles = |name| value(format!("{name} p50")).zip(value(format!("{name} max")));
+        self.failover = percentiles("failover").or(percentiles("fault to election"));
+    }
+
+    /// Returns the verdict, or else `running`, `incomplete` or `failed`.
+    pub fn outcome(&self) -> &'static str {
+        match self.state {
+            "ended" if self.failed && self.verdict != validity_name(Validity::Invalid) => "failed",
+            "ended" => self.verdict,
+            state => state,
+        }
+    }
+
+    /// Returns the name of the system, with the name of the planted bug.
+    pub fn subject(&self) -> String {
+        self.mutant
+            .as_ref()
+            .map_or(self.system.clone(), |mutant| format!("{}/{mutant}", self.system))
+    }
+
+    /// Returns the number of anomalies with this severity.
+    pub fn count(&self, severity: Severity) -> u64 {
+        let kinds = self.anomalies.iter().filter(|kind| kind.severity == severity);
+        kinds.fold(0, |sum, kind| kind.count.saturating_add(sum))
+    }
+
+    pub(crate) fn day(&self) -> &str {
+        self.started.split(' ').next().unwrap_or_default()
+    }
+}
+
+/// Conditions for runs. An empty field accepts all runs.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Filter {
+    /// Name of the system, or a value of [`RunSummary::subject`].
+    pub system: String,
+    /// Text that the versions must contain.
+    pub version: String,
+    /// Kind of fault that the plan must contain.
+    pub fault: String,
+    /// Value of [`RunSummary::outcome`].
+    pub outcome: String,
+    /// Checker that must have found an anomaly.
+    pub checker: String,
+    /// Earliest day, for example `2026-11-20`.
+    pub since: String,
+}
+
+impl Filter {
+    /// All values of [`Filter::outcome`]. A later value needs more attention.
+    pub const OUTCOMES: [&str; 7] = [
+        "valid",
+        "valid with hazards",
+        "unknown",
+        "incomplete",
+        "failed",
+        "running",
+        "invalid",
+    ];
+
+    /// Returns `true` if the run satisfies all conditions.
+    pub fn accepts(&self, run: &RunSummary) -> bool {
+        (self.system.is_empty() || self.system == run.system || self.system == run.subject())
+            && run.versions.contains(&self.version)
+            && (self.fault.is_empty() || run.faults.contains(&self.fault.as_str()))
+            && (self.outcome.is_empty() || self.outcome == run.outcome())
+            && (self.checker.is_empty() || run.anomalies.iter().any(|kind| kind.checker == self.checker))
+            && self.since <= run.started
+    }
+}
+
+/// Reads the summaries of a store. A run that has ended is read only once.
+pub struct Index {
+    store: PathBuf,
+    ended: BTreeMap<std::ffi::OsString, Arc<RunSummary>>,
+}
+
+impl Index {
+    /// Creates an empty index.
+    pub fn new(store: &Path) -> Index {
+        let (store, ended) = (store.to_path_buf(), BTreeMap::new());
+        Index { store, ended }
+    }
+
+    /// Returns all runs, with the newest one first. The list is empty if the store does not exist.
+    ///
+    /// # Errors
+    /// Returns an error if the store cannot be listed.
+    pub fn runs(&mut self) -> Result<Vec<Arc<RunSummary>>, String> {
+        let (folders, mut runs) = (run_store::run_folders(&self.store)?, Vec::new());
+        let mut known = std::mem::take(&mut self.ended);
+        for folder in folders {
+            let run = known.remove(folder.as_os_str());
+            if let Some(run) = run.or_else(|| RunSummary::read(&self.store, &folder).map(Arc::new)) {
+                self.ended
+                    .extend((run.state == "ended").then(|| (folder.into(), run.clone())));
+                runs.push(run);
+            }
+        }
+        // The name of a folder contains the milliseconds.
+        runs.sort_by(|a, b| {
+            b.started
+                .cmp(&a.started)
+                .then_with(|| b.id.rsplit('/').cmp(a.id.rsplit('/')))
+        });
+        Ok(runs)
+    }
+}

@@ -1,0 +1,19 @@
+//! Summarizes the runs of a store, and shows them in a browser.
+//!
+//! **Problem.** A store with the runs of many nights is too large to read folder by folder.
+//!
+//! **Mechanism.** [`Index`] reads the header and the verdicts of each run once. [`serve`] shows lists, groups of
+//! anomalies, trends and differences. The pages have no scripts, and the server never writes to the store.
+//!
+//! **Caveats.** The server has no authentication, so every user of the machine can read the runs. The folders `hosts`
+//! are never served, because the tested processes control their content.
+mod diff;
+mod files;
+mod index;
+mod overviews;
+mod pages;
+mod server;
+
+pub use diff::differences;
+pub use index::{AnomalyKind, Filter, Index, RunSummary};
+pub use server::{LiveReport, serve};

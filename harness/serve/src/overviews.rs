@@ -1,0 +1,232 @@
+//! Pages about many runs: the list, groups of equal anomalies, trends by day, and matrices.
+use crate::index::{Filter, RunSummary};
+use crate::pages::{badge, encode, layout, report_url, table};
+use maud::{Markup, html};
+use splitbrain_core::{FaultKind, Severity};
+use splitbrain_report::severity_name;
+use splitbrain_report::text::{format_measurement, plural, show_hidden_chars};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const RUNS_PER_PAGE: usize = 100;
+/// Number of days in the trend of a system.
+const MAX_DAYS: usize = 30;
+
+/// Function that creates a page.
+pub(crate) type Overview = fn(&Selected) -> Markup;
+
+/// Runs that a filter accepts, with the newest one first.
+pub(crate) struct Selected<'a> {
+    all: &'a [Arc<RunSummary>],
+    runs: Vec<&'a RunSummary>,
+    filter: &'a Filter,
+    page: usize,
+}
+
+impl<'a> Selected<'a> {
+    pub(crate) fn new(all: &'a [Arc<RunSummary>], filter: &'a Filter, page: usize) -> Selected<'a> {
+        let runs = all.iter().map(Arc::as_ref).filter(|run| filter.accepts(run)).collect();
+        Selected {
+            all,
+            runs,
+            filter,
+            page,
+        }
+    }
+
+    fn page(&self, title: &str, content: Markup) -> Markup {
+        let filter = self.filter;
+        let mut systems = BTreeSet::from_iter(self.all.iter().map(|run| run.subject()));
+        systems.extend(self.all.iter().map(|run| run.system.clone()));
+        let checkers = self
+            .all
+            .iter()
+            .flat_map(|run| &run.anomalies)
+            .map(|kind| kind.checker.as_str());
+        let choices = [
+            (
+                "system",
+                &filter.system,
+                Vec::from_iter(systems.iter().map(String::as_str)),
+            ),
+            ("fault", &filter.fault, FaultKind::ALL.map(FaultKind::name).to_vec()),
+            ("outcome", &filter.outcome, Filter::OUTCOMES.to_vec()),
+            (
+                "checker",
+                &filter.checker,
+                Vec::from_iter(BTreeSet::from_iter(checkers)),
+            ),
+        ];
+        let content = html! {
+            form {
+                @for (name, selected, values) in choices {
+                    select name=(name) aria-label=(name) {
+                        option value="" { "any " (name) }
+                        @for value in values { option selected[value == selected] { (value) } }
+                    }
+                }
+                input name="version" value=(filter.version) placeholder="version" aria-label="version" size="8";
+                label.quiet { "since " input type="date" name="since" value=(filter.since); }
+                button #filter { "Filter" }
+            }
+            p #count.quiet { (self.runs.len()) " of " (plural(self.all.len() as u64, "run", "runs")) "." }
+            (content)
+        };
+        layout(title, &query(filter), content)
+    }
+
+    fn groups<K: Ord>(&self, key: impl Fn(&'a RunSummary) -> K) -> BTreeMap<K, Vec<&'a RunSummary>> {
+        let mut groups = BTreeMap::<K, Vec<_>>::new();
+        self.runs
+            .iter()
+            .for_each(|run| groups.entry(key(run)).or_default().push(*run));
+        groups
+    }
+}
+
+fn query(filter: &Filter) -> String {
+    let Filter {
+        system,
+        version,
+        fault,
+        outcome,
+        checker,
+        since,
+    } = filter;
+    let names = ["system", "version", "fault", "outcome", "checker", "since"];
+    let pairs = names.into_iter().zip([system, version, fault, outcome, checker, since]);
+    let pairs = pairs.filter(|(_, value)| !value.is_empty());
+    Vec::from_iter(pairs.map(|(name, value)| format!("{name}={}", encode(value)))).join("&")
+}
+
+fn outcomes(runs: &[&RunSummary]) -> Markup {
+    let count = |outcome| runs.iter().filter(|run| run.outcome() == outcome).count();
+    html! {
+        @for outcome in Filter::OUTCOMES {
+            @if count(outcome) > 0 { span.figure { (count(outcome)) " " (badge(outcome)) } " " }
+        }
+    }
+}
+
+pub(crate) fn runs(selected: &Selected) -> Markup {
+    let (runs, page) = (&selected.runs, selected.page);
+    let link =
+        |page: usize, text| html! { a.button href=(format!("/?{}&page={page}", query(selected.filter))) { (text) } };
+    let rows = html! {
+        @for run in runs.chunks(RUNS_PER_PAGE).nth(page).unwrap_or_default() {
+            tr {
+                td.n { a.report href=(report_url(run)) { @if run.started.is_empty() { "report" } (run.started) } }
+                td { (badge(run.outcome())) }
+                td { (run.subject()) " " span.quiet { (run.environment) } div.quiet { (run.versions) } }
+                td { (run.faults.join(", ")) }
+                td { @for kind in &run.anomalies {
+                    span class={ "badge " (severity_name(kind.severity)) } { (kind.checker) " " (kind.count) } " "
+                } }
+                td { a.details href=(format!("/run?id={}", encode(&run.id))) { "files, compare" } }
+            }
+        }
+    };
+    let content = html! {
+        (table(&["report (UTC)", "outcome", "system", "faults", "anomalies", ""], rows))
+        p.actions {
+            @if page > 0 { (link(page - 1, "Newer runs")) }
+            @if page < runs.len().saturating_sub(1) / RUNS_PER_PAGE { (link(page + 1, "Older runs")) }
+        }
+    };
+    selected.page("Runs", content)
+}
+
+/// Anomalies are equal if they have the same system, checker and severity.
+pub(crate) fn anomalies(selected: &Selected) -> Markup {
+    let totals = selected.groups(RunSummary::subject);
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for run in &selected.runs {
+        for kind in &run.anomalies {
+            let key = (std::cmp::Reverse(kind.severity), run.subject(), &kind.checker);
+            groups.entry(key).or_default().push((*run, kind));
+        }
+    }
+    let seen = |run: &RunSummary| html! { a href=(report_url(run)) { (run.started) } };
+    let rows = html! {
+        @for ((severity, system, checker), runs) in &groups {
+            @let filter = Filter { system: system.clone(), checker: checker.to_string(), ..selected.filter.clone() };
+            tr {
+                td { (badge(severity_name(severity.0))) } td { (system) }
+                td.own-line { b { (checker) } div.quiet { (runs[0].1.title) } }
+                td.n { a href=(format!("/?{}", query(&filter))) { (runs.len()) " of " (totals[system].len()) } }
+                td.n data-label="first " { (seen(runs[runs.len() - 1].0)) }
+                td.n data-label="last " { (seen(runs[0].0)) }
+            }
+        }
+    };
+    let head = [
+        "severity",
+        "system",
+        "checker and latest example",
+        "runs",
+        "first seen",
+        "last seen",
+    ];
+    selected.page("Anomalies", table(&head, rows))
+}
+
+pub(crate) fn trends(selected: &Selected) -> Markup {
+    let days = Vec::from_iter(selected.groups(|run| ((run.subject(), &run.environment), run.day())));
+    let content = html! {
+        p.quiet { "The failover times of a day are the median of the runs' medians, and the longest failover." }
+        @for days in days.chunk_by(|a, b| a.0.0 == b.0.0) {
+            @let days = &days[days.len().saturating_sub(MAX_DAYS)..];
+            @let longest = days.iter().filter_map(|(_, runs)| failover(runs)).map(|(_, max)| max).fold(1e-9, f64::max);
+            h2 { (days[0].0.0.0) " in " (days[0].0.0.1) }
+            (table(&["day", "outcomes", "hazards", "failover p50", "max", ""], html! {
+                @for ((_, day), runs) in days.iter().rev() { (trend_row(day, runs, longest)) }
+            }))
+        }
+    };
+    selected.page("Trends", content)
+}
+
+fn trend_row(day: &str, runs: &[&RunSummary], longest: f64) -> Markup {
+    let hazards = runs
+        .iter()
+        .fold(0, |sum, run| run.count(Severity::Hazard).saturating_add(sum));
+    let width = |seconds: f64| format!("{:.1}", 200.0 * seconds / longest);
+    html! {
+        tr {
+            td.n { (day) } td { (outcomes(runs)) } td.n data-label="hazards " { (hazards) }
+            @if let Some((p50, max)) = failover(runs) {
+                td.n data-label="p50 " { (format_measurement(p50, "s")) }
+                td.n data-label="max " { (format_measurement(max, "s")) }
+                td { svg width="200" height="12" aria-hidden="true" {
+                    rect.highest width=(width(max)) height="12" {} rect.median width=(width(p50)) height="12" {}
+                } }
+            } @else {
+                td colspan="3" {}
+            }
+        }
+    }
+}
+
+fn failover(runs: &[&RunSummary]) -> Option<(f64, f64)> {
+    let mut times = Vec::from_iter(runs.iter().filter_map(|run| run.failover));
+    times.sort_by(|a, b| a.0.total_cmp(&b.0));
+    Some((
+        times.get(times.len() / 2)?.0,
+        times.iter().map(|(_, max)| *max).fold(0.0, f64::max),
+    ))
+}
+
+pub(crate) fn matrices(selected: &Selected) -> Markup {
+    let rows = html! {
+        @for (matrix, runs) in selected.groups(|run| run.matrix.as_ref()).iter().rev() {
+            @if let Some(matrix) = matrix {
+                tr {
+                    td.n { a href=(format!("/files/{}/index.html", encode(matrix))) { (show_hidden_chars(matrix)) } }
+                    td { (Vec::from_iter(BTreeSet::from_iter(runs.iter().map(|run| run.subject()))).join(", ")) }
+                    td { (outcomes(runs)) }
+                }
+            }
+        }
+    };
+    selected.page("Matrices", table(&["matrix", "systems", "outcomes"], rows))
+}
