@@ -112,8 +112,12 @@ pub enum Command {
         /// Shell for which the script is printed
         shell: clap_complete::Shell,
     },
-    /// Print the manual page
-    Man,
+    /// Print the manual page, or the reference of plan files
+    Man {
+        /// With the value `plan`, print the reference of plan files in Markdown
+        #[arg(value_parser = ["plan"])]
+        topic: Option<String>,
+    },
     /// (internal) Run a protocol node or the storage on a host
     #[command(hide = true)]
     Node { role: String, config: String },

@@ -80,7 +80,8 @@ fn main() -> ExitCode {
         Command::Doctor(args) => maintenance::doctor(&args),
         Command::Heal(args) => maintenance::heal(&args),
         Command::Completions { shell } => completions::print_script(shell),
-        Command::Man => man(),
+        Command::Man { topic: None } => man(),
+        Command::Man { .. } => output::print(include_str!("../../docs/plan.md")).map(|()| ExitCode::SUCCESS),
         Command::Node { role, config } => host_commands::run_node(&role, &config),
         Command::Helper { kind, config } => host_commands::run_helper(&kind, &config),
     };

@@ -16,6 +16,7 @@ mod ovsdb;
 mod pages;
 mod protocol_libraries;
 mod redis;
+mod schemas;
 mod shells;
 mod systems;
 mod versions;
