@@ -121,7 +121,7 @@ impl Nemesis {
     }
 
     /// Returns the faults of a run in which no fault waits for a leader and each fault has an effect. The faults that
-    /// wait for an event are last. This method replaces the run.
+    /// wait for an event are last. No fault is injected.
     pub fn into_planned_faults(mut self) -> impl Iterator<Item = ScheduledFault> {
         let mut kinds = std::collections::BTreeSet::new();
         let mut triggered = Vec::from_iter(std::iter::from_fn(|| self.triggers.pop_unused()));

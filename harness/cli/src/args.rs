@@ -92,8 +92,8 @@ pub enum Command {
     Diff(store::DiffArgs),
     /// Delete old runs that are valid
     ///
-    /// A run is deleted only if no flag keeps it. The command never deletes an active run, or the run that the link
-    /// `latest` points to. A matrix counts as one run, and is valid if all its runs are valid.
+    /// The flags --keep and --older-than select the runs that remain. Active runs and the target of the link `latest`
+    /// always remain. A matrix counts as one run, and is valid if all its runs are valid.
     Prune(store::PruneArgs),
     /// Manage the known anomalies that the flag --baseline reads
     #[command(subcommand)]
@@ -399,7 +399,7 @@ pub struct CheckArgs {
     /// Maximum number of times that one holder can acquire a reentrant mutex
     #[arg(long, default_value_t = 2, requires = "model")]
     pub depth: u32,
-    /// Draw the operations with a linearization, or with the conflicting operations, in this file
+    /// Write an HTML page that draws a linearization, or the conflicting operations
     #[arg(long, value_name = "FILE", requires = "model")]
     pub html: Option<PathBuf>,
     /// Print a linearization, which is a valid sequential order of the operations

@@ -34,7 +34,7 @@ fn values(id: &str, systems: &[Manifest]) -> BTreeSet<&'static str> {
             .flat_map(|system| system.mutants)
             .map(|mutant| mutant.name)
             .collect(),
-        // The process ends after the script is printed.
+        // The leak is harmless, because the process ends after it has printed the script.
         "options" => systems
             .flat_map(|system| system.options)
             .map(|(key, _)| &*format!("{key}=").leak())

@@ -144,7 +144,7 @@ pub fn print_usage_error(error: &clap::Error) -> ExitCode {
     ExitCode::from(USAGE_ERROR)
 }
 
-/// The arguments are searched directly, because they may be invalid.
+/// Looks for `--json` in the raw arguments, because parsing may have failed.
 fn print_as_json(message: &str, code: u8) {
     if std::env::args_os()
         .take_while(|word| word != "--")

@@ -350,10 +350,7 @@ fn explanation_text(history: &History, partition: usize, explanation: &Explanati
     );
     text += "  candidates for the next operation:\n";
     for candidate in candidates.iter().take(MAX_LISTED) {
-        let reason = match candidate.can_be_next {
-            true => "possible in this state, but leads to no valid order",
-            false => "not possible in this state",
-        };
+        let reason = splitbrain_report::linearization::why_not_next(candidate.can_be_next);
         text += &format!("    {}: {reason}\n", call(candidate.call));
     }
     text

@@ -1,14 +1,14 @@
 //! Numbers the anomalies of a run, and finds the faults that may have caused them.
 //!
-//! A fault is related to an anomaly if it was active during the anomaly, or within three timeouts of the system before
-//! it. Faults of other hosts also count, because a restarted voter can cause an anomaly between two leaders.
+//! A fault is related to an anomaly if it was active during the anomaly, or shortly before it. The limit is three times
+//! the system's timeout. Faults of other hosts also count: a restarted voter can cause an anomaly between two leaders.
 //!
 //! Caveat: a related fault is not a proven cause. `splitbrain shrink` tests which faults are necessary.
 use crate::text::{format_time, truncate_text};
 use crate::timeline::{FaultSpan, Timeline};
 use splitbrain_core::{Anomaly, Header, Nanos, Verdict};
 
-/// Replaces the three timeouts if the system declares no timeout.
+/// Limit for a system that declares no timeout.
 const DEFAULT_LOOKBACK: Nanos = Nanos::secs(5);
 
 /// Anomaly with its number on the page.

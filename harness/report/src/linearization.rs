@@ -19,11 +19,17 @@ const STEP: usize = 24;
 const ROW: usize = 38;
 const MARGIN: usize = 90;
 const CHARACTER: usize = 7;
-/// Number of characters for which a bar is extended.
+/// A bar has room for at least this number of characters of its text.
 const MAX_LABEL: usize = 30;
 
-const POSSIBLE: &str = "possible in this state, but leads to no valid order";
-const IMPOSSIBLE: &str = "not possible in this state";
+/// Explains why an operation does not extend the longest linearizable prefix. `is_possible` tells whether the state
+/// after the prefix allows the operation.
+pub fn why_not_next(is_possible: bool) -> &'static str {
+    match is_possible {
+        true => "possible in this state, but leads to no valid order",
+        false => "not possible in this state",
+    }
+}
 
 /// One operation.
 #[derive(Clone, Debug)]
@@ -52,7 +58,7 @@ pub struct Linearization<'a> {
     pub state: Option<&'a str>,
     /// Minimal set of operations that has no valid order.
     pub conflict: &'a [u32],
-    /// Operations that could follow `order` in time, each with whether the state allows it.
+    /// Operations that could be next after `order`. The flag is `true` if the state allows the operation.
     pub next: Vec<(u32, bool)>,
     /// Function that describes an operation.
     pub call: &'a dyn Fn(u32) -> Call,
@@ -176,7 +182,7 @@ pub fn linearization_html(result: &Linearization) -> String {
                         p { "State after the prefix: " code { (truncate_text(state, 400)) } }
                     }
                     ul #next { @for (number, is_possible) in next {
-                        li { (item(number)) ": " (if *is_possible { POSSIBLE } else { IMPOSSIBLE }) }
+                        li { (item(number)) ": " (why_not_next(*is_possible)) }
                     } }
                 }
             } }

@@ -21,7 +21,7 @@ const LINE_BYTES: usize = 40;
 const LEVEL_BYTES: usize = 100;
 const ERROR_WORDS: [&str; 6] = ["ERROR", "FATAL", "[ERR]", "|ERR|", "\"error\",", "panic"];
 const WARNING_WORDS: [&str; 3] = ["WARN", "[WRN]", "\"warn\","];
-/// Starts of words in lines about elections, leases and locks.
+/// A line is about the election if one of its words has one of these prefixes.
 const ELECTION_WORDS: [&str; 12] = [
     "leader", "leading", "elect", "vote", "lease", "depos", "promot", "demot", "master", "failover", "resign", "expir",
 ];
@@ -131,7 +131,7 @@ impl Logs {
 
     /// Adds a line that arrived at `time`. The lines of different processes can be added in any order.
     pub fn add(&mut self, host: Name, process: &str, time: Nanos, text: &str) {
-        // Processes still write while they are stopped after the last event.
+        // A process can write after the last event, during its shutdown.
         let (time, level) = (time.min(self.end), Level::of_line(text));
         self.total += 1;
         self.density.iter_mut().for_each(|bins| bins.resize(BINS, 0));

@@ -1,7 +1,7 @@
 //! Compresses the texts of the explorer: events, results of operations, and log lines.
 //!
-//! The table of operations ([`crate::columns`]) has no text. A row of this table either adds the text of an operation,
-//! or is a row of its own. If the texts are too large for a page, those with the lowest [`Priority`] are omitted.
+//! The table of operations ([`crate::columns`]) has no text. Each text belongs to one of its operations, to another
+//! event, or to a log line. If the texts are too large for a page, those with the lowest [`Priority`] are omitted.
 use crate::Run;
 use crate::columns::Planes;
 use crate::logs::{Logs, Priority};
@@ -170,7 +170,7 @@ fn write_fields(key: &str, value: &Value, text: &mut String) {
     }
 }
 
-/// Compresses a table with these columns. An optional number is incremented, and 0 means that it is missing.
+/// Compresses a table with these columns. An optional number `n` is stored as `n + 1`, and a missing one as 0.
 ///
 /// - time: 4 bytes, as the difference to the previous row
 /// - event index, and the distance from the invocation of the operation: 4 bytes each, optional

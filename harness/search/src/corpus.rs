@@ -36,8 +36,8 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// More faults reach more states. Without the division by their number, the schedules would grow with each
-    /// generation, and their runs would become slow.
+    /// The reward is divided by the number of faults, because long schedules reach more states. Otherwise, the
+    /// schedules would grow with each generation, and their runs would become slow.
     fn weight(&self) -> u64 {
         let faults = self.script.len() as u64 + 1;
         1 + u64::from(self.reward) * 1_000_000 / (u64::from(self.uses) + 1) / faults

@@ -23,7 +23,7 @@ pub(crate) struct Case {
     pub(crate) lead_time: Nanos,
     /// Number of servers or members.
     pub(crate) nodes: u32,
-    /// Those of the kinds partition and pause that the original run had.
+    /// Contains `Partition` and `Pause`, if the original run had these kinds of fault.
     pub(crate) outages: Vec<FaultKind>,
 }
 

@@ -180,7 +180,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// All values of [`Filter::outcome`]. A later value needs more attention.
+    /// All values of [`Filter::outcome`]. A summary of several runs shows the last value that occurs.
     pub const OUTCOMES: [&str; 7] = [
         "valid",
         "valid with hazards",

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
 
-/// A stored page may come from another machine. It gets no origin and no network, so it cannot read other runs.
+/// A stored page may come from another machine. The sandbox prevents it from reading other runs.
 const STORED_POLICY: &str = "sandbox allow-scripts; default-src 'none'; script-src 'unsafe-inline'; \
     style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 /// Seconds after which the browser reloads the report of an active run.

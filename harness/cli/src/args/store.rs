@@ -42,7 +42,7 @@ pub struct CiArgs {
 pub enum BaselineCommand {
     /// Add the anomalies of stored runs to a baseline
     ///
-    /// An entry matches all anomalies with the same system, mutant, checker and severity, whatever their cause.
+    /// An entry matches all anomalies with the same system, mutant, checker and severity, even if their causes differ.
     Add {
         /// Folders of runs
         #[arg(required = true, value_name = "RUN")]
@@ -86,7 +86,7 @@ pub struct PruneArgs {
     /// Keep the runs that started within this time, for example 30d
     #[arg(long, value_name = "TIME", group = "selection")]
     pub older_than: Option<Nanos>,
-    /// Delete only the disks of the hosts, whatever the verdict; histories, logs and reports remain
+    /// Delete only the disks of the hosts, for every verdict; histories, logs and reports remain
     #[arg(long, group = "selection")]
     pub hosts_only: bool,
     /// Also delete runs with anomalies, unknown verdicts or failures
@@ -162,7 +162,8 @@ pub struct ReportArgs {
     /// Output file [default: report.html in the run's folder]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Draw the messages of a simulated run in this time window, in seconds; the default output is messages.html
+    /// Draw the messages of a simulated run between two times in seconds, for example 10.6-11.5; the default output
+    /// file is messages.html
     #[arg(long, value_name = "FROM-TO", value_parser = window)]
     pub messages: Option<(Nanos, Nanos)>,
     /// Open the report in the browser
