@@ -177,6 +177,8 @@ fn the_json_reader_agrees_with_serde_json() {
                 let is_exception = e.to_string().contains("out of range") || line.starts_with(b"\xef\xbb\xbf");
                 assert!(is_exception, "{e}: {shown}");
             }
+            // serde_json rounds `0e9999999999` and `1e-9999999999` to zero. This crate does not round numbers.
+            (Some(Err(e)), Ok(_)) if e.to_string().contains("a smaller exponent") => {}
             // Valid JSON may still be an invalid event.
             (Some(Err(e)), Ok(_)) => {
                 let e = e.to_string();

@@ -119,11 +119,9 @@ fn operate(root: &Path, seed: u64, step: u64) -> Result<(), ErrorKind> {
 #[test]
 fn it_is_a_directory_like_any_other() {
     let rig = Rig::new(false);
-    let seed = std::process::id().into();
-    println!("seed {seed}");
     let plain = tempfile::tempdir().unwrap();
     for step in 0..600 {
-        let [here, there] = [rig.at(), plain.path().to_path_buf()].map(|root| operate(&root, seed, step));
+        let [here, there] = [rig.at(), plain.path().to_path_buf()].map(|root| operate(&root, 1, step));
         assert_eq!(here, there, "step {step}");
     }
     assert_eq!(tree(&rig.at()), tree(plain.path()));

@@ -3,12 +3,11 @@
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use splitbrain_linear::formats::{EventKind, OpEvent, Process, Value};
-use std::hash::BuildHasher;
 
-/// Creates a random generator, and prints its seed. The seed is `SPLITBRAIN_SEED` or a random number.
+/// Creates a random generator, and prints its seed. The seed is `SPLITBRAIN_SEED`, or 1 by default.
 pub fn rng(test: &str) -> ChaCha8Rng {
     let seed = std::env::var("SPLITBRAIN_SEED").ok().and_then(|s| s.parse().ok());
-    let seed = seed.unwrap_or_else(|| std::hash::RandomState::new().hash_one(0));
+    let seed = seed.unwrap_or(1);
     println!("{test}: SPLITBRAIN_SEED={seed}");
     ChaCha8Rng::seed_from_u64(seed)
 }

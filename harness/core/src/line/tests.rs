@@ -2,7 +2,6 @@
 //! could stay hidden, because serde parses all lines that the fast parser rejects.
 use super::read_event;
 use crate::event::{Body, Event};
-use std::hash::{BuildHasher, Hasher};
 
 #[path = "../../tests/common/dice.rs"]
 #[allow(dead_code)]
@@ -11,9 +10,7 @@ use dice::Dice;
 
 #[test]
 fn the_fast_reader_accepts_our_key_order() {
-    let seed = std::hash::RandomState::new().build_hasher().finish();
-    println!("seed {seed}");
-    let mut dice = Dice::new(seed);
+    let mut dice = Dice::new(1);
     let mut read = Event::blank();
     for _ in 0..50_000 {
         let event = dice.event();

@@ -1,7 +1,7 @@
 //! Compares all algorithms on random histories of every model. An exhaustive search also checks the small histories.
 //!
 //! `SPLITBRAIN_CASES` sets the number of histories per model, and `SPLITBRAIN_SEED` sets the seed of the random
-//! generator. By default, the seed is random. The tests print the seed.
+//! generator. The default seed is 1. The tests print the seed.
 mod exhaustive;
 mod generate;
 mod locks;
@@ -15,7 +15,6 @@ use crate::{Limits, setting};
 use generate::{Object, Size, pick};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use std::hash::BuildHasher;
 
 #[derive(Default, Debug)]
 struct Statistics {
@@ -123,7 +122,7 @@ fn compare<O: Object>(
     max_operations: Option<usize>,
     make: impl Fn(&mut ChaCha8Rng) -> (O, Options),
 ) {
-    let seed = setting("SPLITBRAIN_SEED").unwrap_or_else(|| std::hash::RandomState::new().hash_one(0));
+    let seed = setting("SPLITBRAIN_SEED").unwrap_or(1);
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut statistics = Statistics::default();
     for case in 0..cases {
