@@ -6,6 +6,7 @@
 use crate::Lines;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use splitbrain_core::ProcessSpec;
 use splitbrain_core::wire::MAX_LINE;
 use splitbrain_host::threads::spawn_named;
 use std::fs::File;
@@ -44,17 +45,18 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Starts `command` with the caller's environment variables and the variables in `env`. The standard error of
-    /// the candidate is escaped and copied to the caller's standard error.
+    /// Starts `command` in the folder `dir`, with the caller's environment variables and the variables in `env`. The
+    /// standard error of the candidate is escaped and copied to the caller's standard error.
     ///
     /// # Errors
     /// Fails if the program cannot be started.
-    pub fn start(command: &[String], env: &[(String, String)]) -> io::Result<Candidate> {
+    pub fn start(command: &[String], env: &[(String, String)], dir: &Path) -> io::Result<Candidate> {
         let (program, args) = command
             .split_first()
             .ok_or_else(|| io::Error::other("the command is empty"))?;
         let mut child = Command::new(program)
             .args(args)
+            .current_dir(dir)
             .envs(env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -150,16 +152,18 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates the folder `dir`, and starts `command` in it. The output of the server goes to a file in this folder.
+    /// Starts a process in the folder `dir`. The output of the server goes to a file in this folder.
     ///
     /// # Errors
-    /// Fails if the folder cannot be created, or if the program cannot be started.
-    pub fn start(command: &[String], dir: &Path) -> io::Result<Server> {
-        std::fs::create_dir(dir)?;
+    /// Fails if the file cannot be created, or if the program cannot be started.
+    pub fn start(spec: &ProcessSpec, dir: &Path) -> io::Result<Server> {
         let log = dir.join("output.log");
         let output = File::create(&log)?;
-        let mut process = Command::new(&command[0]);
-        process.args(&command[1..]).current_dir(dir);
+        let mut process = Command::new(&spec.argv[0]);
+        process
+            .args(&spec.argv[1..])
+            .envs(spec.env.iter().cloned())
+            .current_dir(dir);
         process.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         // SAFETY: the closure makes only one system call, which is safe after a fork.
         unsafe { process.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };

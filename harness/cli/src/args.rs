@@ -219,7 +219,7 @@ pub struct RunArgs {
     /// Name of the run and of its folder in the store [default: the system's name]
     #[arg(long)]
     pub name: Option<String>,
-    /// Record the packets of the local network as network.pcap in the run's folder
+    /// Record the packets of the local network in the run's folder: network.pcap and network-sent.pcap
     #[arg(long)]
     pub pcap: bool,
     /// Print the result as one JSON object
@@ -327,6 +327,9 @@ pub struct HealArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct ConformArgs {
+    /// Plan with the table [deploy]; its servers are started, and its candidate is tested
+    #[arg(conflicts_with_all = ["servers", "command"])]
+    pub plan: Option<PathBuf>,
     /// Servers to start for the program, as in `run` [default: none]
     #[arg(long, value_name = "NAME[@VERSION][:COUNT]")]
     pub servers: Option<String>,
@@ -340,7 +343,7 @@ pub struct ConformArgs {
     #[arg(long)]
     pub json: bool,
     /// Program to test, with its arguments
-    #[arg(required = true, last = true, value_name = "CMD")]
+    #[arg(required_unless_present = "plan", last = true, value_name = "CMD")]
     pub command: Vec<String>,
 }
 

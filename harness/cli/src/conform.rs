@@ -1,8 +1,8 @@
 //! Implements `splitbrain conform`, which tests whether a program implements the candidate protocol.
 //!
-//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. With
-//! `--servers`, it also starts a built-in service. For other servers, the user sets `SPLITBRAIN_SERVERS`. The result is
-//! a table with one row per rule of the protocol.
+//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. It
+//! also starts the servers of a plan, or the built-in service in `--servers`. For other servers, the user sets
+//! `SPLITBRAIN_SERVERS`. The result is a table with one row per rule of the protocol.
 mod checks;
 mod servers;
 mod session;
@@ -16,6 +16,7 @@ use servers::Servers;
 use session::Session;
 use splitbrain_live::conformance::Candidate;
 use splitbrain_report::text::show_hidden_chars;
+use std::path::Path;
 use std::process::ExitCode;
 use storage::LoopbackStorage;
 
@@ -53,13 +54,30 @@ impl Outcome {
 pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     let storage =
         LoopbackStorage::start().map_err(|e| Failure::harness_error(format!("failed to start the storage: {e}")))?;
-    let servers = args.servers.as_deref().map(Servers::start).transpose()?;
+    let servers = match &args.plan {
+        Some(plan) => Some(Servers::start(crate::plan_file::plan_from_file(plan)?)?),
+        None => args.servers.as_deref().map(Servers::start_service).transpose()?,
+    };
     let lacks_servers = servers.is_none() && std::env::var_os("SPLITBRAIN_SERVERS").is_none_or(|list| list.is_empty());
     if lacks_servers {
         splitbrain_host::stderr_note!("{NO_SERVERS}");
     }
-    let candidate = Candidate::start(&args.command, &environment(&storage, servers.as_ref()))
-        .map_err(|e| Failure::usage_error(format!("failed to start {program}: {e}", program = args.command[0])))?;
+    let (command, mut env, dir) = match servers.as_ref().filter(|_| args.plan.is_some()) {
+        Some(Servers {
+            candidate: (process, dir),
+            ..
+        }) => (&process.argv, process.env.clone(), dir.as_path()),
+        None => (&args.command, defaults(), Path::new(".")),
+    };
+    // Later entries replace earlier ones.
+    env.push(("SPLITBRAIN_STORAGE".into(), storage.addr.to_string()));
+    env.extend(
+        servers
+            .iter()
+            .map(|servers| ("SPLITBRAIN_SERVERS".into(), servers.list.clone())),
+    );
+    let candidate = Candidate::start(command, &env, dir)
+        .map_err(|e| Failure::usage_error(format!("failed to start {program}: {e}", program = command[0])))?;
     let session = Session::new(candidate, args.patience.into(), args.election.into());
     let rows = checks::run_all(session, storage);
     let conforms = rows.iter().all(|(_, outcome)| matches!(outcome, Outcome::Passed(_)));
@@ -87,9 +105,8 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(if conforms { 0 } else { exit::PROMISE_VIOLATED }))
 }
 
-/// Returns the environment variables of a candidate. The user can override all variables except the addresses of the
-/// storage and of `servers`.
-fn environment(storage: &LoopbackStorage, servers: Option<&Servers>) -> Vec<(String, String)> {
+/// Returns the environment variables of a candidate that the user has not set.
+fn defaults() -> Vec<(String, String)> {
     let here = std::env::current_dir().map_or_else(|_| ".".to_string(), |dir| dir.display().to_string());
     let defaults = [
         ("SPLITBRAIN_HOST", checks::HOST.to_string()),
@@ -100,10 +117,5 @@ fn environment(storage: &LoopbackStorage, servers: Option<&Servers>) -> Vec<(Str
         ("SPLITBRAIN_WORKLOAD", "leadership".to_string()),
     ];
     let unset = defaults.into_iter().filter(|(key, _)| std::env::var_os(key).is_none());
-    let fixed = [("SPLITBRAIN_STORAGE", storage.addr.to_string())];
-    unset
-        .chain(fixed)
-        .chain(servers.map(|servers| ("SPLITBRAIN_SERVERS", servers.list.clone())))
-        .map(|(key, value)| (key.to_string(), value))
-        .collect()
+    unset.map(|(key, value)| (key.to_string(), value)).collect()
 }

@@ -73,10 +73,15 @@ impl Uploads {
         Ok(())
     }
 
+    /// Returns the files for the hosts with this role.
+    pub fn for_role(&self, role: HostRole) -> impl Iterator<Item = &HostFile> {
+        self.0.iter().filter(move |file| file.0 == role).map(|file| &file.1)
+    }
+
     /// Uploads each file to all hosts that need it.
     pub fn send(&self, hosts: &[HostSpec], backend: &dyn HostBackend) -> Result<(), Failure> {
-        for (role, file) in &self.0 {
-            for host in hosts.iter().filter(|host| host.role == *role) {
+        for host in hosts {
+            for file in self.for_role(host.role) {
                 backend.write_file(host.name, file).map_err(Failure::harness_error)?;
             }
         }

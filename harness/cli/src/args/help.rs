@@ -75,7 +75,8 @@ pub(super) const CONFORM_HELP: &str = "Exit codes:
   1    the program does not conform
   2    usage error, or the program or its servers cannot be started
 
-Example:
+Examples:
+  splitbrain conform workloads/examples/zk_election.toml
   splitbrain conform --servers etcd -- bash workloads/examples/etcd_lease.sh";
 
 pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (details: SECURITY.md):

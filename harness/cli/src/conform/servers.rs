@@ -1,14 +1,16 @@
-//! Starts the servers of a built-in service for `conform --servers`.
+//! Starts the servers for `conform --servers` and `conform PLAN`.
 //!
 //! The servers have fixed ports. Each server therefore gets its own loopback address, which contains the process id.
 use super::checks::HOST;
 use crate::exit::{self, Failure};
+use crate::uploads::Uploads;
 use crate::{interrupts, plan_check};
 use splitbrain_core::system::HostLocation;
-use splitbrain_core::{ClusterLayout, Environment, Plan};
+use splitbrain_core::{ClusterLayout, Environment, Plan, ProcessSpec};
 use splitbrain_live::conformance::Server;
 use splitbrain_systems::custom::{Deployment, SYSTEM_NAME};
 use std::net::{Ipv4Addr, TcpStream};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
@@ -21,16 +23,28 @@ pub(super) struct Servers {
     processes: Vec<(String, Server)>,
     /// Value of the variable `SPLITBRAIN_SERVERS`.
     pub list: String,
+    /// Process and folder of the first candidate of the plan.
+    pub candidate: (ProcessSpec, PathBuf),
     _folder: TempDir,
 }
 
 impl Servers {
-    /// Starts the servers, and waits until they accept connections. `selection` is the value of `--servers`.
-    pub(super) fn start(selection: &str) -> Result<Servers, Failure> {
+    /// Starts a built-in service. `selection` is the value of `--servers`.
+    pub(super) fn start_service(selection: &str) -> Result<Servers, Failure> {
         let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
         plan.deploy.server_system = Some(selection.to_string());
         plan.deploy.candidate.command = HOST.to_string();
+        Servers::start(plan)
+    }
+
+    /// Starts the servers of a plan, and waits until they accept connections.
+    pub(super) fn start(mut plan: Plan) -> Result<Servers, Failure> {
+        if plan.system != SYSTEM_NAME {
+            let advice = "conform needs a plan with the table [deploy.candidate], see environments/docs/deploy.md";
+            return Err(Failure::usage_error(advice));
+        }
         let hosts = plan_check::system_for_plan(&plan)?.hosts(&plan);
+        let uploads = Uploads::read(&mut plan)?;
         let failed = |error: std::io::Error| Failure::harness_error(format!("failed to start the servers: {error}"));
         let folder = TempDir::with_prefix("splitbrain-conform-").map_err(failed)?;
         let path = folder.path().to_path_buf();
@@ -51,14 +65,22 @@ impl Servers {
             host_locations: locations.collect(),
             program: Default::default(),
         };
+        for host in &hosts {
+            let dir = &site.host_locations[&host.name].dir;
+            std::fs::create_dir(dir).map_err(failed)?;
+            (uploads.for_role(host.role).try_for_each(|file| file.write(dir, false))).map_err(failed)?;
+        }
         let deployment = Deployment::new(&plan, &site);
+        let candidate = deployment.first_candidate();
+        let candidate_dir = site.host_locations[&candidate.host].dir.clone();
         let mut servers = Servers {
+            candidate: (candidate, candidate_dir),
             processes: Vec::new(),
             list: deployment.server_list(),
             _folder: folder,
         };
         for spec in deployment.server_processes().iter().filter(|spec| spec.is_under_test) {
-            let server = Server::start(&spec.argv, &site.host_locations[&spec.host].dir).map_err(failed)?;
+            let server = Server::start(spec, &site.host_locations[&spec.host].dir).map_err(failed)?;
             servers
                 .processes
                 .push((format!("{} on {}", spec.name, spec.host), server));

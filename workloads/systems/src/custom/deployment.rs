@@ -53,6 +53,12 @@ impl<'a> Deployment<'a> {
         processes
     }
 
+    /// Returns the process of the first candidate. The process does not wait for the servers.
+    pub fn first_candidate(&self) -> ProcessSpec {
+        let part = &self.plan.deploy.candidate;
+        (self.processes(part, self.candidates[0], "candidate", Stdio::Protocol, &[])).swap_remove(0)
+    }
+
     /// Returns the addresses at which the servers accept candidates.
     pub fn server_addresses(&self) -> Vec<SocketAddr> {
         let ports = match (built_in_servers(self.plan), &self.plan.deploy.server) {
