@@ -1,5 +1,5 @@
 //! Summaries of all runs in a store, including the runs of matrices.
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use splitbrain_core::history::Header;
 use splitbrain_core::{Severity, Validity, Verdict};
 use splitbrain_report::text::truncate_text;
@@ -11,7 +11,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const MAX_VERDICT_BYTES: u64 = 16 << 20;
+const MAX_JSON_BYTES: u64 = 16 << 20;
 const MAX_CHARACTERS: usize = 200;
 
 /// Content of `verdicts.json`.
@@ -25,11 +25,16 @@ pub(crate) struct StoredOutcome {
 impl StoredOutcome {
     /// Returns `None` if the file is missing or invalid.
     pub(crate) fn read(run: &Path) -> Option<StoredOutcome> {
-        let (path, mut bytes) = (run.join("verdicts.json"), Vec::new());
-        let file = (path.is_file() && !path.is_symlink()).then(|| File::open(path))?.ok()?;
-        file.take(MAX_VERDICT_BYTES).read_to_end(&mut bytes).ok()?;
-        serde_json::from_slice(&bytes).ok()
+        read_json(&run.join("verdicts.json"))
     }
+}
+
+/// Returns `None` if the file is missing, invalid or a symbolic link.
+pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Option<T> {
+    let file = (path.is_file() && !path.is_symlink()).then(|| File::open(path))?.ok()?;
+    let mut bytes = Vec::new();
+    file.take(MAX_JSON_BYTES).read_to_end(&mut bytes).ok()?;
+    serde_json::from_slice(&bytes).ok()
 }
 
 /// All anomalies of a run that have the same checker and severity.

@@ -12,6 +12,7 @@ mod files;
 mod index;
 mod overviews;
 mod pages;
+mod searches;
 mod server;
 
 pub use diff::differences;

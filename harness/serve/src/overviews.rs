@@ -1,11 +1,13 @@
-//! Pages about many runs: the list, groups of equal anomalies, trends by day, and matrices.
+//! Pages about many runs: the list, groups of equal anomalies, trends by day, matrices and searches.
 use crate::index::{Filter, RunSummary};
 use crate::pages::{badge, encode, layout, report_url, table};
+use crate::searches;
 use maud::{Markup, html};
 use splitbrain_core::{FaultKind, Severity};
 use splitbrain_report::severity_name;
 use splitbrain_report::text::{format_measurement, plural, show_hidden_chars};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 const RUNS_PER_PAGE: usize = 100;
@@ -17,6 +19,7 @@ pub(crate) type Overview = fn(&Selected) -> Markup;
 
 /// Runs that a filter accepts, with the newest one first.
 pub(crate) struct Selected<'a> {
+    store: &'a Path,
     all: &'a [Arc<RunSummary>],
     runs: Vec<&'a RunSummary>,
     filter: &'a Filter,
@@ -24,9 +27,10 @@ pub(crate) struct Selected<'a> {
 }
 
 impl<'a> Selected<'a> {
-    pub(crate) fn new(all: &'a [Arc<RunSummary>], filter: &'a Filter, page: usize) -> Selected<'a> {
+    pub(crate) fn new(store: &'a Path, all: &'a [Arc<RunSummary>], filter: &'a Filter, page: usize) -> Selected<'a> {
         let runs = all.iter().map(Arc::as_ref).filter(|run| filter.accepts(run)).collect();
         Selected {
+            store,
             all,
             runs,
             filter,
@@ -182,6 +186,7 @@ pub(crate) fn trends(selected: &Selected) -> Markup {
                 @for ((_, day), runs) in days.iter().rev() { (trend_row(day, runs, longest)) }
             }))
         }
+        (searches::times_to_find(&searches::read(selected.store, selected.filter)))
     };
     selected.page("Trends", content)
 }
@@ -214,6 +219,13 @@ fn failover(runs: &[&RunSummary]) -> Option<(f64, f64)> {
         times.get(times.len() / 2)?.0,
         times.iter().map(|(_, max)| *max).fold(0.0, f64::max),
     ))
+}
+
+pub(crate) fn searches(selected: &Selected) -> Markup {
+    selected.page(
+        "Searches",
+        searches::list(&searches::read(selected.store, selected.filter)),
+    )
 }
 
 pub(crate) fn matrices(selected: &Selected) -> Markup {

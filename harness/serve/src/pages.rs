@@ -11,11 +11,12 @@ static STYLE: LazyLock<String> = LazyLock::new(|| PAGE_STYLE.to_string() + inclu
 /// Content security policy of all pages that the server creates.
 pub(crate) static POLICY: LazyLock<String> = LazyLock::new(|| policy(&STYLE, None, "'self'"));
 
-const SECTIONS: [(&str, &str); 4] = [
+const SECTIONS: [(&str, &str); 5] = [
     ("/", "Runs"),
     ("/anomalies", "Anomalies"),
     ("/trends", "Trends"),
     ("/matrices", "Matrices"),
+    ("/searches", "Searches"),
 ];
 /// Number of runs that the page of a run offers for a comparison.
 const MAX_COMPARABLE: usize = 100;

@@ -70,6 +70,7 @@ pub fn serve(
         .route("/anomalies", overview(overviews::anomalies))
         .route("/trends", overview(overviews::trends))
         .route("/matrices", overview(overviews::matrices))
+        .route("/searches", overview(overviews::searches))
         .route("/run", get(run))
         .route("/diff", get(diff))
         .route("/live", get(live))
@@ -150,6 +151,7 @@ async fn overview(
 ) -> Reply {
     blocking(move || {
         page(create(&overviews::Selected::new(
+            &server.store,
             &server.runs()?,
             &filter,
             selection.page,

@@ -1,7 +1,8 @@
 //! Implements `splitbrain search`, and `splitbrain run` with `--repeat` or `--until-fail`.
 //!
 //! Both commands execute many runs, and store the first run with each kind of anomaly. The crate `splitbrain-search`
-//! selects the plans. The corpus of a search is stored in `STORE/corpus/`, in one file for each plan.
+//! selects the plans. The corpus of a search is stored in `STORE/corpus/`, in one file for each plan. The result
+//! is stored in `STORE/searches/`.
 mod baseline;
 mod executor;
 mod mutants;
@@ -21,11 +22,11 @@ use crate::{plan_file, run};
 use executor::{FinishedRun, Runs};
 use session::{Budget, prepare_plan, start_search};
 use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, secrets, seed};
-use splitbrain_runner::run_store::RunDir;
+use splitbrain_runner::run_store::{self, RunDir, SEARCHES_FOLDER};
 use splitbrain_search::{FindingKind, Observation, Search, Strategy};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use summary::{Outcome, StoredFinding};
 
 /// The corpus is written at this interval, so that a killed search loses little.
@@ -70,6 +71,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     let mut runs = Runs::new(&plan, args.jobs, &flags.store)?;
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
+    let started = run_store::timestamp(SystemTime::now());
     let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
     let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
     // Shrinking can take minutes, so violations are first.
@@ -87,6 +89,8 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     }
     progress.clear();
     outcome.print(flags.json)?;
+    let name = format!("{started}-{}.json", outcome.seed);
+    save_json(&flags.store.join(SEARCHES_FOLDER).join(name), &outcome)?;
     // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
     let fails_on_unknown = flags.fail_on.exit_code(&[Validity::Unknown]) == exit::PROMISE_VIOLATED;
     let (unknown, all) = (search.summary.unknown_runs, search.summary.runs);
@@ -172,11 +176,11 @@ fn explore(
                 search.summary.runs, finding.kind, finding.title
             ));
             cases.push(case());
-            folders.push(dir.clone());
+            folders.push((dir.clone(), began.elapsed().as_secs_f64()));
         }
         outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
         if let Some(path) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
-            save_corpus(path, search)?;
+            save_json(path, &search.corpus)?;
             saved = Instant::now();
         }
         progress.update(|| {
@@ -197,10 +201,11 @@ fn explore(
         });
         Ok(())
     })?;
-    corpus.map_or(Ok(()), |path| save_corpus(path, search))?;
+    corpus.map_or(Ok(()), |path| save_json(path, &search.corpus))?;
     let stored = search.summary.findings.iter().cloned().zip(folders);
-    outcome.findings = Vec::from_iter(stored.map(|(group, run)| StoredFinding {
+    outcome.findings = Vec::from_iter(stored.map(|(group, (run, first_seconds))| StoredFinding {
         group,
+        first_seconds,
         run,
         minimal: None,
     }));
@@ -237,11 +242,11 @@ fn corpus_path(store: &Path, plan: &Plan) -> PathBuf {
     store.join("corpus").join(format!("{}-{hash:08x}.json", plan.name))
 }
 
-fn save_corpus(path: &Path, search: &Search) -> Result<(), Failure> {
-    let (folder, name) = (path.parent().zip(path.file_name())).expect("the corpus is in the store");
+fn save_json(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
+    let (folder, name) = (path.parent().zip(path.file_name())).expect("the file is in the store");
     let failed = |e| Failure::harness_error(format!("failed to create {}: {e}", folder.display()));
     std::fs::create_dir_all(folder).map_err(failed)?;
-    let text = serde_json::to_string(&search.corpus).expect("serialization to JSON cannot fail");
+    let text = serde_json::to_string(value).expect("serialization to JSON cannot fail");
     let folder = RunDir { path: folder.into() };
     folder
         .write(&name.to_string_lossy(), &text)

@@ -14,6 +14,8 @@ use std::path::PathBuf;
 pub struct StoredFinding {
     #[serde(flatten)]
     pub group: FindingGroup,
+    /// Seconds from the start of the search to the end of the first run with this kind of anomaly.
+    pub first_seconds: f64,
     /// Folder of the first run with this kind of anomaly.
     pub run: Option<PathBuf>,
     pub minimal: Option<Shrunk>,
@@ -23,6 +25,8 @@ pub struct StoredFinding {
 #[derive(Serialize)]
 pub struct Outcome {
     pub system: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mutant: Option<String>,
     pub seed: u64,
     /// Duration of the runs in seconds, without shrinking.
     pub seconds: f64,
@@ -40,6 +44,7 @@ impl Outcome {
     pub fn new(plan: &Plan) -> Outcome {
         Outcome {
             system: plan.system.clone(),
+            mutant: plan.mutant.clone(),
             seed: plan.seed.unwrap_or(0),
             seconds: 0.0,
             summary: Summary::default(),

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 /// Name of the folder in the store that contains all matrices.
 pub const MATRIX_NAME: &str = "matrix";
+/// Name of the folder in the store that contains the result of each search, as `TIMESTAMP-SEED.json`.
+pub const SEARCHES_FOLDER: &str = "searches";
 /// File that an active matrix locks.
 pub const MATRIX_LOCK: &str = "lock";
 
