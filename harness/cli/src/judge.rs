@@ -11,6 +11,7 @@ use splitbrain_core::{Validity, Verdict, verdict};
 use splitbrain_report::Attachments;
 use splitbrain_runner::run_store;
 use splitbrain_search::{CoverageGrid, Observer};
+use splitbrain_systems::find_system;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -96,6 +97,8 @@ pub fn html_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) 
     let report = report_run(history, verdicts, &replay, &title);
     let mut attachments = Attachments::new(&report);
     if let Some(run) = run {
+        let plan = &history.header.plan;
+        attachments.logs.marked_lines = find_system(&plan.system).map_or(&[], |system| system.marked_lines(plan));
         let hosts = Vec::from_iter(history.header.hosts.iter().map(|host| host.name));
         let add = |host, process: &str, time, text: &str| attachments.logs.add(host, process, time, text);
         splitbrain_host::logs::read_timed_lines(run, &hosts, add);

@@ -3,11 +3,12 @@
 //! The logs of a run can be much larger than a page. Lines near an anomaly are the most important ones, followed by
 //! lines near the start or the end of a fault. Each [`Priority`] has its own size limit. Omitted lines are counted.
 //!
-//! Caveat: the level of a line and its relation to the election are guessed from keywords.
+//! Caveat: the level of a line is guessed from keywords. Keywords also select the lines about the election, unless the
+//! system declares these lines.
 use crate::Run;
 use crate::text::truncate_text;
 use serde_json::Value;
-use splitbrain_core::{Body, Name, Nanos};
+use splitbrain_core::{Body, HostRole, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// Maximum distance of a line from the event to which it belongs.
@@ -37,7 +38,7 @@ pub(crate) enum Priority {
 impl Priority {
     /// Maximum size of all log lines with this priority, in bytes.
     fn max_bytes(self) -> usize {
-        [16, 32, 6][self as usize] * 1_000_000
+        [96, 160, 6][self as usize] * 1_000_000
     }
 }
 
@@ -116,14 +117,19 @@ pub struct Logs {
     /// Size of the kept lines for each priority: in total, and for each host.
     bytes: [(usize, BTreeMap<Name, usize>); 3],
     hosts: usize,
+    candidates: Vec<Name>,
+    /// Parts of the servers' lines about the election. If the list is empty, keywords are used.
+    pub marked_lines: &'static [&'static str],
 }
 
 impl Logs {
     /// Creates an empty selection for the logs of `run`.
     pub fn new(run: &Run) -> Logs {
+        let candidates = run.header.hosts.iter().filter(|host| host.role == HostRole::Candidate);
         Logs {
             times: ImportantTimes::new(run),
             hosts: run.header.hosts.len(),
+            candidates: Vec::from_iter(candidates.map(|host| host.name)),
             end: run.events.last().map_or(Nanos::ZERO, |event| event.time),
             ..Logs::default()
         }
@@ -143,7 +149,10 @@ impl Logs {
         // Each host has a share of the reserve, so that one long log does not displace the other logs.
         if *total < 3 * reserve || *own < reserve / self.hosts.max(1) {
             let (message, fields) = split_json(text).unwrap_or_else(|| (text.replace('\t', " "), String::new()));
-            let is_about_election = is_about_election(&message);
+            let is_about_election = match self.marked_lines.is_empty() || self.candidates.contains(&host) {
+                true => is_about_election(&message),
+                false => self.marked_lines.iter().any(|part| message.contains(part)),
+            };
             let text = truncate_text(&format!("{process}: {message}{fields}"), MAX_CHARACTERS);
             *total += LINE_BYTES + text.len();
             *own += LINE_BYTES + text.len();
@@ -201,6 +210,25 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn declared_lines_replace_the_keywords_on_servers() {
+        let [server, candidate] = ["s1", "c1"].map(|name| name.parse().unwrap());
+        let mut logs = Logs {
+            candidates: vec![candidate],
+            marked_lines: &["+odown"],
+            ..Logs::default()
+        };
+        for (host, line) in [(server, "+odown"), (server, "leader=true"), (candidate, "leader=true")] {
+            logs.add(host, "p", Nanos::ZERO, line);
+        }
+        assert!(
+            logs.lines
+                .iter()
+                .map(|line| line.is_about_election)
+                .eq([true, false, true])
+        );
     }
 
     #[test]

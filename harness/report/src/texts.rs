@@ -12,7 +12,7 @@ use splitbrain_core::{Body, Event, Kind, Name, Nanos, Process};
 use std::collections::BTreeMap;
 
 /// Maximum sizes of the uncompressed texts. The first size whose table is small enough is used.
-const TEXT_BYTES: [usize; 3] = [64_000_000, 16_000_000, 2_000_000];
+const TEXT_BYTES: [usize; 4] = [200_000_000, 64_000_000, 16_000_000, 2_000_000];
 /// Maximum size of the texts of frequent events, for each priority.
 const EVENT_BYTES: usize = 5_000_000;
 const MAX_CHARACTERS: usize = 600;

@@ -46,6 +46,8 @@ pub struct Manifest {
     pub reports_votes: bool,
     /// Log lines that report an event.
     pub known_lines: KnownLines,
+    /// Parts of the servers' log lines about roles, votes and leases. Reports mark these lines.
+    pub marked_lines: &'static [&'static str],
     /// Returns the election timeout of the servers, if the candidates are clients of servers with their own election.
     pub server_timeout: fn(&Plan) -> Option<Nanos>,
     /// Mutants of the system. A mutant is a variant of the system with one planted bug.
@@ -71,6 +73,7 @@ impl Manifest {
         has_selectable_servers: false,
         reports_votes: false,
         known_lines: &[],
+        marked_lines: &[],
         server_timeout: |_| None,
         mutants: &[],
         helpers: &[],
@@ -164,6 +167,11 @@ pub trait System {
     /// Returns the log lines that report an event in a run of the plan.
     fn known_lines(&self, _plan: &Plan) -> KnownLines {
         self.manifest().known_lines
+    }
+
+    /// Returns [`Manifest::marked_lines`] for a run of the plan.
+    fn marked_lines(&self, _plan: &Plan) -> &'static [&'static str] {
+        self.manifest().marked_lines
     }
 
     /// Returns the election timeout of the servers in a run of the plan, if the candidates are their clients.

@@ -18,6 +18,8 @@ pub struct Service {
     pub options: &'static [(&'static str, &'static str)],
     /// Log lines of the servers that report an event.
     pub known_lines: crate::manifest::KnownLines,
+    /// See [`crate::Manifest::marked_lines`].
+    pub marked_lines: &'static [&'static str],
     /// Returns the time after which the servers replace a silent leader. `None` if they do not report their elections.
     pub election_timeout: fn(&Plan) -> Option<Nanos>,
     /// Returns an error if the servers cannot be started with this plan.

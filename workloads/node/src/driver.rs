@@ -30,7 +30,7 @@ use anyhow::{Context, Result, anyhow};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::action::GENERATION_VARIABLE;
 use splitbrain_core::wire::CandidateLine;
-use splitbrain_core::{Name, Nanos, Outcome, seed};
+use splitbrain_core::{Name, Nanos, Outcome, UnsolicitedEvent, seed};
 use splitbrain_protocols::storage::StoreReply;
 use splitbrain_protocols::{Input, NodeSpec, Output, Protocol, registry};
 use std::collections::BTreeMap;
@@ -234,7 +234,10 @@ impl Driver {
                         store.send(&request);
                     }
                 }
-                Output::WriteToStdout(line) => self.stdio.lines.send(&line).await?,
+                Output::WriteToStdout(line) => {
+                    self.stdio.lines.send(&line).await?;
+                    log_change_of_role(&line);
+                }
             }
         }
         self.append(&mut unsynced).await
@@ -285,6 +288,17 @@ impl Driver {
                 }
             }
         }
+    }
+}
+
+fn log_change_of_role(line: &CandidateLine) {
+    match line {
+        CandidateLine::Event(UnsolicitedEvent::Elected { epoch, .. }) => match epoch.to_option() {
+            Some(epoch) => note(format_args!("elected in epoch {epoch}")),
+            None => note(format_args!("elected")),
+        },
+        CandidateLine::Event(UnsolicitedEvent::Deposed { why, .. }) => note(format_args!("deposed: {why}")),
+        _ => {}
     }
 }
 

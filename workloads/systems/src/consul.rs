@@ -53,6 +53,13 @@ pub(crate) const SERVICE: Service = Service {
         SERVER.path_option,
         "path of the consul binary on every host (default: the fetched binary)",
     )],
+    marked_lines: &[
+        "raft: entering ",
+        "election won",
+        "New leader elected",
+        "vote request",
+        "Session TTL expired",
+    ],
     known_lines: &[
         (Trigger::ServerElected, LEADER_LINE),
         (Trigger::SessionMoved, LEADER_LINE),
@@ -72,6 +79,7 @@ impl ObservedSystem for ConsulSystem {
     const MANIFEST: Manifest = Manifest {
         name: "consul",
         description: "the Raft leader of Consul's servers, observed at every server",
+        marked_lines: SERVICE.marked_lines,
         belief_source: "each server's log: the term of 'election won' before 'entering leader state', confirmed by \
                         /v1/status/leader; no epoch for followers",
         required_programs: SERVICE.programs,

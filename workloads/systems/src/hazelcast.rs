@@ -40,6 +40,7 @@ pub(crate) const SERVICE: Service = Service {
             "path of the fetched script hazelcast-member on every host",
         ),
     ],
+    marked_lines: &[],
     known_lines: &[],
     election_timeout: |_| None,
     check_plan: |plan| session_ttl(plan).and_then(|_| options::program(plan, &MEMBER).map(drop)),

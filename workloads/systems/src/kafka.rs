@@ -34,6 +34,7 @@ impl ObservedSystem for Kafka {
     const MANIFEST: Manifest = Manifest {
         name: "kafka",
         description: "the leader of Kafka's KRaft quorum, observed at every controller",
+        marked_lines: &["Completed transition to"],
         belief_source: "each controller's log line 'Completed transition to STATE(epoch=N)'",
         required_programs: &[CONTROLLER, SCRIPT_JAVA],
         ports: Ports {

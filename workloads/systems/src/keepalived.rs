@@ -29,6 +29,7 @@ impl ObservedSystem for Keepalived {
         name: "keepalived",
         description: "the holder of a virtual IP address, elected by VRRP",
         token_source: "none: VRRP has no epoch",
+        marked_lines: &["Entering "],
         belief_source: "the kernel of each host: the host leads while it has the virtual address",
         required_programs: &[KEEPALIVED],
         options: &[

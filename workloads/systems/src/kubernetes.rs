@@ -40,6 +40,7 @@ pub(crate) const SERVICE: Service = Service {
         ),
         etcd::BINARY_OPTION,
     ],
+    marked_lines: &[],
     known_lines: &[],
     election_timeout: |_| None,
     check_plan: |plan| options::program(plan, &SERVER).and_then(|_| etcd::check(plan)),

@@ -69,6 +69,7 @@ pub(crate) const SERVICE: Service = Service {
         SERVER_OPTION,
         "path of the nats-server binary on every host (default: the first 'nats-server' on the PATH)",
     )],
+    marked_lines: &["Switching to ", "voteResponse", "metadata leader"],
     known_lines: &[],
     election_timeout: |_| None,
     check_plan: |plan| options::program(plan, &SERVER).map(drop),
@@ -85,6 +86,7 @@ impl ObservedSystem for NatsSystem {
     const MANIFEST: Manifest = Manifest {
         name: "nats",
         description: "the meta leader of a NATS JetStream cluster, observed at every server",
+        marked_lines: SERVICE.marked_lines,
         belief_source: "each server's debug log: the term of its last voteRequest before 'Switching to leader', \
                         confirmed by /jsz; no epoch if a line in between may have changed the term, and none for \
                         followers; with the option source = raftz, the page /raftz (needs nats-server 2.12)",

@@ -45,6 +45,7 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
             "the elected master of Elasticsearch, observed at every node",
             "the elected cluster manager of OpenSearch, observed at every node",
         ][IS_OPENSEARCH as usize],
+        marked_lines: &["coordinator becoming"],
         belief_source: "each node's log line 'coordinator becoming MODE in term N', confirmed by its cluster state",
         required_programs: &[PROGRAMS[IS_OPENSEARCH as usize], SCRIPT_JAVA],
         ports: Ports {

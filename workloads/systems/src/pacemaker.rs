@@ -39,6 +39,7 @@ impl System for Pacemaker {
             name: "pacemaker",
             description: "the promoted instance of a resource that Pacemaker manages with Corosync",
             token_source: "none: Pacemaker relies on STONITH",
+            marked_lines: &["State transition", "Promote", "Demote", "uorum ", "Fence"],
             belief_source: "the resource on each host: it leads from the action promote to the action demote",
             required_programs: &PROGRAMS,
             operations: &["observe", "write", "read", "next", "run", "fenced"],

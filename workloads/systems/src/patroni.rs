@@ -40,6 +40,7 @@ impl ObservedSystem for Patroni {
         name: "patroni",
         description: "the primary of a PostgreSQL cluster that Patroni manages with etcd, observed at every host",
         token_source: "none: clients write without the timeline",
+        marked_lines: &["promot", "emoting", "demoted", "session lock", "new timeline"],
         belief_source: "each PostgreSQL server: it leads while it is not in recovery; the epoch is its timeline",
         required_programs: &[PATRONI, POSTGRES, etcd::NEEDS[0]],
         ports: Ports {

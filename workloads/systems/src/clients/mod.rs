@@ -107,6 +107,7 @@ impl Library {
                 .token
                 .as_deref()
                 .unwrap_or("none: the library provides no increasing number"),
+            marked_lines: service.map_or(&[], |service| service.marked_lines),
             belief_source: &definition.belief,
             required_programs: programs.leak(),
             operations: &["observe", "write", "read", "next", "run", "campaign", "resign"],

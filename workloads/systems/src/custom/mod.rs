@@ -123,6 +123,10 @@ impl System for CustomSystem {
         built_in_servers(plan).map_or(&[], |selection| selection.service.known_lines)
     }
 
+    fn marked_lines(&self, plan: &Plan) -> &'static [&'static str] {
+        built_in_servers(plan).map_or(&[], |selection| selection.service.marked_lines)
+    }
+
     fn requirements(&self, plan: &Plan) -> Requirements {
         let (hosts, server) = (self.hosts(plan), plan.deploy.server.as_ref());
         let mut all = match built_in_servers(plan) {

@@ -47,6 +47,7 @@ impl ObservedSystem for EtcdSystem {
     const MANIFEST: Manifest = Manifest {
         name: "etcd",
         description: "the Raft election of an etcd cluster, observed at every member",
+        marked_lines: server::SERVICE.marked_lines,
         belief_source: "each member's log line 'became ROLE at term N', confirmed by its status",
         required_programs: server::NEEDS,
         ports: server::PORTS,

@@ -45,6 +45,14 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[BINARY_OPTION],
+    marked_lines: &[
+        "became ",
+        "cast MsgVote",
+        "lost leader",
+        "changed leader",
+        "stepped down",
+        "revoke",
+    ],
     known_lines: &[
         (Trigger::ServerElected, LEADER_LINE),
         (Trigger::SessionMoved, LEADER_LINE),

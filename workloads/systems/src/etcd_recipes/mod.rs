@@ -117,6 +117,7 @@ impl System for Recipe {
     fn manifest(&self) -> Manifest {
         let common = Manifest {
             token_source: "the create revision of the leader's key",
+            marked_lines: server::SERVICE.marked_lines,
             belief_source: "each candidate's own answer, which depends on whether its session has ended",
             required_programs: server::NEEDS,
             ports: server::PORTS,

@@ -81,6 +81,7 @@ impl ObservedSystem for OvsdbSystem {
     const MANIFEST: Manifest = Manifest {
         name: "ovsdb",
         description: "the Raft election of a clustered OVSDB, observed at every server",
+        marked_lines: &["elected leader", "starting election", "is leader for term"],
         belief_source: "each server's reply to cluster/status, whose role and term belong to one instant",
         required_programs: &[SERVER, TOOL],
         ports: Ports {

@@ -31,6 +31,7 @@ impl ObservedSystem for RedisCluster {
         name: "redis-cluster",
         description: "the master of one shard in a Redis Cluster of three masters and their replicas",
         token_source: "none: clients write without the configuration epoch",
+        marked_lines: &["Failover ", "Configuration change detected"],
         belief_source: "each node's reply to CLUSTER NODES: the master of slot 0 with its configuration epoch",
         required_programs: server::NEEDS,
         ports: Ports {

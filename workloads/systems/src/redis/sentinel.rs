@@ -61,6 +61,7 @@ impl ObservedSystem for RedisSentinelSystem {
         name: "redis-sentinel",
         description: "the failover of replicated redis servers by Redis Sentinel, observed at every host",
         token_source: "none: clients write without the configuration epoch",
+        marked_lines: &["+odown", "-leader", "+switch-master", "MASTER MODE", "REPLICAOF"],
         belief_source: "the host's sentinel names its redis with an epoch, and that redis is a master before and after",
         required_programs: server::NEEDS,
         ports: Ports {

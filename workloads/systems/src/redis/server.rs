@@ -36,6 +36,7 @@ pub(crate) const SERVICE: Service = Service {
     ports: PORTS,
     programs: NEEDS,
     options: &[BINARY_OPTION],
+    marked_lines: &[],
     known_lines: &[],
     election_timeout: |_| None,
     check_plan: check,

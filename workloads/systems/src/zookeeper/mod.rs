@@ -65,6 +65,7 @@ impl ObservedSystem for ZookeeperSystem {
         name: "zookeeper",
         description: "the Zab election of a ZooKeeper ensemble, observed at every server",
         token_source: "none: clients write without the epoch",
+        marked_lines: server::SERVICE.marked_lines,
         belief_source: "each server's log line 'Have quorum of supporters ... zxid: 0xEPOCH00000000', confirmed by its \
                         srvr command",
         required_programs: server::NEEDS,

@@ -57,6 +57,7 @@ const OPTIONS: &[(&str, &str)] = &[
 impl System for ZookeeperRecipe {
     fn manifest(&self) -> Manifest {
         let common = Manifest {
+            marked_lines: server::SERVICE.marked_lines,
             belief_source: "each candidate's own answer, which depends on its recipe and the state of its session",
             required_programs: server::NEEDS,
             ports: server::PORTS,
