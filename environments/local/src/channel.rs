@@ -24,8 +24,6 @@ pub(crate) struct Setup {
     pub hosts: Vec<Name>,
     /// Seed of the run, for the random decisions of the switch.
     pub seed: u64,
-    /// Whether a file for captured packets is attached to the message.
-    pub pcap: bool,
     /// Kind of fault that init deliberately does not inject. Tests set this field to check that the verification
     /// detects a missing fault.
     #[serde(rename = "sabotage")]

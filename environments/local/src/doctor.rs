@@ -33,7 +33,6 @@ pub fn check_requirements(program: &[String]) -> Vec<Check> {
     let setup = Setup {
         hosts: vec![a, b],
         seed: 0,
-        pcap: false,
         fault_bypass: None,
         isolation: Default::default(),
         started_by_root: false,

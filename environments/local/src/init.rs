@@ -160,8 +160,8 @@ impl Init {
         result.map_or_else(Report::Failed, Report::Done)
     }
 
-    fn set_up(&mut self, setup: Setup, mut fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
-        let pcap = setup.pcap.then(|| fds.pop().map(File::from)).flatten();
+    fn set_up(&mut self, setup: Setup, fds: Vec<OwnedFd>) -> Result<Vec<Proof>, String> {
+        let pcap = <[OwnedFd; 2]>::try_from(fds).ok().map(|fds| fds.map(File::from));
         self.executor.process_table.isolation = isolate_init(setup.isolation, setup.started_by_root)
             .map_err(|e| format!("{e:#}; a trusted system can run with --isolation off"))?;
         let (hosts, ports) = net::build(&setup.hosts)?;

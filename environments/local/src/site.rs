@@ -2,6 +2,7 @@
 use super::channel::{Report, SandboxCommand, Setup, Traffic};
 use super::control::Sandbox;
 use super::net;
+use super::switch::pcap::CAPTURE_FILES;
 use anyhow::{Context, Result, ensure};
 use splitbrain_core::FaultBypass;
 use splitbrain_core::environment::WriteBack;
@@ -31,7 +32,7 @@ pub struct LocalConfig {
     pub program: Vec<String>,
     /// The run's directory. The directory is created if missing. The directory contains the files of each host
     /// (`hosts/NAME/`) and the logs (`logs/NAME-PROCESS.log` and `logs/sandbox.log`). If `pcap` is true, the directory
-    /// also contains the file `network.pcap`.
+    /// also contains the [`CAPTURE_FILES`].
     pub dir: PathBuf,
     /// Settings for the logs.
     pub logs: LogConfig,
@@ -98,13 +99,15 @@ impl LocalCluster {
             );
         }
         let sandbox = Sandbox::start(&config.program, logs.log("sandbox")?.writer()?)?;
-        let pcap = config.pcap.then(|| create(&dir.join("network.pcap"))).transpose()?;
+        let captures = CAPTURE_FILES.iter().filter(|_| config.pcap);
+        let pcap = captures
+            .map(|name| create(&dir.join(name)))
+            .collect::<Result<Vec<_>>>()?;
         let program = config.program.first().map(PathBuf::from).unwrap_or_default();
         let program = std::path::absolute(&program).unwrap_or(program);
         let setup = Setup {
             hosts: names,
             seed: config.seed,
-            pcap: pcap.is_some(),
             fault_bypass: config.fault_bypass,
             write_back: config.write_back,
             isolation: process_isolation(&config, &program, dir),

@@ -6,7 +6,7 @@ mod flags;
 mod start;
 
 pub use flags::{EnvironmentArgs, flags_for_plan};
-pub use start::{RunStartInput, SANDBOX_COMMAND, StartedRun, simulator};
+pub use start::{CAPTURE_START_FILE, RunStartInput, SANDBOX_COMMAND, StartedRun, simulator};
 
 use crate::exit::Failure;
 use flags::{Flag, Values};

@@ -8,6 +8,7 @@ mod page;
 use crate::args::{CheckArgs, ConvertArgs, FormatChoice};
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json};
+use clap::{Args, Command, FromArgMatches};
 use input::{Reader, malformed};
 use serde_json::{Value as Json, json};
 use splitbrain_core::Validity;
@@ -57,7 +58,7 @@ pub fn check_with_model(args: &CheckArgs, kind: ModelKind) -> Result<ExitCode, F
         let checked = check_file(args, kind, path)?;
         let result = validity(checked.verdict.validity);
         if let Some(target) = &args.html {
-            write_page(args, format!("{}, {}", path.display(), kind.name()), &checked, target)?;
+            write_page(args, path, kind, &checked, target)?;
         }
         if args.json {
             return Ok((result, String::new(), to_json(args, kind, path, &checked)));
@@ -260,14 +261,22 @@ fn explain(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanation)> 
     ))
 }
 
-fn write_page(args: &CheckArgs, title: String, checked: &Checked, target: &Path) -> Result<(), Failure> {
+/// Implements `report --model`, which uses the defaults of `check`.
+pub fn draw(path: &Path, kind: ModelKind, memory: u32, target: &Path) -> Result<(), Failure> {
+    let defaults = CheckArgs::augment_args(Command::new("check")).get_matches_from(["check", "FILE"]);
+    let defaults = CheckArgs::from_arg_matches(&defaults).expect("the defaults are valid");
+    let args = CheckArgs { memory, ..defaults };
+    write_page(&args, path, kind, &check_file(&args, kind, path)?, target)
+}
+
+fn write_page(args: &CheckArgs, path: &Path, kind: ModelKind, checked: &Checked, target: &Path) -> Result<(), Failure> {
     let validity = validity(checked.verdict.validity);
     let orders = match validity {
         Validity::Valid => valid_orders(args, checked),
         _ => Vec::new(),
     };
     let page = page::Page {
-        title,
+        title: format!("{}, {}", path.display(), kind.name()),
         validity,
         summary: &checked.verdict.summary,
         history: &checked.history,

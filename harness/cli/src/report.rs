@@ -1,13 +1,17 @@
-//! Implements `splitbrain report`. A history contains no messages, so `--messages` simulates the run again.
+//! Implements `splitbrain report`.
+//!
+//! A history contains no messages. `--messages` therefore simulates the run again, or reads its capture files.
 use crate::args::ReportArgs;
-use crate::backends::simulator;
+use crate::backends::{CAPTURE_START_FILE, simulator};
 use crate::exit::Failure;
 use crate::judge::{html_report, judge, report_run, run_folder, title};
 use crate::output::{open_in_browser, print};
-use crate::{plan_check, run};
+use crate::{foreign, plan_check, run};
 use splitbrain_core::history::History;
 use splitbrain_core::{Environment, Nanos};
+use splitbrain_local::switch::{pcap::CAPTURE_FILES, streams::tcp_streams};
 use splitbrain_nemesis::Nemesis;
+use splitbrain_node::transport::decode_stream;
 use splitbrain_protocols::registry;
 use splitbrain_report::messages::{Message, messages_html};
 use splitbrain_runner::run_store;
@@ -18,40 +22,104 @@ const MAX_MESSAGES: usize = 2000;
 
 /// Runs `splitbrain report`.
 pub fn write_report(args: &ReportArgs) -> Result<ExitCode, Failure> {
-    let history = run_store::read_history_within(&args.path, u64::from(args.memory) << 20)?;
-    let verdicts = judge(&history);
+    let name = match args.model {
+        Some(_) => "linearization.html",
+        None => args.messages.map_or("report.html", |_| "messages.html"),
+    };
     let target = match &args.output {
         Some(file) => file.clone(),
-        None if args.path.is_dir() => args.path.join(args.messages.map_or("report.html", |_| "messages.html")),
+        None if args.path.is_dir() => args.path.join(name),
+        None if !args.path.exists() => {
+            return Err(Failure::usage_error(format!("{} does not exist", args.path.display())));
+        }
         None => {
             return Err(Failure::usage_error(
                 "no output file: a report for a single history file needs --output FILE",
             ));
         }
     };
-    let html = match args.messages {
-        Some(window) => {
-            let (messages, title) = (replay(&history, window)?, title(&history));
-            messages_html(&report_run(&history, &verdicts, "", &title), &messages, window)
-        }
-        None => html_report(&history, &verdicts, run_folder(&args.path).as_deref()),
-    };
-    std::fs::write(&target, html)
-        .map_err(|e| Failure::harness_error(format!("failed to write {file}: {e}", file = target.display())))?;
+    match args.model {
+        Some(model) => foreign::draw(&args.path, model, args.memory, &target)?,
+        None => std::fs::write(&target, page(args)?)
+            .map_err(|e| Failure::harness_error(format!("failed to write {file}: {e}", file = target.display())))?,
+    }
     print(&format!("{}\n", target.display()))?;
     args.open
         .then(|| open_in_browser(std::path::absolute(&target).unwrap_or(target).as_ref()));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the messages that were sent in a time window.
-///
-/// # Errors
-/// Returns an error if the run was not simulated, if the new run differs, or if there are too many messages.
-fn replay(history: &History, (from, to): (Nanos, Nanos)) -> Result<Vec<Message>, Failure> {
+fn page(args: &ReportArgs) -> Result<String, Failure> {
+    let history = run_store::read_history_within(&args.path, u64::from(args.memory) << 20)?;
+    let verdicts = judge(&history);
+    let Some(window) = args.messages else {
+        return Ok(html_report(&history, &verdicts, run_folder(&args.path).as_deref()));
+    };
+    let plan = &history.header.plan;
+    let protocol = registry::find_protocol(&plan.system)
+        .ok_or_else(|| Failure::usage_error("--messages needs a run of one of the protocols of this project"))?;
+    let describe = |bytes: &[u8]| (protocol.definition().describe)(bytes).unwrap_or_default();
+    let messages = match plan.environment {
+        Environment::Sim => replay(&history, window, &describe)?,
+        _ => captured(args, window, &describe)?,
+    };
+    if let Some(last) = messages.get(MAX_MESSAGES) {
+        let advice = format!(
+            "the window has more than {MAX_MESSAGES} messages: end it before {}",
+            last.sent
+        );
+        return Err(Failure::usage_error(advice));
+    }
+    let title = title(&history);
+    Ok(messages_html(
+        &report_run(&history, &verdicts, "", &title),
+        &messages,
+        window,
+    ))
+}
+
+/// Function that returns the content of a message as text.
+type Describe<'a> = &'a dyn Fn(&[u8]) -> String;
+
+/// Returns the messages that reached the switch in a time window.
+fn captured(args: &ReportArgs, window: (Nanos, Nanos), describe: Describe) -> Result<Vec<Message>, Failure> {
+    let read = |name: &str| {
+        let path = args.path.join(name);
+        // The streams need about as much memory as the two files.
+        if path
+            .metadata()
+            .is_ok_and(|file| file.len() > (u64::from(args.memory) << 20) / 4)
+        {
+            return Err(Failure::usage_error(format!("{name} is too large: increase --memory")));
+        }
+        let content = path.is_file().then(|| std::fs::read(&path).ok()).flatten();
+        content.ok_or_else(|| Failure::usage_error("--messages needs a run with --env sim, or a local run with --pcap"))
+    };
+    let start = String::from_utf8_lossy(&read(CAPTURE_START_FILE)?).parse();
+    let start = Nanos(start.map_err(|e| Failure::usage_error(format!("invalid file {CAPTURE_START_FILE}: {e}")))?);
+    let mut messages = Vec::new();
+    for stream in tcp_streams(&read(CAPTURE_FILES[0])?, &read(CAPTURE_FILES[1])?) {
+        let Some(([from, to], payloads)) = decode_stream(&stream.bytes) else {
+            continue;
+        };
+        messages.extend(payloads.filter_map(|(bytes, end)| {
+            let [sent, arrived] = stream.times(end).map(|time| time.map(|time| time - start));
+            Some(Message {
+                from,
+                to,
+                sent: sent.filter(|sent| (window.0..=window.1).contains(sent))?,
+                arrived,
+                content: describe(bytes),
+            })
+        }));
+    }
+    messages.sort_by_key(|message| message.sent);
+    Ok(messages)
+}
+
+/// Returns the messages that were sent in a time window. Fails if the new simulation differs from the history.
+fn replay(history: &History, (from, to): (Nanos, Nanos), describe: Describe) -> Result<Vec<Message>, Failure> {
     let (header, plan) = (&history.header, &history.header.plan);
-    let protocol = registry::find_protocol(&plan.system).filter(|_| plan.environment == Environment::Sim);
-    let protocol = protocol.ok_or_else(|| Failure::usage_error("--messages needs a run with --env sim"))?;
     let changed = || Failure::usage_error("this version of splitbrain does not repeat the stored run: run it again");
     crate::plan_file::check(plan).map_err(Failure::usage_error)?;
     let system = plan_check::system_for_plan(plan)?;
@@ -78,18 +146,11 @@ fn replay(history: &History, (from, to): (Nanos, Nanos)) -> Result<Vec<Message>,
     if differs.get() {
         return Err(changed());
     }
-    let messages = Vec::from_iter(world.into_traced_messages().map(|message| Message {
-        content: (protocol.definition().describe)(&message.bytes).unwrap_or_default(),
+    Ok(Vec::from_iter(world.into_traced_messages().map(|message| Message {
+        content: describe(&message.bytes),
         from: message.from,
         to: message.to,
         sent: message.sent,
         arrived: message.arrived,
-    }));
-    match messages.get(MAX_MESSAGES) {
-        Some(last) => Err(Failure::usage_error(format!(
-            "the window has more than {MAX_MESSAGES} messages: end it before {}",
-            last.sent
-        ))),
-        None => Ok(messages),
-    }
+    })))
 }

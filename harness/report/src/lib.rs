@@ -8,7 +8,7 @@
 //! - [`run_markdown`] and [`matrix_markdown`] create summaries for CI services.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
 //! - [`linearization`] draws the result of a linearizability check.
-//! - [`messages`] draws the messages of a simulated run.
+//! - [`messages`] draws the messages between the hosts.
 //! - [`study`] creates the tables and pages of `splitbrain study`.
 //! - [`timeline`] computes the time intervals that the drawings show, for example the duration of each fault.
 //!

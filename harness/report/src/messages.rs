@@ -30,6 +30,13 @@ pub struct Message {
     pub content: String,
 }
 
+impl Message {
+    /// The switch can deliver a message without a delay, but the arrival needs a later row than the sending.
+    fn arrival(&self) -> Option<Nanos> {
+        self.arrived.map(|time| time.max(self.sent + Nanos(1)))
+    }
+}
+
 /// Row of the diagram. The number is an index of the messages or of the events.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Row {
@@ -66,7 +73,7 @@ pub fn messages_html(run: &Run, messages: &[Message], (from, to): (Nanos, Nanos)
     let mut rows = Vec::new();
     for (n, message) in messages.iter().enumerate() {
         rows.push((message.sent, Row::Sending(n)));
-        rows.extend(message.arrived.map(|time| (time, Row::Arrival(n))));
+        rows.extend(message.arrival().map(|time| (time, Row::Arrival(n))));
     }
     let changes = run
         .events
@@ -122,7 +129,7 @@ fn diagram(run: &Run, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
             }
             @for (n, message) in messages.iter().enumerate() {
                 @if let (Some(x1), Some(x2)) = (x(message.from), x(message.to)) {
-                    @let y2 = message.arrived.map(|time| y((time, Row::Arrival(n))));
+                    @let y2 = message.arrival().map(|time| y((time, Row::Arrival(n))));
                     (arrow(message, (x1, y((message.sent, Row::Sending(n)))), (x2, y2)))
                 }
             }

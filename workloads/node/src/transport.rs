@@ -30,6 +30,7 @@ const MAX_MESSAGES: usize = 256;
 /// Maximum number of connections that have not sent a greeting.
 const MAX_HANDSHAKES: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+const GREETING: &str = "splitbrain/1";
 const MAX_GREETING: usize = 64;
 
 /// Connections of one node to and from its peers.
@@ -96,7 +97,21 @@ impl Transport {
 }
 
 fn greeting(from: Name, to: Name) -> String {
-    format!("splitbrain/1 {from} {to}")
+    format!("{GREETING} {from} {to}")
+}
+
+/// Returns the sender and the receiver of a captured connection, or `None` if it is no connection between nodes. Also
+/// returns each complete message, with the position of its end in `stream`.
+pub fn decode_stream(stream: &[u8]) -> Option<([Name; 2], impl Iterator<Item = (&[u8], usize)>)> {
+    let mut end = 0;
+    let mut frames = std::iter::from_fn(move || {
+        let payload = frame::decode(&stream[end..]).ok()?;
+        end += HEADER + payload.len();
+        Some((payload, end))
+    });
+    let names = str::from_utf8(frames.next()?.0).ok()?.strip_prefix(GREETING)?;
+    let (from, to) = names.trim_start().split_once(' ')?;
+    Some(([from.parse().ok()?, to.parse().ok()?], frames))
 }
 
 fn reject_input(_: &[u8]) -> std::io::Result<()> {

@@ -33,7 +33,8 @@ pub type SwitchTask = Box<dyn FnOnce(&mut SwitchThread) + Send>;
 pub struct SwitchThread {
     pub fabric: Fabric,
     pub stop: bool,
-    pcap: Option<Pcap<File>>,
+    /// Captures of the sent and of the delivered frames. The list is empty if nothing is captured.
+    pcap: Vec<Pcap<File>>,
     names: Vec<Name>,
     ports: Vec<OwnedFd>,
     overruns: Vec<u64>,
@@ -49,7 +50,7 @@ impl SwitchThread {
     pub fn new(
         ports: Vec<(Port, OwnedFd)>,
         seed: u64,
-        pcap: Option<File>,
+        pcap: Option<[File; 2]>,
         wake: Arc<EventFd>,
     ) -> io::Result<SwitchThread> {
         let table: Vec<_> = ports.iter().map(|(port, _)| (port.name, port.mac)).collect();
@@ -65,10 +66,11 @@ impl SwitchThread {
         }
         let wall = Nanos::from(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         let epoch = (wall - now()).0;
+        let captures = pcap.into_iter().flatten().map(|file| Pcap::new(file, epoch));
         Ok(SwitchThread {
             fabric: Fabric::new(&table, seed)?,
             stop: false,
-            pcap: pcap.map(|file| Pcap::new(file, epoch)).transpose()?,
+            pcap: captures.collect::<io::Result<_>>()?,
             names: table.iter().map(|(name, _)| *name).collect(),
             overruns: vec![0; ports.len()],
             ports: ports.into_iter().map(|(_, fd)| fd).collect(),
@@ -118,7 +120,7 @@ impl SwitchThread {
 
     /// Returns the error that ended the packet capture early, or `None` if there was no error.
     pub fn pcap_error(&self) -> Option<String> {
-        let error = self.pcap.as_ref()?.error()?;
+        let error = self.pcap.iter().find_map(Pcap::error)?;
         Some(format!("failed to write the capture file: {error}"))
     }
 
@@ -126,9 +128,8 @@ impl SwitchThread {
         let (now, ports, pcap) = (now(), &self.ports, &mut self.pcap);
         self.fabric
             .send_due_frames(now, &mut |dst, frame| deliver(now, ports, pcap, dst, frame));
-        if let Some(pcap) = pcap.as_mut().filter(|p| p.deadline().is_some_and(|at| at <= now)) {
-            pcap.flush();
-        }
+        let due = pcap.iter_mut().filter(|p| p.deadline().is_some_and(|at| at <= now));
+        due.for_each(Pcap::flush);
     }
 
     fn receive(&mut self, port: usize, most: usize) {
@@ -140,6 +141,9 @@ impl SwitchThread {
             // delay.
             let now = now();
             let (ports, pcap) = (&self.ports, &mut self.pcap);
+            if let Some(sent) = pcap.first_mut() {
+                sent.write_frame(now, frame);
+            }
             self.fabric.handle_frame(now, port, frame, &mut |dst, frame| {
                 deliver(now, ports, pcap, dst, frame)
             });
@@ -147,7 +151,7 @@ impl SwitchThread {
     }
 
     fn arm(&mut self) -> io::Result<()> {
-        let flush = self.pcap.as_ref().and_then(Pcap::deadline);
+        let flush = self.pcap.iter().filter_map(Pcap::deadline);
         let deadline = self.fabric.deadline().into_iter().chain(flush).min();
         if deadline == self.armed {
             return Ok(());
@@ -190,9 +194,9 @@ impl SwitchThread {
     }
 }
 
-fn deliver(now: Nanos, ports: &[OwnedFd], pcap: &mut Option<Pcap<File>>, dst: usize, frame: &[u8]) -> bool {
+fn deliver(now: Nanos, ports: &[OwnedFd], pcap: &mut [Pcap<File>], dst: usize, frame: &[u8]) -> bool {
     let taken = socket::send(&ports[dst], frame);
-    if let Some(pcap) = pcap.as_mut().filter(|_| taken) {
+    if let Some(pcap) = pcap.last_mut().filter(|_| taken) {
         pcap.write_frame(now, frame);
     }
     taken

@@ -30,6 +30,7 @@ mod fabric;
 mod frame;
 pub mod pcap;
 mod socket;
+pub mod streams;
 
 pub use ethtool::disable_offloads;
 pub use fabric::Counters;
@@ -96,8 +97,8 @@ pub struct Switch {
 
 impl Switch {
     /// Starts the switch in a new thread. Each port needs its socket from [`open_port`]. The random decisions of the
-    /// links depend on `seed`. Delivered frames are written to `pcap`.
-    pub fn start(ports: Vec<(Port, OwnedFd)>, seed: u64, pcap: Option<File>) -> io::Result<Switch> {
+    /// links depend on `seed`. `pcap` contains the open [`pcap::CAPTURE_FILES`].
+    pub fn start(ports: Vec<(Port, OwnedFd)>, seed: u64, pcap: Option<[File; 2]>) -> io::Result<Switch> {
         let wake = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         let mut engine = SwitchThread::new(ports, seed, pcap, wake.clone())?;
         let (orders, inbox) = channel();

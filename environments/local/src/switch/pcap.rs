@@ -1,7 +1,8 @@
 //! Writes a capture file in the classic libpcap format: little-endian, nanoseconds, Ethernet.
 //!
-//! The format is described in pcap-savefile(5). The file does not contain lost or blocked frames. A duplicated frame is
-//! written twice, and a broadcast frame is written once per receiver.
+//! The format is described in pcap-savefile(5). The switch writes the two files [`CAPTURE_FILES`]. The file of the
+//! delivered frames does not contain lost or blocked frames. It contains a duplicated frame twice, and a broadcast frame
+//! once per receiver.
 //!
 //! Records are buffered. The caller must flush the buffer at least every [`FLUSH_EVERY`] and at the end. If the process
 //! is killed, the last frames are missing, and the file may end with an incomplete record. If the disk fails, the
@@ -12,6 +13,10 @@ use std::io::{self, Write};
 /// Maximum time that a frame is buffered.
 pub const FLUSH_EVERY: Nanos = Nanos::millis(100);
 
+/// Names of the files with the frames that the hosts have sent, and with the frames that were delivered.
+pub const CAPTURE_FILES: [&str; 2] = ["network-sent.pcap", "network.pcap"];
+
+const FILE_HEADER: usize = 24;
 const BUFFER: usize = 256 * 1024;
 
 /// Writer of a capture file.
@@ -28,7 +33,7 @@ pub struct Pcap<W: Write> {
 impl<W: Write> Pcap<W> {
     /// Starts a capture. `epoch` is the Unix time in nanoseconds at which the caller's clock was zero.
     pub fn new(mut out: W, epoch: u64) -> io::Result<Pcap<W>> {
-        let mut header = Vec::with_capacity(24);
+        let mut header = Vec::with_capacity(FILE_HEADER);
         header.extend(0xa1b2_3c4d_u32.to_le_bytes());
         header.extend(2_u16.to_le_bytes());
         header.extend(4_u16.to_le_bytes());
@@ -45,7 +50,7 @@ impl<W: Write> Pcap<W> {
         })
     }
 
-    /// Adds a frame that was delivered at `now`.
+    /// Adds a frame that was seen at `now`.
     pub fn write_frame(&mut self, now: Nanos, frame: &[u8]) {
         if self.error.is_some() {
             return;
@@ -84,6 +89,18 @@ impl<W: Write> Pcap<W> {
     pub fn error(&self) -> Option<&io::Error> {
         self.error.as_ref()
     }
+}
+
+/// Returns the complete frames in the content of a capture file, each with its Unix time.
+pub(super) fn read_frames(file: &[u8]) -> impl Iterator<Item = (Nanos, &[u8])> {
+    let mut rest = file.get(FILE_HEADER..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (header, data) = rest.split_first_chunk::<16>()?;
+        let word = |n: usize| u64::from(u32::from_le_bytes(header.as_chunks().0[n]));
+        let frame;
+        (frame, rest) = data.split_at_checked(word(2) as usize)?;
+        Some((Nanos(word(0) * 1_000_000_000 + word(1)), frame))
+    })
 }
 
 #[cfg(test)]

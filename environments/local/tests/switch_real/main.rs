@@ -55,7 +55,8 @@ impl Net {
             socket
         };
         let pcap = tempfile::tempfile().expect("a file");
-        let switch = Switch::start(ports, SEED, Some(pcap.try_clone().expect("a descriptor"))).expect("a switch");
+        let captures = [tempfile::tempfile(), pcap.try_clone()].map(|file| file.expect("a file"));
+        let switch = Switch::start(ports, SEED, Some(captures)).expect("a switch");
         Net {
             sockets: hosts.iter().map(socket).collect(),
             hosts,

@@ -1,6 +1,7 @@
 //! Flags of the commands that read or change a store, and flags for the output of a run.
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::PossibleValuesParser};
 use splitbrain_core::{FaultKind, Nanos};
+use splitbrain_linear::models::ModelKind;
 use splitbrain_serve::Filter;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -162,8 +163,12 @@ pub struct ReportArgs {
     /// Output file [default: report.html in the run's folder]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Draw the messages of a simulated run between two times in seconds, for example 10.6-11.5; the default output
-    /// file is messages.html
+    /// Draw the operations and their linearization by this model, as `check --model MODEL --html FILE` does; the
+    /// default output file is linearization.html
+    #[arg(long, value_parser = str::parse::<ModelKind>, conflicts_with = "messages")]
+    pub model: Option<ModelKind>,
+    /// Draw the messages between two times in seconds, for example 10.6-11.5; needs a run with --env sim or --pcap; the
+    /// default output file is messages.html
     #[arg(long, value_name = "FROM-TO", value_parser = window)]
     pub messages: Option<(Nanos, Nanos)>,
     /// Open the report in the browser

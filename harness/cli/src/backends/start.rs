@@ -9,7 +9,7 @@ use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{Environment, FaultBypass, Plan, World};
+use splitbrain_core::{Environment, FaultBypass, Nanos, Plan, World};
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::{Mount, command_mounts, program_mounts};
@@ -169,6 +169,9 @@ fn this_program() -> Result<PathBuf, Failure> {
     std::env::current_exe().map_err(|e| Failure::harness_error(format!("failed to find this program: {e}")))
 }
 
+/// File with the Unix time in nanoseconds at which the history starts. The capture files contain Unix times.
+pub const CAPTURE_START_FILE: &str = "network-start.txt";
+
 /// Starts a run in network namespaces on this machine.
 pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
     // Local hosts have a new network without a firewall, and share their programs.
@@ -192,7 +195,12 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
         use_fault_disks: launch.needs_fuse_disks(),
         fault_bypass: launch.bypass,
     };
-    launch.deploy(Arc::new(LocalCluster::create(config)?), &requirements)
+    let started = launch.deploy(Arc::new(LocalCluster::create(config)?), &requirements)?;
+    if launch.pcap {
+        let start = Nanos::from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default()) - started.world.now();
+        (launch.dir.write(CAPTURE_START_FILE, &start.0.to_string())).map_err(Failure::harness_error)?;
+    }
+    Ok(started)
 }
 
 /// Returns the mounts that the programs of a local run need, and the mounts that the plan declares.

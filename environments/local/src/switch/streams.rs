@@ -1,0 +1,133 @@
+//! Reassembles the TCP streams of a run from its two capture files.
+//!
+//! One file contains the frames that the hosts have sent, and the other one the frames that the switch has delivered.
+//! A byte has arrived when it and all earlier bytes of its stream were delivered.
+//!
+//! Caveats: only IPv4 is read. A stream may contain at most 4 GB.
+use super::pcap::read_frames;
+use splitbrain_core::Nanos;
+use std::collections::{BTreeMap, HashSet};
+
+const ETHERNET_HEADER: usize = 14;
+const SYN: u8 = 2;
+
+/// Addresses and ports of the sender and the receiver.
+type Endpoints = ([u8; 8], [u8; 4]);
+
+/// Bytes that one side of a TCP connection has sent.
+#[derive(Debug, Default)]
+pub struct Stream {
+    /// Content of the stream, up to the first gap.
+    pub bytes: Vec<u8>,
+    sent: Progress,
+    delivered: Progress,
+}
+
+/// Lengths of a growing stream, each with its Unix time.
+type Progress = Vec<(usize, Nanos)>;
+
+impl Stream {
+    /// Returns the Unix times at which the first `length` bytes were sent and delivered, or `None` if they were not.
+    pub fn times(&self, length: usize) -> [Option<Nanos>; 2] {
+        [&self.sent, &self.delivered].map(|steps| Some(steps.get(steps.partition_point(|step| step.0 < length))?.1))
+    }
+}
+
+/// Returns the streams in the content of two capture files.
+pub fn tcp_streams(sent: &[u8], delivered: &[u8]) -> Vec<Stream> {
+    // The receiver drops a frame that the switch has corrupted.
+    let intact: HashSet<&[u8]> = read_frames(sent).map(|(_, frame)| frame).collect();
+    let mut delivered = reassemble(read_frames(delivered).filter(|(_, frame)| intact.contains(frame)));
+    let stream = |(connection, sent): (_, Reassembly)| Stream {
+        bytes: sent.bytes,
+        sent: sent.progress,
+        delivered: delivered.remove(&connection).unwrap_or_default().progress,
+    };
+    reassemble(read_frames(sent)).into_iter().map(stream).collect()
+}
+
+#[derive(Default)]
+struct Reassembly<'a> {
+    bytes: Vec<u8>,
+    progress: Progress,
+    /// Segments after a gap, by their offset in the stream.
+    waiting: BTreeMap<(usize, usize), &'a [u8]>,
+}
+
+/// A connection is identified by its endpoints and its initial sequence number.
+fn reassemble<'a>(frames: impl Iterator<Item = (Nanos, &'a [u8])>) -> BTreeMap<(Endpoints, u32), Reassembly<'a>> {
+    let (mut initial_numbers, mut streams) = (BTreeMap::new(), BTreeMap::<_, Reassembly>::new());
+    for (time, (endpoints, number, flags, payload)) in frames.filter_map(|(time, frame)| Some((time, segment(frame)?)))
+    {
+        if flags & SYN != 0 {
+            initial_numbers.insert(endpoints, number);
+        }
+        let Some(&initial) = initial_numbers.get(&endpoints).filter(|_| !payload.is_empty()) else {
+            continue;
+        };
+        let stream = streams.entry((endpoints, initial)).or_default();
+        let offset = number.wrapping_sub(initial).wrapping_sub(1) as usize;
+        stream.waiting.insert((offset, payload.len()), payload);
+        while let Some(next) = stream
+            .waiting
+            .first_entry()
+            .filter(|next| next.key().0 <= stream.bytes.len())
+        {
+            let ((offset, _), payload) = next.remove_entry();
+            stream.bytes.extend(payload.iter().skip(stream.bytes.len() - offset));
+            stream.progress.push((stream.bytes.len(), time));
+        }
+    }
+    streams
+}
+
+/// Returns the endpoints, the sequence number, the flags and the payload of a TCP segment (RFC 791, RFC 9293).
+fn segment(frame: &[u8]) -> Option<(Endpoints, u32, u8, &[u8])> {
+    let (ethernet, ip) = frame.split_first_chunk::<ETHERNET_HEADER>()?;
+    let header = ip
+        .first_chunk::<20>()
+        .filter(|ip| ethernet.ends_with(&[8, 0]) && ip[9] == 6)?;
+    let tcp = ip.get(usize::from(header[0] & 15) * 4..usize::from(u16::from_be_bytes([header[2], header[3]])))?;
+    let payload = tcp.get(usize::from(tcp.get(12)? >> 4) * 4..)?;
+    let number = u32::from_be_bytes(*tcp[4..].first_chunk()?);
+    Some((
+        (*header.last_chunk()?, *tcp.first_chunk()?),
+        number,
+        *tcp.get(13)?,
+        payload,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::pcap::Pcap;
+    use super::*;
+
+    /// Each segment has a time, an offset in the stream and a payload. The sequence numbers wrap around.
+    fn capture(segments: &[(u64, i32, &str)]) -> Vec<u8> {
+        let mut file = Vec::new();
+        let mut pcap = Pcap::new(&mut file, 0).unwrap();
+        for (time, offset, payload) in [(0, -1, "")].iter().chain(segments) {
+            let mut frame = [0; 54];
+            (frame[12], frame[14], frame[17], frame[23]) = (8, 0x45, 40 + payload.len() as u8, 6);
+            (frame[46], frame[47]) = (0x50, if *offset < 0 { SYN } else { 0 });
+            frame[38..42].copy_from_slice(&(offset - 2).to_be_bytes());
+            pcap.write_frame(Nanos(*time), &[&frame, payload.as_bytes()].concat());
+        }
+        pcap.flush();
+        file
+    }
+
+    #[test]
+    fn bytes_arrive_after_all_earlier_bytes() {
+        let sent = capture(&[(1, 0, "ab"), (2, 2, "cd"), (5, 0, "abc"), (7, 4, "ef")]);
+        let delivered = capture(&[(3, 0, "aX"), (4, 2, "cd"), (6, 0, "abc")]);
+        let [stream] = &tcp_streams(&sent, &delivered)[..] else {
+            panic!("expected one stream");
+        };
+        assert_eq!(stream.bytes, b"abcdef");
+        let times = [2, 4, 6].map(|length| stream.times(length).map(|time| time.map(|time| time.0)));
+        assert_eq!(times, [[Some(1), Some(6)], [Some(2), Some(6)], [Some(7), None]]);
+        (0..sent.len()).for_each(|length| drop(tcp_streams(&sent[..length], &sent[length..])));
+    }
+}
