@@ -13,6 +13,8 @@ run.end = Math.max(run.end, 1);
 
 // Returns the data of the element `id`, which is compressed by zlib and encoded in base64.
 async function inflate(id) {
+  // The tables follow the script, so that they do not delay the first picture.
+  if (document.readyState === "loading") await new Promise((done) => addEventListener("DOMContentLoaded", done));
   const text = atob($(id).textContent);
   const packed = new Uint8Array(text.length);
   for (let i = 0; i < text.length; i++) packed[i] = text.charCodeAt(i);

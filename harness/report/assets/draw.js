@@ -39,6 +39,18 @@ for (const f of run.faults) {
   f.row = row;
 }
 
+// In a large cluster, the storage and the leaders come first, followed by the hosts of faults with few targets. Only
+// the first MAX_LANES hosts are shown, until the user asks for all hosts.
+const MAX_LANES = 16, laneOrder = [...run.lanes.keys()];
+let showsAllLanes = laneOrder.length <= MAX_LANES;
+if (!showsAllLanes) {
+  const rank = run.lanes.map((lane, i) => i === run.storage ? -1 : lane.reigns.length ? 0 : lane.exits.length ? 1 : 1e9);
+  for (const f of run.faults) for (const i of f.lanes) rank[i] = Math.min(rank[i], f.lanes.length);
+  laneOrder.sort((a, b) => rank[a] - rank[b]);
+}
+const shownLanes = () => showsAllLanes ? laneOrder : laneOrder.slice(0, MAX_LANES);
+const laneAt = (y) => shownLanes().findLast((i) => run.lanes[i].y <= y) ?? -1;
+
 function layout() {
   box.width = $("lanes").clientWidth;
   box.left = box.width < 560 ? 58 : 88;
@@ -47,7 +59,8 @@ function layout() {
   box.faults = box.marks + MARKS;
   box.top = box.faults + box.rows * FAULT_ROW + 8;
   let y = box.top;
-  for (const lane of run.lanes) { lane.y = y; y += lane.low ? LOW_LANE : LANE; }
+  for (const lane of run.lanes) lane.y = NaN;
+  for (const i of shownLanes()) { run.lanes[i].y = y; y += run.lanes[i].low ? LOW_LANE : LANE; }
   box.density = y + 4;
   y = box.density + 44;
   for (const plot of PLOTS) { plot.y = y; y += plot[1]; }
@@ -64,7 +77,7 @@ function canvas(id, height) {
   if (el.width !== Math.round(width * scale) || el.height !== Math.round(height * scale)) {
     el.width = Math.round(width * scale); el.height = Math.round(height * scale); el.style.height = `${height}px`;
   }
-  const c = el.getContext("2d");
+  const c = el.getContext("2d", { alpha: false });
   c.setTransform(scale, 0, 0, scale, 0, 0);
   c.fillStyle = colors.card; c.fillRect(0, 0, width, height);
   c.font = "11.5px system-ui, sans-serif"; c.textBaseline = "middle";

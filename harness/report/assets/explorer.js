@@ -128,7 +128,7 @@ function moveSelection(e) {
 // Selects the filtered row that is closest to a point of the timeline.
 function selectAt(x, y) {
   if (!explorer.rows || x < box.left) return;
-  const t = T(x), lane = y >= box.top && y < box.density ? run.lanes.findLastIndex((each) => each.y <= y) : -1;
+  const t = T(x), lane = y >= box.top && y < box.density ? laneAt(y) : -1;
   const wantsLog = PLOTS.findLast((plot) => plot.y <= y)?.[0] === "log lines", wantsFault = y >= box.faults && y < box.top;
   const fits = (row) => wantsLog ? isLog(row) : wantsFault ? kindOf(row) === "fault" || kindOf(row) === "heal" : lane < 0 || laneOf(row) === lane;
   const at = rowAt(t), after = explorer.rows.subarray(at, explorer.last).find(fits), before = explorer.rows.subarray(explorer.first, at).findLast(fits);

@@ -60,20 +60,45 @@ function nameReign(c, [from, definite, to, rank, epoch, reign], y) {
   c.fillText(text, x0 + 4, y + 19);
 }
 
-// Counts the operations for each pixel and outcome. `all` contains the total numbers, and `by` contains the numbers
-// of each host. `slowest` contains the longest duration.
-function countOps(first, last) {
-  const w = Math.max(1, Math.floor(box.width - box.left)), lanes = run.lanes.length;
-  const counts = new Uint32Array(3 * lanes * w), longest = new Float64Array(3 * w);
-  const { start, length, lane, code } = table.ops, span = view.to - view.from;
-  // The loop over pixels avoids a multiplication and a rounding for each operation.
-  for (let x = 0, i = first; x < w; x++) {
-    for (const end = x === w - 1 ? last : lower(start, view.from + (x + 1) * span / w); i < end; i++) {
+// Counts the operations for each outcome, host and column. A column stands for `pixel` microseconds. `longest` contains
+// the longest duration for each outcome and column.
+function countColumns(from, pixel, w) {
+  const lanes = run.lanes.length, counts = new Uint32Array(3 * lanes * w), longest = new Float64Array(3 * w);
+  const { start, length, lane, code } = table.ops;
+  // The loop over columns avoids a multiplication and a rounding for each operation.
+  for (let x = 0, i = lower(start, from); x < w; x++) {
+    for (const end = lower(start, from + (x + 1) * pixel); i < end; i++) {
       const k = code[i] & 2 || code[i] & 1;
       counts[(k * lanes + lane[i]) * w + x]++;
       if (length[i] > longest[k * w + x]) longest[k * w + x] = length[i];
     }
   }
+  return { counts, longest };
+}
+
+// While the user pans over many operations, the columns of the whole run are counted once and then reused.
+const MANY_OPS = 50000, MAX_COLUMNS = 20000, panning = { pixel: 0, columns: null };
+
+function visibleColumns(w, ops) {
+  const pixel = (view.to - view.from) / w;
+  if (Math.abs(pixel / panning.pixel - 1) > 1e-9) Object.assign(panning, { pixel, columns: null });
+  else if (ops > MANY_OPS && run.end / pixel < MAX_COLUMNS) {
+    const width = Math.ceil(run.end / panning.pixel) + w, left = Math.round(view.from / panning.pixel);
+    panning.columns ??= countColumns(0, panning.pixel, width);
+    const cut = (all) => {
+      const part = new all.constructor(all.length / width * w);
+      for (let row = 0; row < all.length / width; row++) part.set(all.subarray(row * width + left, row * width + left + w), row * w);
+      return part;
+    };
+    return { counts: cut(panning.columns.counts), longest: cut(panning.columns.longest) };
+  }
+  return countColumns(view.from, pixel, w);
+}
+
+// For each outcome, `all` contains the number of operations in each pixel, and `by` contains these numbers for each
+// host. `slowest` contains the longest duration.
+function countOps(first, last) {
+  const w = Math.max(1, Math.floor(box.width - box.left)), { counts, longest } = visibleColumns(w, last - first);
   const parts = (array) => [0, 1, 2].map((k) => array.subarray(k * array.length / 3, (k + 1) * array.length / 3));
   const by = parts(counts), slowest = parts(longest), all = parts(new Uint32Array(3 * w));
   by.forEach((part, k) => { for (let i = 0; i < part.length; i++) all[k][i % w] += part[i]; });
@@ -81,19 +106,22 @@ function countOps(first, last) {
 }
 
 function bars(c, counts, offset, w, y, height, peak, names = OUTCOMES) {
-  // All bars of one colour are drawn as one path, because this is faster than one path per bar.
-  const below = new Float32Array(w);
+  // Without a GPU, rectangles with whole pixels are several times faster than paths. Equal neighbours are merged.
+  const below = new Uint8Array(w + 1), above = new Uint8Array(w + 1), sums = new Float64Array(w), drawn = new Float64Array(w);
+  for (let x = 0; x < w; x++) sums[x] = counts[0][offset + x] + counts[1][offset + x] + counts[2][offset + x];
   for (let k = 0; k < 3; k++) {
-    c.fillStyle = colors[names[k]]; c.beginPath();
+    c.fillStyle = colors[names[k]];
+    below.set(above);
     for (let x = 0; x < w; x++) {
-      const part = counts[k][offset + x];
-      if (!part) continue;
-      const sum = counts[0][offset + x] + counts[1][offset + x] + counts[2][offset + x];
-      const h = Math.max(2, height * sum / peak) * part / sum;
-      below[x] += h;
-      c.rect(box.left + x, y + height - below[x], 1, h);
+      if (!counts[k][offset + x]) continue;
+      drawn[x] += counts[k][offset + x];
+      above[x] = Math.max(below[x] + 1, Math.round(Math.max(2, height * sums[x] / peak) * drawn[x] / sums[x]));
     }
-    c.fill();
+    for (let from = 0, x = 1; x <= w; x++) {
+      if (x < w && above[x] === above[from] && below[x] === below[from]) continue;
+      if (above[from] > below[from]) c.fillRect(box.left + from, y + height - above[from], x - from, above[from] - below[from]);
+      from = x;
+    }
   }
 }
 
@@ -104,7 +132,7 @@ function drawOps(c) {
   const counts = countOps(first, last), { w, all, by } = counts;
   if (last - first > TICKS) {
     const peak = most(by);
-    run.lanes.forEach((lane, i) => bars(c, by, i * w, w, lane.y + 35, 12, peak));
+    for (const i of shownLanes()) bars(c, by, i * w, w, run.lanes[i].y + 35, 12, peak);
   } else {
     // An operation can start before the time window. The search therefore includes operations that started up to 30 s
     // earlier.
@@ -144,21 +172,13 @@ function drawOverview() {
   const height = 46, c = canvas("overview", height);
   const w = box.width - box.left, at = (t) => box.left + t / run.end * w;
   label(c, "whole run", 22, false);
-  const [ok, fail, info] = run.density, n = ok.length;
-  const peak = most(run.density);
   for (const f of run.faults) {
     c.fillStyle = colors[f.kind]; c.globalAlpha = 0.3;
     c.fillRect(at(f.from), 8, Math.max(1, at(f.to) - at(f.from)), height - 10);
     c.globalAlpha = 1;
   }
-  for (let i = 0; i < n; i++) {
-    let bottom = height - 2;
-    [ok[i], fail[i], info[i]].forEach((part, k) => {
-      if (!part) return;
-      const h = Math.max(1, part / peak * (height - 14));
-      c.fillStyle = colors[OUTCOMES[k]]; c.fillRect(box.left + i / n * w, bottom - h, w / n + 0.3, h); bottom -= h;
-    });
-  }
+  const columns = run.density.map((bins) => Uint32Array.from({ length: w }, (_, x) => bins[Math.floor(x / w * bins.length)]));
+  bars(c, columns, 0, columns[0].length, 12, height - 14, most(run.density));
   for (const a of byGravity) mark(c, a.severity, Math.min(Math.max(at(a.from), box.left + 4), box.width - 4), 5, 4.5);
   c.fillStyle = colors.ground; c.globalAlpha = 0.7;
   c.fillRect(box.left, 10, at(view.from) - box.left, height); c.fillRect(at(view.to), 10, box.width - at(view.to), height);
@@ -171,7 +191,7 @@ function draw() {
   layout();
   const c = canvas("lanes", box.height);
   drawAxis(c); drawPhases(c); drawFaults(c);
-  run.lanes.forEach((lane, i) => drawLane(c, lane, i));
+  for (const i of shownLanes()) drawLane(c, run.lanes[i], i);
   drawPlots(c, table && drawOps(c));
   drawAnomalies(c);
   const selected = explorer.selected === null ? -1 : timeOf(explorer.selected);

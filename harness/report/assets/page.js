@@ -48,6 +48,9 @@ function listen() {
     if (copy) copyText(copy);
   });
   addEventListener("resize", redraw);
+  const fold = $("fold"), nameFold = () => { fold.textContent = showsAllLanes ? `Show ${MAX_LANES} hosts` : `Show all ${run.lanes.length} hosts`; };
+  fold.hidden = showsAllLanes; nameFold();
+  fold.addEventListener("click", () => { showsAllLanes = !showsAllLanes; nameFold(); redraw(); });
   $("theme").addEventListener("click", switchTheme);
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { readColors(); draw(); });
   const print = (on) => { if (on) document.documentElement.dataset.print = ""; else delete document.documentElement.dataset.print; readColors(); draw(); };

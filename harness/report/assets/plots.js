@@ -44,10 +44,9 @@ function drawLatency(c, y, height, counts) {
   if (!counts) return;
   const ops = table.ops;
   for (let k = 0; k < 3; k++) {
-    c.fillStyle = colors[OUTCOMES[k]]; c.beginPath();
-    if (counts.last - counts.first > TICKS) counts.slowest[k].forEach((us, x) => { if (counts.all[k][x]) c.rect(box.left + x, Y(us) - 1, 1, 2); });
-    else for (let i = counts.first; i < counts.last; i++) if (Math.min(2, ops.code[i] & 3) === k) c.rect(X(ops.start[i]), Y(ops.length[i]) - 1, 2, 2);
-    c.fill();
+    c.fillStyle = colors[OUTCOMES[k]];
+    if (counts.last - counts.first > TICKS) counts.slowest[k].forEach((us, x) => { if (counts.all[k][x]) c.fillRect(box.left + x, Math.round(Y(us)) - 1, 1, 2); });
+    else for (let i = counts.first; i < counts.last; i++) if (Math.min(2, ops.code[i] & 3) === k) c.fillRect(Math.round(X(ops.start[i])), Math.round(Y(ops.length[i])) - 1, 2, 2);
   }
 }
 
@@ -70,22 +69,28 @@ function drawEpochs(c, y, height) {
   for (const [from, to, , epoch] of shown) c.fillRect(clipX(from), y + (height - 2) * (1 - (epoch - low) / Math.max(1, high - low)), Math.max(1, clipX(to) - clipX(from)), 2);
 }
 
+// Times of the log lines of each level, and of the lines about the election.
+let logTimes = null;
+
 // If the page omits lines, the bars use the counts of all lines, which have a lower resolution.
 function drawLogs(c, y, height) {
   if (!texts) return;
-  const w = Math.max(1, Math.floor(box.width - box.left)), counts = [0, 1, 2].map(() => new Uint32Array(w));
-  const marked = new Uint8Array(w), log = run.names.indexOf("log");
-  for (let i = lower(texts.time, view.from), last = lower(texts.time, view.to + 1); i < last; i++) {
-    if (texts.name[i] !== log) continue;
-    const x = Math.min(w - 1, (X(texts.time[i]) - box.left) | 0);
-    counts[texts.code[i] & 3][x]++; marked[x] |= texts.code[i] & 4;
+  if (!logTimes) {
+    logTimes = [[], [], [], []];
+    texts.name.forEach((name, i) => {
+      if (name !== explorer.log) return;
+      logTimes[texts.code[i] & 3].push(texts.time[i]);
+      if (texts.code[i] & 4) logTimes[3].push(texts.time[i]);
+    });
   }
-  const bin = (x) => Math.floor(T(box.left + x) / run.end * run.logs[0].length);
-  if (run.omitsLogs) counts.forEach((level, k) => level.forEach((_, x) => { level[x] = run.logs[k].slice(bin(x), Math.max(bin(x) + 1, bin(x + 1))).reduce((a, b) => a + b, 0); }));
+  const w = Math.max(1, Math.floor(box.width - box.left)), edge = (x) => x < w ? T(box.left + x) : view.to + 1;
+  const exact = (times, x) => lower(times, edge(x + 1)) - lower(times, edge(x));
+  const bin = (x) => Math.floor(edge(x) / run.end * run.logs[0].length);
+  const coarse = (bins, x) => { let sum = 0; for (let i = bin(x); i < Math.max(bin(x) + 1, bin(x + 1)); i++) sum += bins[i] || 0; return sum; };
+  const counts = [0, 1, 2].map((k) => new Uint32Array(w).map((_, x) => run.omitsLogs ? coarse(run.logs[k], x) : exact(logTimes[k], x)));
   bars(c, counts, 0, w, y + 5, height - 5, most(counts), LEVELS);
-  c.fillStyle = colors.link; c.beginPath();
-  marked.forEach((is, x) => { if (is) c.rect(box.left + x - 1, y, 3, 3); });
-  c.fill();
+  c.fillStyle = colors.link;
+  for (let x = 0; x < w; x++) if (exact(logTimes[3], x)) c.fillRect(box.left + x - 1, y, 3, 3);
 }
 
 function plotLines(name, t, lines) {

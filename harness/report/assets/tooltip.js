@@ -19,7 +19,7 @@ function linesAt(x, y) {
     const row = Math.floor((y - box.faults) / FAULT_ROW);
     for (const f of run.faults) if (f.row === row && inside(f.from, f.to)) lines.push(`fault ${f.n}: ${f.kind}`, f.what, `${time(f.from)} to ${f.healed ? time(f.to) : "the end, not healed"}`, ...(f.aim ? [`aim: ${f.aim}`] : []));
   } else if (y < box.density) {
-    const i = run.lanes.findLastIndex((lane) => lane.y <= y), lane = run.lanes[i];
+    const i = laneAt(y), lane = run.lanes[i];
     if (lane && !lane.low) laneLines(lane, i, t, y - lane.y, inside, lines);
   } else if (y >= PLOTS[1].y) {
     plotLines(PLOTS.findLast((plot) => plot.y <= y)[0], t, lines);

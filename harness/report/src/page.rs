@@ -140,6 +140,7 @@ fn full_page(
                 }
                 (data)
                 script { (PreEscaped(SCRIPT)) }
+                (interactive::packed_tables(tables))
             }
         }
     };

@@ -57,13 +57,23 @@ impl Texts {
             code: line.level as u8 | u8::from(line.is_about_election) << 2,
             text: line.text.clone(),
         }));
-        rows.sort_by_key(|row| row.priority);
-        let tables = TEXT_BYTES.into_iter().map(|limit| {
+        // Near a fault, log lines are more important than the texts of operations.
+        let rank = |row: &Row| (row.priority, row.priority == Priority::NearFault && row.index.is_some());
+        rows.sort_by_key(rank);
+        let rows_within = |limit| {
             let mut bytes = 0;
-            let mut kept = Vec::from_iter(rows.iter().take_while(|row| {
+            let fits = |row: &&Row| {
                 bytes += row.text.len() + 2;
                 bytes <= limit
-            }));
+            };
+            rows.iter().take_while(fits).count()
+        };
+        let mut counts = TEXT_BYTES.map(rows_within).to_vec();
+        counts.push(counts[0].min(rows.partition_point(|row| rank(row) <= (Priority::NearFault, false))));
+        counts.sort_unstable();
+        counts.dedup();
+        let tables = counts.into_iter().rev().map(|count| {
+            let mut kept = Vec::from_iter(&rows[..count]);
             kept.sort_by_key(|row| (row.time, row.index));
             let texts = pack(&kept, timeline, time_unit);
             Texts {

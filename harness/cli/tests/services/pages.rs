@@ -29,50 +29,85 @@ fn visible_text(browser: &mut Chromium, selector: &str) -> String {
     text(browser, selector)
 }
 
+/// The archive contains the histories and the logs of five runs in the local environment.
 #[test]
-fn the_first_screen_names_hosts_fault_and_evidence() {
-    let mut browser = Chromium::start("first-screen");
+fn the_first_screen_names_hosts_fault_and_cause() {
+    let (bench, mut browser) = (Bench::new(), Chromium::start("first-screen"));
+    let archive = format!("{ROOT}/harness/cli/tests/failures/runs.tar.zst");
+    crate::common::machines::sh("tar", &["-xf", &archive, "-C", bench.dir.path().to_str().unwrap()]);
     browser.window(1400, 900, false);
-    for (flags, fault) in [
-        ("--env sim --mutant resume-term --faults kill", "kill"),
+    for (run, hosts, fault, cause, line) in [
         (
-            "--env sim --mutant stale-leader --faults partition --shapes isolate-one --time-limit 60s",
-            "isolate-one",
-        ),
-        ("--env sim --mutant forget-term --faults kill", "kill"),
-        (
-            "--env sim --mutant no-failover --faults pause --targets leader --lasting 20s",
-            "pause",
+            "etcd-lease-revoked",
+            "c3",
+            "pause s2",
+            "the lease no longer existed",
+            "changed leader from",
         ),
         (
-            "--mutant fail-restart --faults kill --every 1s --lasting 500ms --time-limit 4s",
-            "kill",
+            "keepalived-killed",
+            "n1 and n2",
+            "kill keepalived on n2",
+            "both led",
+            "Entering MASTER STATE",
+        ),
+        (
+            "patroni-lost-rows",
+            "n1 and n2",
+            "kill patroni on n2",
+            "acknowledged 99 rows",
+            "promoted self to leader",
+        ),
+        (
+            "raft-resumed-term",
+            "n2",
+            "kill n2",
+            "token 1 before and after a restart",
+            "elected in epoch 1",
+        ),
+        (
+            "zookeeper-power-cut",
+            "n3",
+            "power cut of n3",
+            "failed to restart",
+            "No snapshot found",
         ),
     ] {
-        let bench = Bench::new();
-        bench.run(&format!("run {flags} --seed 1")).exits(1);
-        let verdicts = bench.verdicts("raft");
-        let anomalies = verdicts["verdicts"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .flat_map(|v| v["anomalies"].as_array().unwrap());
-        let violations = Vec::from_iter(anomalies.filter(|anomaly| anomaly["severity"] == "violation"));
-        browser.open(&fs::read_to_string(bench.latest("raft").join("report.html")).unwrap());
+        bench.run(&format!("report {run}")).exits(0);
+        browser.open(&fs::read_to_string(bench.dir.path().join(run).join("report.html")).unwrap());
         assert_eq!(browser.ready()["errors"], "[]");
         let lead = visible_text(&mut browser, "#first-anomaly");
-        let has = |part: &Value| lead.contains(part.as_str().unwrap());
-        let shown = violations.iter().find(|anomaly| has(&anomaly["title"])).unwrap();
-        assert!(
-            shown["hosts"].as_array().unwrap().iter().all(has) && shown["story"].as_array().unwrap().iter().any(has)
-        );
-        assert!(lead.contains(&format!(", {fault}")), "{flags}: {lead}");
-        if !flags.contains("--env sim") {
-            browser.eval("document.querySelector('#first-anomaly [href$=logs]').click()");
-            browser.frame();
-            assert!(visible_text(&mut browser, "#a1 .log").contains("planted bug"));
-        }
+        assert_eq!(text(&mut browser, "#first-anomaly dd"), hosts);
+        assert!(lead.contains(fault) && lead.contains(cause), "{lead}");
+        browser.eval("document.querySelector('#first-anomaly [href$=logs]').click()");
+        browser.frame();
+        let lines = visible_text(&mut browser, "#a1 .log");
+        assert!(lines.contains(line), "{lines}");
     }
+}
+
+#[test]
+fn the_lanes_of_a_large_cluster_are_folded() {
+    let (bench, mut browser) = (Bench::new(), Chromium::start("folded"));
+    bench
+        .run("run --env sim --system bully --nodes 100 --faults none --time-limit 2s --seed 1")
+        .exits(0);
+    browser.window(1400, 900, false);
+    browser.open(&fs::read_to_string(bench.latest("bully").join("report.html")).unwrap());
+    assert_eq!(browser.ready()["errors"], "[]");
+    let height = "document.getElementById('lanes').height";
+    let folded = browser.eval(height).as_u64().unwrap();
+    // The second lane belongs to the leader, which is the host with the highest id.
+    let tip = browser.eval(
+        "(() => { const lanes = document.getElementById('lanes'), box = lanes.getBoundingClientRect();
+           const at = { clientX: box.right - 200, clientY: box.top + 150, pointerType: 'mouse' };
+           lanes.dispatchEvent(new PointerEvent('pointermove', at));
+           return document.getElementById('tip').textContent; })()",
+    );
+    assert!(tip.as_str().unwrap().contains("n100"), "{tip}");
+    browser.eval("document.getElementById('fold').click()");
+    browser.frame();
+    assert!(browser.eval(height).as_u64().unwrap() > 4 * folded);
 }
 
 #[test]

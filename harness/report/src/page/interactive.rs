@@ -41,6 +41,7 @@ pub fn timeline_section(timeline: &Timeline, anomalies: &[NumberedAnomaly]) -> M
                         button type="button" data-do="in" aria-label="Zoom in" { "+" }
                         button type="button" data-do="out" aria-label="Zoom out" { "−" }
                         button type="button" data-do="all" { "Whole run" }
+                        button #fold type="button" hidden {}
                         @if !anomalies.is_empty() {
                             button type="button" data-do="previous" { "◂ anomaly" }
                             button type="button" data-do="next" { "anomaly ▸" }
@@ -151,6 +152,12 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &
     });
     html! {
         script #data type="application/json" { (PreEscaped(escape_script_json(&json))) }
+    }
+}
+
+/// Creates the HTML elements that contain the compressed tables.
+pub fn packed_tables(Tables { columns, texts }: &Tables) -> Markup {
+    html! {
         script #ops type="application/octet-stream" { (PreEscaped(&columns.ops)) }
         script #stores type="application/octet-stream" { (PreEscaped(&columns.storage_writes)) }
         script #texts type="application/octet-stream" { (PreEscaped(&texts.table)) }

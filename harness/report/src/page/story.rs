@@ -76,11 +76,18 @@ fn nearby_lines<'a>(run: &Run, logs: &'a Logs, anomaly: &Anomaly) -> Vec<(&'a Lo
         .collect()
 }
 
-/// Shows the log lines near an anomaly. If there are too many, the lines about the election are preferred.
+/// Shows the log lines near an anomaly. If there are too many, the lines about the election are preferred,
+/// followed by the lines of the anomaly's hosts.
 pub fn log_lines(run: &Run, logs: &Logs, n: &NumberedAnomaly) -> Markup {
     let mut lines = nearby_lines(run, logs, n.anomaly);
     let total = lines.len();
-    lines.sort_by_key(|(line, distance)| (!line.is_about_election, *distance));
+    lines.sort_by_key(|(line, distance)| {
+        (
+            !line.is_about_election,
+            !n.anomaly.hosts.contains(&line.host),
+            *distance,
+        )
+    });
     lines.truncate(MAX_LOG_LINES);
     lines.sort_by_key(|(line, _)| (line.time, std::ptr::from_ref(*line)));
     html! {

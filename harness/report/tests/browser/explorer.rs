@@ -144,7 +144,8 @@ fn the_address_restores_window_filter_and_selection() {
 #[test]
 fn a_million_operations_and_200_mb_of_logs_fit() {
     let made = synthetic::run(Nanos::micros(224));
-    let (html, mut browser) = (page(&made, Nanos::micros(47), 170), Chromium::start("large"));
+    let interval = Nanos::micros(47);
+    let (html, mut browser) = (page(&made, interval, 170), Chromium::start("large"));
     let data = check(&mut browser, &html, operations(&made), 1400);
     assert!(html.len() <= 20_000_000 && html.contains("Lines near anomalies and faults are preferred"));
     assert_eq!(filter(&mut browser, json!({"q": "</script>"})), 1);
@@ -153,7 +154,7 @@ fn a_million_operations_and_200_mb_of_logs_fit() {
            const search = (text) => { q.value = text; q.dispatchEvent(new Event('input')); };
            let start = performance.now(); search('epoch=3'); const searching = performance.now() - start; search('');
            const press = (action) => document.querySelector(`[data-do=${action}]`).click(), frames = [];
-           press('in');
+           document.getElementById('timeline').scrollIntoView(); press('in');
            for (let i = 0; i < 60; i++) {
              press(i % 2 ? 'left' : 'right'); start = performance.now();
              await new Promise(requestAnimationFrame); frames.push(performance.now() - start);
@@ -165,4 +166,23 @@ fn a_million_operations_and_200_mb_of_logs_fit() {
         "{bytes} bytes, first picture {first} ms, loaded {} ms, search and p95 of frames {times} ms",
         data["load"]
     );
+    let anomalies = made.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+    let faults = (made.events.iter()).filter(|event| matches!(event.body, Body::Fault(_) | Body::Heal(_)));
+    let times = anomalies.flat_map(|anomaly| [anomaly.from, anomaly.to]);
+    let times = Vec::from_iter(times.chain(faults.map(|event| event.time)));
+    let is_near = |n: &u64| {
+        times
+            .iter()
+            .any(|time| time.0.abs_diff(n * interval.0) <= Nanos::secs(1).0)
+    };
+    let near = Vec::from_iter((0..made.events.last().unwrap().time.0 / interval.0).filter(is_near));
+    let missing = browser.eval(&format!(
+        "(async () => {{
+           const packed = Uint8Array.from(atob(document.getElementById('texts').textContent), (c) => c.charCodeAt(0));
+           const stream = new Blob([packed]).stream().pipeThrough(new DecompressionStream('deflate'));
+           const found = (await new Response(stream).text()).matchAll(/line=([0-9]+)/g);
+           const lines = new Set(Array.from(found, (line) => Number(line[1])));
+           return {near:?}.filter((n) => !lines.has(n)).length; }})()"
+    ));
+    assert_eq!(missing, 0, "of {} lines near faults and anomalies", near.len());
 }
