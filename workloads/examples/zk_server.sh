@@ -10,6 +10,7 @@ tick=500
     echo "syncLimit=5"
     echo "dataDir=$PWD/data"
     echo "clientPort=2181"
+    echo "clientPortAddress=$SPLITBRAIN_IP"
     echo "admin.enableServer=false"
     # SPLITBRAIN_SERVERS has the form s1=10.0.0.1,s2=10.0.0.2. The id of server s1 is 1.
     echo "$SPLITBRAIN_SERVERS" | tr ',' '\n' | sed 's/^s\([0-9]*\)=\(.*\)/server.\1=\2:2888:3888/'

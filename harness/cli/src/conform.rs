@@ -54,7 +54,7 @@ impl Outcome {
 pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     let storage =
         LoopbackStorage::start().map_err(|e| Failure::harness_error(format!("failed to start the storage: {e}")))?;
-    let servers = match &args.plan {
+    let mut servers = match &args.plan {
         Some(plan) => Some(Servers::start(crate::plan_file::plan_from_file(plan)?)?),
         None => args.servers.as_deref().map(Servers::start_service).transpose()?,
     };
@@ -80,6 +80,7 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
         .map_err(|e| Failure::usage_error(format!("failed to start {program}: {e}", program = command[0])))?;
     let session = Session::new(candidate, args.patience.into(), args.election.into());
     let rows = checks::run_all(session, storage);
+    servers.iter_mut().try_for_each(Servers::check_running)?;
     let conforms = rows.iter().all(|(_, outcome)| matches!(outcome, Outcome::Passed(_)));
     if args.json {
         let row = |(check, outcome): &(&str, Outcome)| {

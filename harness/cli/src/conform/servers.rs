@@ -88,11 +88,7 @@ impl Servers {
         let deadline = Instant::now() + START_TIMEOUT;
         for address in deployment.server_addresses() {
             while let Err(error) = TcpStream::connect(address) {
-                for (name, server) in &mut servers.processes {
-                    if let Some(line) = server.last_line_after_exit() {
-                        return Err(Failure::usage_error(format!("{name} has exited: {line}")));
-                    }
-                }
+                servers.check_running()?;
                 if Instant::now() > deadline {
                     return Err(Failure::usage_error(format!("failed to connect to {address}: {error}")));
                 }
@@ -100,5 +96,16 @@ impl Servers {
             }
         }
         Ok(servers)
+    }
+
+    /// Returns an error if a server has exited.
+    pub(super) fn check_running(&mut self) -> Result<(), Failure> {
+        for (name, server) in &mut self.processes {
+            if let Some(line) = server.last_line_after_exit() {
+                let remedy = "all servers share this machine, so each one must listen only on its $SPLITBRAIN_IP";
+                return Err(Failure::usage_error(format!("{name} has exited: {line}\n  {remedy}")));
+            }
+        }
+        Ok(())
     }
 }

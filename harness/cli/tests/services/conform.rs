@@ -196,6 +196,27 @@ fn examples() -> PathBuf {
 }
 
 #[test]
+fn the_servers_and_the_candidate_of_a_plan_are_used() {
+    let bench = Bench::new();
+    for plan in ["etcd_lease.toml", "zk_election.toml"] {
+        let _one = crate::common::one_large_cluster();
+        bench
+            .run(&format!("conform --election 60s {}", examples().join(plan).display()))
+            .exits(0);
+    }
+    let plan = "system = 'candidate'\nenvironment = 'local'\n\
+        deploy = { candidate = { command = 'cat' }, server = { command = 'sh -c \"echo port in use\"', ports = [1] } }";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    assert!(
+        bench
+            .run("conform plan.toml")
+            .exits(2)
+            .err
+            .contains("has exited: port in use")
+    );
+}
+
+#[test]
 fn examples_conform() {
     let fetched = |name: &str, version| {
         let program = splitbrain_systems::cache_folder().join(format!("{name}/{version}/bin/{name}"));
