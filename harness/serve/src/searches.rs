@@ -43,7 +43,7 @@ impl Search {
 
 /// Returns the newest searches that the system, the checker and the day of `filter` accept.
 pub(crate) fn read(store: &Path, filter: &Filter) -> Vec<Search> {
-    let folder = crate::files::resolve(store, SEARCHES_FOLDER);
+    let folder = Some(store.join(SEARCHES_FOLDER)).filter(|folder| !folder.is_symlink());
     let entries = folder.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
     paths.sort();

@@ -302,6 +302,15 @@ fn keywords_can_be_stored_as_strings() {
 }
 
 #[test]
+fn report_draws_the_same_page_as_check() {
+    let bench = with(&[("h", &LOG.replace(":read\t3", ":read\t2"))]);
+    bench.run("check h --model register --html checked.html").exits(1);
+    bench.run("report h --model register -o drawn.html").exits(0);
+    let [checked, drawn] = ["checked.html", "drawn.html"].map(|name| std::fs::read(bench.dir.path().join(name)));
+    assert!(checked.unwrap() == drawn.unwrap());
+}
+
+#[test]
 fn log_messages_are_not_operations() {
     let log = format!(
         "INFO client - retrying :invoke :write 2\n{}",

@@ -86,6 +86,21 @@ fn the_pages_follow_the_store() {
 }
 
 #[test]
+fn searches_are_listed_with_their_first_finds() {
+    let bench = Bench::new();
+    bench
+        .run("search --mutant resume-term --first --no-shrink --seed 1")
+        .exits(1);
+    bench.run("search --system bully --runs 1 --no-shrink --time-limit 5s --seed 1");
+    let server = Server::start(&bench);
+    let page = server.get("/searches?checker=reign-per-epoch", 200);
+    assert_eq!(page.matches("<tr>").count(), 2, "{page}");
+    server.get(page.split('"').find(|part| part.starts_with("/files/")).unwrap(), 200);
+    let trends = server.get("/trends", 200);
+    assert!(trends.contains(">1 of 1<") && trends.contains(">0 of 1<"), "{trends}");
+}
+
+#[test]
 fn the_server_sends_only_the_files_of_runs() {
     let bench = Bench::new();
     let id = stored(&bench, VALID, 1);
