@@ -37,6 +37,7 @@ struct Coverage {
     rate: RateMeter,
     /// Total time for which the control process was stopped.
     stalled: Nanos,
+    scheduling_delay: Option<Nanos>,
     upgrades: usize,
     /// Faults that were planned for a leader, but hit another host.
     off_target: BTreeSet<u32>,
@@ -173,6 +174,7 @@ impl Checker for Coverage {
                 self.problem("a fault was not healed", description);
             }
             Body::Stalled { duration } => self.stalled += *duration,
+            Body::SchedulingDelay { duration } => self.scheduling_delay = Some(*duration),
             Body::Aim {
                 fault,
                 hit,
@@ -213,6 +215,16 @@ impl Checker for Coverage {
             verdict
                 .measurements
                 .push(figure("control stopped", self.stalled.as_secs_f64(), "s"));
+        }
+        if let Some(delay) = self.scheduling_delay {
+            let limit = state.header.max_scheduling_delay();
+            if delay > limit {
+                verdict.summary += &format!(
+                    "; the machine was overloaded, so time bounds are not reliable: the scheduling delay reached \
+                     {delay} (limit: {limit})"
+                );
+            }
+            (verdict.measurements).push(figure("scheduling delay max", delay.as_secs_f64(), "s"));
         }
         if let Some(rate) = self.rate.unreached_rate(&state.header.plan) {
             verdict.summary += &format!(

@@ -27,6 +27,7 @@ pub mod executor;
 pub mod fuse;
 pub mod isolation;
 pub mod link_shaper;
+pub mod load;
 pub mod logs;
 pub mod network;
 pub mod processes;

@@ -27,6 +27,7 @@ use mailbox::{Item, Mailbox};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Action, ClusterLayout, Name, Nanos, Op, ProcessSpec, World, WorldEvent};
 use splitbrain_host::backend::HostBackend;
+use splitbrain_host::load::DelayMeter;
 use splitbrain_host::threads::spawn_named;
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -61,6 +62,7 @@ pub struct LiveWorld {
     worker: Option<JoinHandle<()>>,
     exits: Option<JoinHandle<()>>,
     shared: Arc<Shared>,
+    delay_meter: DelayMeter,
 }
 
 /// Settings of a world that only some faults need.
@@ -123,6 +125,7 @@ impl LiveWorld {
             worker: None,
             exits: None,
             shared: shared.clone(),
+            delay_meter: DelayMeter::start()?,
         };
         let secrets = shared.backend.logs().secrets().clone();
         let endings = shared.backend.process_exits();
@@ -220,6 +223,10 @@ impl World for LiveWorld {
             let result = Err("the thread that carries out actions has ended".into());
             self.shared.report_event(WorldEvent::ActionCompleted { id, result });
         }
+    }
+
+    fn take_scheduling_delay(&mut self) -> Option<Nanos> {
+        Some(self.delay_meter.take_worst())
     }
 
     fn poll(&mut self, until: Nanos) -> Option<(Nanos, WorldEvent)> {

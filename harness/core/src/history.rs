@@ -265,6 +265,20 @@ impl Header {
             .find(|promise| promise.guarantee == guarantee)?
             .time_bound
     }
+
+    /// Returns the election timeout, the session timeout or the time to live of a lease. If the promises contain no
+    /// such time, it is estimated from the duration of the faults.
+    pub fn failure_timeout(&self) -> crate::Nanos {
+        let declared = self.promises.iter().find_map(|promise| promise.failure_timeout);
+        let timeout = declared.or(self.time_bound(crate::Guarantee::StepDown));
+        let estimate = crate::Nanos::millis(self.plan.faults.lasting.0 / 2_000_000);
+        timeout.unwrap_or(estimate).max(crate::Nanos::millis(1))
+    }
+
+    /// Returns the longest scheduling delay with which the time bounds of the promises are still reliable.
+    pub fn max_scheduling_delay(&self) -> crate::Nanos {
+        crate::Nanos(self.failure_timeout().0 / 4)
+    }
 }
 
 #[cfg(test)]

@@ -192,4 +192,8 @@ pub trait World {
     /// Waits until the next event occurs, or until the time `until`. Returns the event and its time, or `None` if no
     /// event occurred.
     fn poll(&mut self, until: Nanos) -> Option<(Nanos, WorldEvent)>;
+    /// Returns the longest scheduling delay since the previous call, or `None` if the time is simulated.
+    fn take_scheduling_delay(&mut self) -> Option<Nanos> {
+        None
+    }
 }

@@ -446,6 +446,19 @@ impl Loop<'_> {
 
     fn enter(&mut self, phase: RunPhase) {
         let now = self.input.world.now().max(self.last);
+        // The delays during the start of the processes are discarded.
+        if matches!(phase, RunPhase::Faults | RunPhase::End)
+            && let Some(duration) = self.input.world.take_scheduling_delay()
+            && phase == RunPhase::End
+        {
+            self.record(
+                now,
+                Process::Control,
+                Kind::Info,
+                Body::SchedulingDelay { duration },
+                None,
+            );
+        }
         self.phase_extension = Nanos::ZERO;
         self.state.enter_phase(phase, now);
         self.record(now, Process::Control, Kind::Info, Body::Phase { phase }, None);

@@ -17,11 +17,9 @@ pub(crate) struct Timers {
 
 impl Timers {
     pub(crate) fn new(header: &Header) -> Timers {
-        let declared = header.promises.iter().find_map(|promise| promise.failure_timeout);
-        let timeout = declared.or(header.time_bound(Guarantee::StepDown));
-        let timeout = timeout.unwrap_or(scale(header.plan.faults.lasting, 0.5));
+        let timeout = header.failure_timeout();
         Timers {
-            timeout: timeout.max(Nanos::millis(1)),
+            timeout,
             failover: header.time_bound(Guarantee::Progress).unwrap_or(timeout * 10),
         }
     }

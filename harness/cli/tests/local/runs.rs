@@ -114,6 +114,67 @@ fn pcap_records_the_network() {
     assert!(pcap.len() > 10_000, "{} bytes of traffic", pcap.len());
 }
 
+fn captured_messages_are_drawn() {
+    let bench = Bench::new();
+    let plan = "system = 'raft'\nenvironment = 'local'\nnodes = 3\ntime-limit = '4s'\n\
+        script = [{ at = '1s', lasting = '3s', fault = 'partition', shape = 'isolate-one', target = 'leader' }]";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    bench.run("run plan.toml --pcap --rate 1 --seed 1");
+    let events = bench.history("raft").events;
+    let cut = events
+        .iter()
+        .find(|event| matches!(event.body, Body::Fault(_)))
+        .unwrap()
+        .time;
+    let page = |from: Nanos, to: Nanos| {
+        let window = format!("{}-{}", from.as_secs_f64(), to.as_secs_f64());
+        bench
+            .run(&format!("report store/raft/latest --messages {window}"))
+            .exits(0);
+        std::fs::read_to_string(bench.latest("raft").join("messages.html")).unwrap()
+    };
+    let (before, after) = (
+        page(Nanos::ZERO, cut - Nanos::millis(200)),
+        page(cut, cut + Nanos::secs(3)),
+    );
+    assert!(before.contains("VoteReply granted") && !before.contains("class=\"cross\""));
+    assert!(after.contains("class=\"cross\""));
+    std::fs::remove_file(bench.latest("raft").join("network-sent.pcap")).unwrap();
+    assert!(
+        bench
+            .run("report store/raft/latest --messages 0-1")
+            .exits(2)
+            .err
+            .contains("--pcap")
+    );
+}
+
+fn a_long_scheduling_delay_is_reported() {
+    let bench = Bench::new();
+    let child = start_until(&bench, "run --time-limit 60s --faults none --seed 1", 1);
+    crate::common::machines::eventually("the faults phase", Duration::from_secs(60), || {
+        let text = std::fs::read_to_string(bench.latest("raft").join("history.jsonl")).unwrap();
+        text.contains("\"phase\":\"faults\"").then_some(()).ok_or(String::new())
+    });
+    signal(&child, libc::SIGSTOP);
+    std::thread::sleep(Duration::from_millis(600));
+    signal(&child, libc::SIGCONT);
+    let lines = || {
+        std::fs::read_to_string(bench.latest("raft").join("history.jsonl"))
+            .unwrap()
+            .lines()
+            .count()
+    };
+    let resumed_at = lines();
+    crate::common::machines::eventually("more events", Duration::from_secs(60), || {
+        (lines() > resumed_at + 300).then_some(()).ok_or(String::new())
+    });
+    signal(&child, libc::SIGINT);
+    Ran::of(child.wait_with_output().unwrap()).exits(130);
+    let coverage = crate::common::verdict(&bench.verdicts("raft"), "coverage").to_string();
+    assert!(coverage.contains("time bounds are not reliable"), "{coverage}");
+}
+
 fn interrupt_heals_and_exits_with_130() {
     let bench = Bench::new();
     let child = start_until(&bench, "run --time-limit 60s --every 1s --lasting 20s --seed 5", 400);
@@ -409,6 +470,8 @@ pub fn trials() -> Vec<Trial> {
         run_has_a_verdict_and_a_report,
         disks_are_kept_only_after_a_failure_or_on_request,
         pcap_records_the_network,
+        captured_messages_are_drawn,
+        a_long_scheduling_delay_is_reported,
         interrupt_heals_and_exits_with_130,
         hangup_is_an_interrupt,
         exit_of_the_storage_fails_the_run,

@@ -321,6 +321,11 @@ pub enum Body {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         proofs: Vec<Proof>,
     },
+    /// Longest scheduling delay on the control machine since the setup phase. A run on hosts records it at its end.
+    SchedulingDelay {
+        /// Time by which a sleeping thread woke up too late.
+        duration: Nanos,
+    },
     /// The control process did not run for some time, for example because it was stopped by a signal.
     Stalled {
         /// Length of the gap, which ended at the time of this event.
@@ -389,6 +394,7 @@ impl Body {
             | Body::Garbage { host, .. } => Some(host),
             Body::Stored { .. } | Body::Rejected { .. } | Body::Verify(_) | Body::Stalled { .. } => None,
             Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Phase { .. } | Body::Aborted { .. } => None,
+            Body::SchedulingDelay { .. } => None,
         }
     }
 

@@ -355,6 +355,7 @@ impl Event {
                 | Body::KeyMissing { .. }
                 | Body::Replica { .. }
                 | Body::Stalled { .. }
+                | Body::SchedulingDelay { .. }
                 | Body::Heal(_)
                 | Body::Aim { .. }
         ) {

@@ -1,0 +1,92 @@
+//! Measures the load of this machine: scheduling delay, idle processor time and free memory.
+//!
+//! The *scheduling delay* is the time by which a sleeping thread wakes up too late. The timers of a tested system on
+//! the same machine are late by a similar time.
+//!
+//! Caveats: Linux prefers threads that mostly sleep, so a busy process can wait longer. [`Usage`] ignores the limits of
+//! cgroups, but a cgroup that has used up its processor time causes a scheduling delay.
+use crate::threads::spawn_named;
+use splitbrain_core::Nanos;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+const SLEEP: Duration = Duration::from_millis(20);
+
+/// Thread that measures the scheduling delay. The thread ends when this value is dropped.
+#[derive(Debug)]
+pub struct DelayMeter(Arc<AtomicU64>);
+
+impl DelayMeter {
+    /// Starts the thread. Fails if the process may not create more threads.
+    pub fn start() -> std::io::Result<DelayMeter> {
+        let meter = DelayMeter(Arc::default());
+        let worst = Arc::downgrade(&meter.0);
+        spawn_named("delay meter", move || {
+            let mut before = Instant::now();
+            while let Some(worst) = worst.upgrade() {
+                std::thread::sleep(SLEEP);
+                let last = std::mem::replace(&mut before, Instant::now());
+                worst.fetch_max(Nanos::from((before - last).saturating_sub(SLEEP)).0, Ordering::Relaxed);
+            }
+        })?;
+        Ok(meter)
+    }
+
+    /// Returns the longest delay since the previous call.
+    pub fn take_worst(&self) -> Nanos {
+        Nanos(self.0.swap(0, Ordering::Relaxed))
+    }
+}
+
+/// Counters of the kernel (see proc(5)). A counter that cannot be read is 0.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    idle_ticks: u64,
+    total_ticks: u64,
+    /// Memory that new processes can use, in MB.
+    pub free_megabytes: u64,
+}
+
+impl Usage {
+    /// Reads the current values.
+    pub fn read() -> Usage {
+        let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+        Usage::parse(&read("/proc/stat"), &read("/proc/meminfo"))
+    }
+
+    fn parse(stat: &str, meminfo: &str) -> Usage {
+        let numbers = |text: &str, name| {
+            let line = text.lines().find_map(|line| line.strip_prefix(name));
+            Vec::from_iter(line.unwrap_or_default().split(' ').flat_map(str::parse::<u64>))
+        };
+        // The first eight columns add up to the total. The fourth column is the idle time without waits for disks.
+        let ticks = numbers(stat, "cpu ");
+        Usage {
+            idle_ticks: ticks.get(3).copied().unwrap_or(0),
+            total_ticks: ticks.iter().take(8).sum(),
+            free_megabytes: numbers(meminfo, "MemAvailable:").first().map_or(0, |size| size / 1000),
+        }
+    }
+
+    /// Returns the share of the processor time that was idle since `earlier`, from 0 to 1.
+    pub fn idle_share_since(&self, earlier: &Usage) -> f64 {
+        let total = self.total_ticks.saturating_sub(earlier.total_ticks).max(1);
+        self.idle_ticks.saturating_sub(earlier.idle_ticks) as f64 / total as f64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_idle_column_counts_as_idle() {
+        let earlier = Usage::parse("cpu  5 0 5 10 0 0 0 0 0 0\ncpu0 1 1 1 1", "");
+        let later = Usage::parse(
+            "cpu  45 0 15 35 15 0 0 10 7 0",
+            "MemFree: 1 kB\nMemAvailable:   2000 kB",
+        );
+        assert_eq!((later.idle_share_since(&earlier), later.free_megabytes), (0.25, 2));
+    }
+}
