@@ -201,7 +201,7 @@ impl State {
     /// The order is unreliable after a restart of a storage that keeps its state only in memory.
     pub fn unreliable_storage_reason(&self) -> Option<String> {
         let lost = self.storage_died || self.storage_starts > 1;
-        lost.then(|| "the storage restarted during the run and lost its state".to_string())
+        lost.then(|| "the storage ended or restarted during the run, and lost its state".to_string())
     }
 
     /// Creates the verdict of a checker that could not judge `guarantee`. The verdict is unknown if the system promises

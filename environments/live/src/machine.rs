@@ -414,7 +414,9 @@ pub(super) fn report_exits(shared: &Arc<Shared>, endings: &Receiver<ProcessExit>
             }
             let log = owner.backend.logs().process_log(exit.host, &exit.process);
             let mut how = format!("{}: {}", exit.process, exit.exit_reason);
-            if let Some(tail) = log
+            if exit.is_host_lost {
+                how = exit.exit_reason.clone();
+            } else if let Some(tail) = log
                 .ok()
                 .and_then(|log| log.tail(log_from))
                 .or_else(|| crash.then(|| owner.helper_log_tail(exit.host))?)
