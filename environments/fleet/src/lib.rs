@@ -4,11 +4,15 @@
 //! other modules provide the hosts:
 //!
 //! - [`docker`] provides containers of a docker engine.
+//! - [`kubernetes`] provides pods of a Kubernetes cluster.
 //! - [`ssh`] provides machines with an SSH server, and the machines of a Vagrantfile.
 #![deny(missing_docs)]
 
 pub mod docker;
 mod fleet;
+mod guard;
+pub mod kubernetes;
+mod labels;
 mod program;
 pub mod ssh;
 

@@ -1,7 +1,7 @@
 //! Defines the access to a remote machine. A backend copies the program to the machine and starts the agent there.
 //!
-//! Each backend (docker, SSH, Vagrant) implements [`Remote`]. The runner controls the machine through a stream that is
-//! connected to the agent.
+//! Each backend (docker, Kubernetes, SSH, Vagrant) implements [`Remote`]. The runner controls the machine through a
+//! stream that is connected to the agent.
 use crate::isolation::ProcessIsolation;
 use anyhow::Result;
 use std::net::IpAddr;
@@ -32,6 +32,11 @@ pub trait Remote: Send + Sync {
     /// Returns how the agent must isolate the tested processes.
     fn isolation(&self) -> ProcessIsolation {
         ProcessIsolation::None
+    }
+
+    /// Returns whether the machine and its faults can remain after the agent has ended. If so, a new agent heals it.
+    fn outlives_agent(&self) -> bool {
+        true
     }
 
     /// Closes connections and removes everything that the backend has created. The caller must call this method after

@@ -12,7 +12,7 @@ use crate::exit::Failure;
 use flags::{Flag, Values};
 use splitbrain_core::plan::Plan;
 use splitbrain_core::{Environment, Nanos};
-use splitbrain_fleet::{docker, ssh};
+use splitbrain_fleet::{docker, kubernetes, ssh};
 use splitbrain_host::doctor::Check;
 use splitbrain_nemesis::Platform;
 
@@ -100,6 +100,64 @@ pub static BACKENDS: &[Backend] = &[
         start: |launch| start::start_remote(launch, |config| docker::guarded_hosts(config, &launch.plan.docker)),
         check_requirements: || Ok(vec![docker::check_requirements()]),
         remove_leftovers: start::heal_docker,
+    },
+    Backend {
+        environment: Environment::Kubernetes,
+        description: "pods of a Kubernetes cluster, reached through kubectl",
+        platform: Platform::Container,
+        flags: &[
+            Flag {
+                name: "pod-image",
+                key: "kubernetes.image",
+                values: Values::SingleValue("IMAGE"),
+                help: "kubernetes: image of the pods, for example built from environments/docker/Dockerfile",
+            },
+            Flag {
+                name: "context",
+                key: "kubernetes.context",
+                values: Values::SingleValue("NAME"),
+                help: "kubernetes: context in the kubeconfig file [default: the current context]",
+            },
+            Flag {
+                name: "namespace",
+                key: "kubernetes.namespace",
+                values: Values::SingleValue("NAME"),
+                help: "kubernetes: existing namespace for the pods [default: a new namespace for each run]",
+            },
+            Flag {
+                name: "node-selector",
+                key: "kubernetes.node-selector",
+                values: Values::Repeated("KEY=VALUE"),
+                help: "kubernetes: label that the nodes must have; may be repeated",
+            },
+            Flag {
+                name: "pod-cpu",
+                key: "kubernetes.cpu",
+                values: Values::SingleValue("QUANTITY"),
+                help: "kubernetes: processor time that each pod requests [default: 50m]",
+            },
+            Flag {
+                name: "pod-memory",
+                key: "kubernetes.memory",
+                values: Values::SingleValue("QUANTITY"),
+                help: "kubernetes: requested and maximum memory of each pod [default: 512Mi]",
+            },
+        ],
+        check_plan: check_kubernetes,
+        start: |launch| {
+            let plan = launch.plan;
+            start::start_remote(launch, |config| {
+                kubernetes::hosts(config, &plan.kubernetes, plan.time_limit)
+            })
+        },
+        check_requirements: || Ok(vec![kubernetes::check_requirements()]),
+        remove_leftovers: |scope| {
+            let removed = scope.plan.map(|plan| kubernetes::remove_leftovers(&plan.kubernetes));
+            Ok(Healed {
+                removed_leftovers: removed.transpose()?.unwrap_or_default(),
+                ..Healed::default()
+            })
+        },
     },
     Backend {
         environment: Environment::Ssh,
@@ -192,7 +250,7 @@ static HOST_FLAGS: &[Flag] = &[
         name: "isolation",
         key: "hosts.isolation",
         values: Values::SingleValue("on|off"),
-        help: "local, docker: isolate the tested processes from this machine [default: on]",
+        help: "local, docker, kubernetes: isolate the tested processes from the machine [default: on]",
     },
     Flag {
         name: "clock",
@@ -219,6 +277,14 @@ static HOST_FLAGS: &[Flag] = &[
         help: "Maximum size of the log of one process; the middle of a longer log is omitted [default: 64]",
     },
 ];
+
+fn check_kubernetes(plan: &Plan) -> Result<(), String> {
+    match plan.kubernetes.node_selector.iter().find(|pair| !pair.contains('=')) {
+        Some(pair) => Err(format!("invalid --node-selector '{pair}': expected KEY=VALUE")),
+        None if !plan.hosts.mounts.is_empty() => Err("pods do not support --mount: add the files to the image".into()),
+        None => Ok(()),
+    }
+}
 
 /// Returns the [`Backend`] of an environment.
 pub fn backend(environment: Environment) -> &'static Backend {

@@ -283,10 +283,14 @@ pub fn check(plan: &Plan) -> Result<(), String> {
             rate = plan.rate
         ));
     }
-    let limit = if plan.environment == Environment::Sim { 1000 } else { 50 };
+    let limit = if plan.environment == Environment::Sim {
+        1000
+    } else {
+        100
+    };
     if plan.nodes > limit || plan.candidates > limit {
         return Err(
-            "too many hosts: at most 50 nodes and 50 candidates are supported, or 1000 with --env sim".to_string(),
+            "too many hosts: at most 100 nodes and 100 candidates are supported, or 1000 with --env sim".to_string(),
         );
     }
     if !(Nanos::secs(1)..=Nanos::secs(86_400)).contains(&plan.time_limit) {

@@ -36,6 +36,8 @@ named_enum! {
         Local = "local",
         /// Docker containers on the local machine.
         Docker = "docker",
+        /// Pods of a Kubernetes cluster.
+        Kubernetes = "kubernetes",
         /// Existing machines that the runner reaches through SSH.
         Ssh = "ssh",
         /// Virtual machines that a Vagrantfile defines.
@@ -62,7 +64,7 @@ pub struct HostSettings {
     pub write_back: WriteBack,
     /// Maximum size of the log of one process, in MB (10^6 bytes).
     pub log_limit: u32,
-    /// Whether the environments `local` and `docker` isolate the tested processes from the machine.
+    /// Whether `local`, `docker` and `kubernetes` isolate the tested processes from the machine.
     pub isolation: Isolation,
     /// Additional files and folders of the machine that isolated processes can use, each as `PATH[:PATH_INSIDE][:rw]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -157,6 +159,40 @@ pub struct Docker {
     /// Additional entries of [`HostSettings::mounts`] that apply only to containers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
+}
+
+/// Settings for the environment `kubernetes`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct Kubernetes {
+    /// Image of the pods.
+    pub image: String,
+    /// Context in the kubeconfig file (default: the current context).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub context: Option<String>,
+    /// Existing namespace for the pods. By default each run creates and deletes its own namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+    /// Labels that the nodes must have, each as `KEY=VALUE`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub node_selector: Vec<String>,
+    /// Processor time that each pod requests, as a Kubernetes quantity.
+    pub cpu: String,
+    /// Requested and maximum memory of each pod, as a Kubernetes quantity.
+    pub memory: String,
+}
+
+impl Default for Kubernetes {
+    fn default() -> Kubernetes {
+        Kubernetes {
+            image: String::new(),
+            context: None,
+            namespace: None,
+            node_selector: Vec::new(),
+            cpu: "50m".to_string(),
+            memory: "512Mi".to_string(),
+        }
+    }
 }
 
 /// Settings for the environment `ssh`.

@@ -24,7 +24,7 @@
 //! ttl = "5s"
 //! ```
 use crate::deploy::Deploy;
-use crate::environment::{Docker, Environment, HostSettings, Ssh, Vagrant};
+use crate::environment::{Docker, Environment, HostSettings, Kubernetes, Ssh, Vagrant};
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::host::HostSpec;
 use crate::is_default;
@@ -93,6 +93,9 @@ pub struct Plan {
     /// Settings for the environment `docker`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub docker: Docker,
+    /// Settings for the environment `kubernetes`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kubernetes: Kubernetes,
     /// Settings for the environment `ssh`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ssh: Ssh,
@@ -132,6 +135,7 @@ impl Plan {
             hosts: HostSettings::default(),
             deploy: Deploy::default(),
             docker: Docker::default(),
+            kubernetes: Kubernetes::default(),
             ssh: Ssh::default(),
             vagrant: Vagrant::default(),
         }

@@ -10,7 +10,7 @@
 //! machine counts as ended if none of its containers is running.
 use super::engine::{Engine, explain, is_conflict, is_not_found};
 use super::image::{is_unnamed, short_id};
-use super::labels::{CONTROL, Control, ControlStatus, RUN, label_filter};
+use crate::labels::{CONTROL, Control, ControlStatus, RUN, label_filter};
 use anyhow::{Context, Result, bail, ensure};
 use bollard::Docker;
 use bollard::models::ContainerSummaryStateEnum;

@@ -1,9 +1,9 @@
 //! Manages what all containers of a run share: the docker engine, the image and the network.
 use super::archive::Archive;
 use super::engine::{Engine, explain};
-use super::guard::Guard;
-use super::labels::{Control, run_labels};
 use super::{cleanup, image};
+use crate::guard::Guard;
+use crate::labels::{Control, run_labels};
 use crate::program::PerProgram;
 use anyhow::{Context, Result};
 use bollard::models::NetworkCreateRequest;

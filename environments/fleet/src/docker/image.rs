@@ -6,7 +6,7 @@
 //! Caveats: a pulled base image is not removed. The build uses the network of the engine's machine, because an
 //! isolated network may not reach a package mirror.
 use super::engine::{Engine, explain, is_not_found};
-use super::labels::{IMAGE, RUN, label_filter};
+use crate::labels::{IMAGE, RUN, label_filter};
 use anyhow::{Context, Result, anyhow, bail};
 use bollard::Docker;
 use bollard::body_full;

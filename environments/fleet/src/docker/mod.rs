@@ -11,10 +11,10 @@
 //!
 //! **Cleanup.** When the control process ends, its connection to the engine closes, and the agent's standard input
 //! ends. The agent exits when its input ends, and the container exits with the agent. The engine removes the container
-//! with all its processes, files and network rules. A [`guard`] process removes the network and the image.
+//! with all its processes, files and network rules. A guard process removes the network and the image.
 //!
-//! **Ownership.** All containers, networks and images of splitbrain have labels ([`labels`]). Containers, networks
-//! and images without these labels are never removed.
+//! **Ownership.** All containers, networks and images of splitbrain have labels ([`crate::labels`]). Containers,
+//! networks and images without these labels are never removed.
 //!
 //! Caveats: containers share the kernel and the clock of the engine's machine. Containers have no `/dev/fuse` and
 //! cannot mount file systems. Disk faults therefore need programs that simulate these faults themselves. The engine
@@ -24,24 +24,24 @@ mod cleanup;
 mod cluster;
 mod container;
 mod engine;
-mod guard;
 mod image;
-mod labels;
 mod pump;
 
-pub use guard::{GUARD_SUBCOMMAND, run_guard};
-
+use crate::guard::{Guard, clean_up_after_control};
 use anyhow::{Context, Result};
 use cleanup::Scope;
 use cluster::Cluster;
 use container::Container;
 use engine::Engine;
-use guard::Guard;
 use splitbrain_core::environment;
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::doctor::Check;
 use splitbrain_host::remote::Remote;
 use std::sync::Arc;
+
+/// Hidden subcommand of the splitbrain program that calls [`run_guard`].
+pub const GUARD_SUBCOMMAND: &str = "docker-guard";
+const GUARD_ATTEMPTS: usize = 30;
 
 /// Creates the image and the network of a run, and returns one [`Remote`] per host. A host has no container and no IP
 /// address until its agent starts.
@@ -55,8 +55,14 @@ pub fn hosts(config: &HostBackendConfig, settings: &environment::Docker) -> Resu
 /// Like [`hosts`], but also starts a process that cleans up if this process is killed. `config.program` must implement
 /// [`GUARD_SUBCOMMAND`].
 pub fn guarded_hosts(config: &HostBackendConfig, settings: &environment::Docker) -> Result<Vec<Arc<dyn Remote>>> {
-    let guard = Guard::start(&config.program, &config.run_id).context("failed to start the cleanup process")?;
+    let guard = Guard::start(&config.program, &[GUARD_SUBCOMMAND, &config.run_id])?;
     create_hosts(config, settings, Some(guard))
+}
+
+/// Runs the guard. `args` contains the id of the run. Returns the exit code.
+pub fn run_guard(args: &[String]) -> i32 {
+    let [run_id] = args else { return 2 };
+    clean_up_after_control(GUARD_ATTEMPTS, || cleanup::remove_run(&*Engine::connect()?, run_id))
 }
 
 fn create_hosts(

@@ -83,7 +83,11 @@ pub(super) fn connect(
 ) -> Result<ConnectedHost> {
     let label = format!("host {name} ({machine})", machine = remote.describe());
     let log = logs.process_log(name, AGENT_SUBCOMMAND)?;
-    let mut stream = remote.start_agent(&config.program, &["serve".to_string()], log.writer()?)?;
+    let started = remote.start_agent(&config.program, &["serve".to_string()], log.writer()?);
+    let mut stream = started.map_err(|error| match log.tail(0) {
+        Some(last_lines) => anyhow!("{error:#}: {last_lines}"),
+        None => error,
+    })?;
     let hello = Hello {
         version: proto::VERSION,
         run_id: config.run_id.clone(),

@@ -29,7 +29,8 @@ impl Fleet {
                 Ok(_) => {}
                 // The error from the agent describes the changes that could not be undone.
                 Err(error) if !was_lost && !is_lost() => failures.push(error),
-                Err(error) => unreachable.push((host, error)),
+                Err(error) if host.remote.outlives_agent() => unreachable.push((host, error)),
+                Err(_) => {}
             }
         }
         for host in &hosts {

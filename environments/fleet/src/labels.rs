@@ -1,23 +1,22 @@
-//! Defines the docker labels that identify splitbrain's containers, networks and images.
+//! Defines the labels that identify splitbrain's objects in docker and Kubernetes.
 //!
-//! A container or network belongs to splitbrain if it has the label [`RUN`]. The label [`CONTROL`] identifies the
-//! control process that created the container or network. Several machines can use the same engine, so a pid does not
-//! identify the control process.
+//! An object belongs to splitbrain if it has the label [`RUN`]. The label [`CONTROL`] identifies the control process
+//! that created the object. Several machines can use the same engine, so a pid does not identify the control process.
 use anyhow::{Context, Result};
 use splitbrain_host::processes::tree::{own_pid_namespace, start_time};
 use std::collections::HashMap;
 use std::process;
 
-/// Docker label that contains the run's name.
-pub(super) const RUN: &str = "splitbrain.run";
-/// Docker label that identifies the run's control process.
-pub(super) const CONTROL: &str = "splitbrain.control";
+/// Label that contains the run's name.
+pub(crate) const RUN: &str = "splitbrain.run";
+/// Label that identifies the run's control process.
+pub(crate) const CONTROL: &str = "splitbrain.control";
 /// Label of the images that splitbrain has built.
-pub(super) const IMAGE: &str = "splitbrain.image";
+pub(crate) const IMAGE: &str = "splitbrain.image";
 
 /// Identity of the `splitbrain` process that controls a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Control {
+pub(crate) struct Control {
     pid: i32,
     /// Start time in clock ticks since boot.
     start_time: u64,
@@ -27,7 +26,7 @@ pub(super) struct Control {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ControlStatus {
+pub(crate) enum ControlStatus {
     Alive,
     Dead,
     /// The process cannot be checked, for example because it runs on another machine.
@@ -82,7 +81,7 @@ impl Control {
     }
 }
 
-pub(super) fn run_labels(run: &str, control: &Control) -> HashMap<String, String> {
+pub(crate) fn run_labels(run: &str, control: &Control) -> HashMap<String, String> {
     HashMap::from([
         (RUN.to_string(), run.to_string()),
         (CONTROL.to_string(), control.label()),
@@ -91,7 +90,7 @@ pub(super) fn run_labels(run: &str, control: &Control) -> HashMap<String, String
 
 /// Returns a filter that selects containers, networks or images with `label`. `label` has the form `NAME` or
 /// `NAME=VALUE`.
-pub(super) fn label_filter(label: &str) -> HashMap<String, Vec<String>> {
+pub(crate) fn label_filter(label: &str) -> HashMap<String, Vec<String>> {
     HashMap::from([("label".to_string(), vec![label.to_string()])])
 }
 

@@ -1,0 +1,79 @@
+//! Runs the program `kubectl`.
+//!
+//! `kubectl` supports the credentials and proxies of every cluster, and needs no TLS library in the splitbrain binary.
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+/// Maximum length of an error message of `kubectl`, in characters.
+const MAX_MESSAGE: usize = 600;
+pub(super) const MISSING: &str = "failed to start kubectl: install it, and add it to the PATH";
+
+/// Selects the cluster and the namespace of all commands.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Kubectl {
+    /// Context in the kubeconfig file. `None` selects the current context.
+    pub context: Option<String>,
+    pub namespace: Option<String>,
+}
+
+impl Kubectl {
+    pub fn command(&self) -> Command {
+        let mut command = Command::new("kubectl");
+        command.args(self.context.iter().map(|name| format!("--context={name}")));
+        command.args(self.namespace.iter().map(|name| format!("--namespace={name}")));
+        // After Ctrl-C, the run still needs its connections to heal the hosts.
+        command.process_group(0);
+        command
+    }
+
+    /// Runs a command with `input` as its standard input. Returns its output, or an error with a remedy.
+    pub fn run(&self, args: &[&str], input: &str) -> Result<String> {
+        let mut command = self.command();
+        command.args(args).arg("--request-timeout=20s");
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = command.spawn().context(MISSING)?;
+        // If kubectl ends early, its error message is more useful than the error of this write.
+        let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+        let output = child.wait_with_output()?;
+        let (out, errors) = (
+            String::from_utf8_lossy(&output.stdout),
+            String::from_utf8_lossy(&output.stderr),
+        );
+        // `auth can-i` has the exit code 1 if its answer is no.
+        if !output.status.success() && !out.starts_with("no") {
+            bail!("`kubectl {}` failed: {}", args[0], explain(&errors));
+        }
+        Ok(out.into_owned())
+    }
+
+    /// Returns the objects of a kind that match a selector, for example `--selector=app`.
+    pub fn list(&self, kind: &str, selector: &str) -> Result<Vec<Value>> {
+        let text = self.run(&["get", kind, selector, "--output=json"], "")?;
+        let mut list: Value = serde_json::from_str(&text).context("invalid output of `kubectl get`")?;
+        Ok(list["items"].as_array_mut().map(std::mem::take).unwrap_or_default())
+    }
+}
+
+/// Shortens the error output of `kubectl`, and adds a remedy.
+fn explain(errors: &str) -> String {
+    let line = |part: &str| errors.lines().rfind(|line| line.contains(part));
+    let (line, remedy) = match (line("PodSecurity"), line("forbidden")) {
+        (Some(line), _) => (
+            line,
+            "the pods need NET_ADMIN, so the namespace needs the Pod Security level privileged",
+        ),
+        (_, Some(line)) => (line, "apply environments/kubernetes/rbac.yaml"),
+        _ => (
+            line("").unwrap_or_default(),
+            "check the API server with `kubectl cluster-info`",
+        ),
+    };
+    format!("{}; {remedy}", String::from_iter(line.chars().take(MAX_MESSAGE)))
+}

@@ -1,0 +1,279 @@
+//! The `kubernetes` environment: each host is a pod.
+//!
+//! ```text
+//! control == kubectl attach == API server == kubelet == stdin and stdout of the agent -- processes
+//! ```
+//!
+//! Faults are injected inside the pod, which needs the capability `NET_ADMIN`. Of the default capabilities, only
+//! `NET_RAW` remains, which duplicates packets. Faults do not affect the connection to the agent, because this
+//! connection does not use the network of the pod.
+//!
+//! **Cleanup.** If the connection closes or is silent, the agent heals its faults and exits. The cluster then deletes
+//! the pod and its Job. A guard process deletes the namespace if the control process was killed. Only objects with
+//! the label [`RUN`] are deleted.
+//!
+//! Caveats: a closed connection cannot be opened again, so a restart of the API server ends the run. Pods have no
+//! `/dev/fuse`, so disk faults work only for the protocols of this project.
+mod kubectl;
+mod objects;
+mod pod;
+
+use crate::guard::{Guard, clean_up_after_control};
+use crate::labels::{CONTROL, Control, ControlStatus, RUN};
+use anyhow::{Context, Result, bail, ensure};
+use kubectl::Kubectl;
+use objects::{HOST_LABEL, Objects, START_TIMEOUT, pod_state};
+use pod::Pod;
+use serde_json::{Value, json};
+use splitbrain_core::environment::{Isolation, Kubernetes};
+use splitbrain_core::{Name, Nanos};
+use splitbrain_host::backend::HostBackendConfig;
+use splitbrain_host::doctor::Check;
+use splitbrain_host::remote::Remote;
+use splitbrain_host::threads::map_concurrently;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Hidden subcommand of the splitbrain program that calls [`run_guard`].
+pub const GUARD_SUBCOMMAND: &str = "kubernetes-guard";
+/// The guard makes about one attempt per second, so it survives a restart of the API server.
+const GUARD_ATTEMPTS: usize = 600;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Rights that a run needs in its namespace, as arguments of `kubectl auth can-i`.
+const RIGHTS: [&str; 5] = [
+    "create jobs",
+    "delete jobs",
+    "list pods",
+    "delete pods",
+    "create pods --subresource=attach",
+];
+
+/// Objects of one run in a cluster. Dropping this value deletes them.
+struct Cluster {
+    kubectl: Kubectl,
+    run_id: String,
+    isolation: Isolation,
+    /// `None` after the objects were deleted.
+    guard: Mutex<Option<Guard>>,
+}
+
+/// Creates one pod for each host, and waits until all pods run. `time_limit` is the duration of the faults phase.
+///
+/// # Errors
+/// Returns an error with a remedy if the cluster refuses the pods, or if they do not start within 5 minutes.
+pub fn hosts(config: &HostBackendConfig, settings: &Kubernetes, time_limit: Nanos) -> Result<Vec<Arc<dyn Remote>>> {
+    ensure!(
+        !settings.image.is_empty(),
+        "the pods need an image: add --pod-image IMAGE, see environments/kubernetes"
+    );
+    let namespace = settings.namespace.clone().unwrap_or(own_namespace(&config.run_id));
+    let mut kubectl = Kubectl {
+        context: settings.context.clone(),
+        namespace: Some(namespace.clone()),
+    };
+    // The user may select another context during the run. Inside a pod, there is no context.
+    let current = || Some(kubectl.run(&["config", "current-context"], "").ok()?.trim().to_string());
+    kubectl.context = settings.context.clone().or_else(current);
+    check_rights(&kubectl, settings.namespace.is_none())?;
+    let objects = Objects {
+        settings,
+        isolation: config.settings.isolation,
+        run_id: &config.run_id,
+        control: Control::for_current_process()?.label(),
+        program_bytes: config.program.metadata().context("failed to read this program")?.len(),
+        time_limit,
+    };
+    let guard = Guard::start(
+        &config.program,
+        &[GUARD_SUBCOMMAND, &config.run_id, &json!(kubectl).to_string()],
+    )?;
+    let cluster = Arc::new(Cluster {
+        kubectl,
+        run_id: config.run_id.clone(),
+        isolation: config.settings.isolation,
+        guard: Mutex::new(Some(guard)),
+    });
+    let names = Vec::from_iter(config.hosts.iter().map(|host| host.name));
+    let mut items = Vec::from_iter(settings.namespace.is_none().then(|| objects.namespace(&namespace)));
+    items.extend(names.iter().map(|host| objects.job(*host)));
+    let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
+    cluster.kubectl.run(&["create", "--filename=-"], &list.to_string())?;
+    let remote = |(name, address)| -> Arc<dyn Remote> {
+        Arc::new(Pod {
+            cluster: cluster.clone(),
+            name,
+            address,
+            attachment: Mutex::default(),
+        })
+    };
+    Ok(cluster.wait_for_pods(&names)?.into_iter().map(remote).collect())
+}
+
+fn own_namespace(run_id: &str) -> String {
+    format!("splitbrain-{run_id}")
+}
+
+fn selector(run_id: &str) -> String {
+    format!("--selector={RUN}={run_id}")
+}
+
+fn check_rights(kubectl: &Kubectl, needs_namespace: bool) -> Result<()> {
+    let for_namespace = ["create namespaces", "delete namespaces"];
+    let rights = Vec::from_iter(RIGHTS.iter().chain(for_namespace.iter().filter(|_| needs_namespace)));
+    let answers = map_concurrently(&rights, |right| {
+        kubectl.run(
+            &Vec::from_iter(["auth", "can-i"].into_iter().chain(right.split(' '))),
+            "",
+        )
+    });
+    let mut missing = Vec::new();
+    for (right, answer) in rights.into_iter().zip(answers) {
+        missing.extend(answer?.starts_with("no").then_some(*right));
+    }
+    ensure!(
+        missing.is_empty(),
+        "the user of kubectl may not {}; apply environments/kubernetes/rbac.yaml, and set --namespace",
+        missing.join(", ")
+    );
+    Ok(())
+}
+
+impl Cluster {
+    /// Returns the name and the address of the pod of each host.
+    fn wait_for_pods(&self, hosts: &[Name]) -> Result<Vec<(String, IpAddr)>> {
+        let (began, mut next_note) = (Instant::now(), Duration::from_secs(15));
+        loop {
+            let (pods, mut running, mut waiting) = (self.kubectl.list("pods", &selector(&self.run_id))?, vec![], None);
+            for host in hosts {
+                let Some(pod) = pods
+                    .iter()
+                    .find(|pod| pod["metadata"]["labels"][HOST_LABEL] == host.as_str())
+                else {
+                    waiting = Some(format!("{host} has no pod"));
+                    continue;
+                };
+                match pod_state(pod).with_context(|| format!("the pod of {host} cannot start"))? {
+                    Ok(address) => running.push((pod["metadata"]["name"].as_str().unwrap_or_default().into(), address)),
+                    Err(why) => waiting = Some(format!("{host}: {}", why.trim())),
+                }
+            }
+            let Some(waiting) = waiting else { return Ok(running) };
+            if pods.len() < hosts.len() {
+                self.check_admission()?;
+            }
+            if began.elapsed() > START_TIMEOUT.into() {
+                bail!(
+                    "the pods did not start within {START_TIMEOUT} ({waiting}); check the free resources of the nodes"
+                );
+            } else if began.elapsed() > next_note {
+                splitbrain_host::stderr_note!("{} of {} pods run ({waiting})", running.len(), hosts.len());
+                next_note += Duration::from_secs(15);
+            }
+            // The interval grows, because each call of kubectl needs about 0.1 s of processor time.
+            std::thread::sleep(POLL_INTERVAL + (began.elapsed() / 10).min(Duration::from_secs(5)));
+        }
+    }
+
+    /// Fails if the Pod Security level or a quota of the namespace has refused a pod. Only events report this.
+    fn check_admission(&self) -> Result<()> {
+        let events = self.kubectl.list("events", "--field-selector=reason=FailedCreate");
+        for event in events.unwrap_or_default() {
+            let (job, message) = (event["involvedObject"]["name"].as_str(), event["message"].as_str());
+            // A new namespace gets its service account after a moment.
+            let message = message.filter(|message| !message.contains("serviceaccount"));
+            if let Some(message) = message.filter(|_| job.is_some_and(|job| job.contains(&self.run_id))) {
+                bail!(
+                    "the cluster refuses the pods: {message}; they need the Pod Security level privileged, and quota"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Only the first call deletes the objects. After an error, the guard repeats the attempt.
+    fn remove(&self) -> Result<()> {
+        let Some(mut guard) = self.guard.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+            return Ok(());
+        };
+        let removed = remove_run(&self.kubectl, &self.run_id).inspect_err(|_| guard.trigger());
+        removed.context("failed to delete the pods; a background process repeats the attempt for 10 minutes")
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if let Err(error) = self.remove() {
+            splitbrain_host::stderr_note!("{error:#}");
+        }
+    }
+}
+
+/// Waits until the pods are gone, but not until the namespace is gone.
+fn remove_run(kubectl: &Kubectl, run_id: &str) -> Result<()> {
+    let selector = selector(run_id);
+    kubectl.run(
+        &["delete", "jobs,pods", &selector, "--ignore-not-found", "--timeout=60s"],
+        "",
+    )?;
+    if kubectl.namespace == Some(own_namespace(run_id)) {
+        kubectl.run(&["delete", "namespaces", &selector, "--wait=false"], "")?;
+    }
+    Ok(())
+}
+
+/// Runs the guard. `args` contains the id of the run, and the cluster as JSON. Returns the exit code.
+pub fn run_guard(args: &[String]) -> i32 {
+    let [run_id, kubectl] = args else { return 2 };
+    let Ok(kubectl) = serde_json::from_str(kubectl) else {
+        return 2;
+    };
+    clean_up_after_control(GUARD_ATTEMPTS, || remove_run(&kubectl, run_id))
+}
+
+/// Deletes the objects of runs whose control process has ended. If the control process is on another machine, only a
+/// namespace without Jobs is deleted. Returns a description of each removed run.
+///
+/// # Errors
+/// Returns an error if `kubectl` fails.
+pub fn remove_leftovers(settings: &Kubernetes) -> Result<Vec<String>> {
+    let (current, mut removed) = (Control::for_current_process()?, Vec::new());
+    let in_namespace = |namespace| Kubectl {
+        context: settings.context.clone(),
+        namespace,
+    };
+    let kind = settings.namespace.as_ref().map_or("namespaces", |_| "jobs");
+    for object in in_namespace(settings.namespace.clone()).list(kind, &format!("--selector={RUN}"))? {
+        let text = |value: &Value| value.as_str().map(String::from);
+        let run_id = text(&object["metadata"]["labels"][RUN]).unwrap_or_default();
+        let kubectl = in_namespace(settings.namespace.clone().or(text(&object["metadata"]["name"])));
+        let has_ended = match current.status_of(text(&object["metadata"]["annotations"][CONTROL]).as_ref()) {
+            ControlStatus::Alive => false,
+            ControlStatus::Dead => true,
+            ControlStatus::Unknown => kubectl.list("jobs", &selector(&run_id))?.is_empty(),
+        };
+        let description = format!("removed the Kubernetes objects of the run {run_id}");
+        if has_ended && object["metadata"]["deletionTimestamp"].is_null() && !removed.contains(&description) {
+            remove_run(&kubectl, &run_id)?;
+            removed.push(description);
+        }
+    }
+    Ok(removed)
+}
+
+/// Checks whether the current context of `kubectl` can be used for runs.
+pub fn check_requirements() -> Check {
+    const NAME: &str = "kubernetes cluster";
+    let kubectl = Kubectl::default();
+    let Ok(context) = kubectl.run(&["config", "current-context"], "") else {
+        return Check::failed(NAME, "kubectl is missing or has no current context", "set KUBECONFIG");
+    };
+    match check_rights(&kubectl, true) {
+        Ok(()) => Check::passed(NAME, &format!("context {}", context.trim())),
+        Err(error) => {
+            let text = format!("{error:#}");
+            let (detail, remedy) = text.rsplit_once("; ").unwrap_or((&text, ""));
+            Check::failed(NAME, detail, remedy)
+        }
+    }
+}
