@@ -1,6 +1,8 @@
 //! Defines the command line: commands, flags and their help texts.
 mod help;
+mod matrix;
 pub mod search;
+mod shard;
 pub mod store;
 pub mod study;
 
@@ -9,6 +11,8 @@ use crate::exit::FailOn;
 use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, MUTANTS_HELP, RUN_HELP, SEARCH_HELP, SHRINK_HELP};
+pub use matrix::MatrixArgs;
+pub use shard::Shard;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{FencingDevice, Storage, Workload};
 use splitbrain_core::{Environment, Nanos};
@@ -236,72 +240,6 @@ pub struct RunArgs {
     /// this flag to check that the harness detects faults without effect
     #[arg(long, hide = true)]
     pub sabotage: Option<splitbrain_core::FaultBypass>,
-}
-
-#[derive(Debug, ClapArgs)]
-pub struct MatrixArgs {
-    /// Systems to test, comma separated, see `list systems`
-    #[arg(long, value_delimiter = ',', required_unless_present = "resume")]
-    pub systems: Vec<String>,
-    /// Set of fault kinds, as in `run`; to test several sets, repeat the flag or separate the sets by ';' [default:
-    /// partition,kill,pause]
-    #[arg(long, value_delimiter = ';', value_name = "FAULT,...")]
-    pub faults: Vec<String>,
-    /// Workloads, comma separated, see `list workloads` [default: leadership]
-    #[arg(long, value_delimiter = ',')]
-    pub workloads: Vec<Workload>,
-    /// Number of runs for each combination of system, faults and workload; each run has a different seed
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub seeds: u32,
-    /// Seed from which the seeds of all runs are derived [default: a random seed, which is printed]
-    #[arg(long)]
-    pub seed: Option<u64>,
-    /// Environment of all runs [default: local]
-    #[arg(long, visible_alias = "environment")]
-    pub env: Option<Environment>,
-    /// Time during which each run sends operations and injects faults [default: 30s]
-    #[arg(long, value_name = "TIME")]
-    pub time_limit: Option<String>,
-    /// Option of the systems, see `list system NAME`; systems without this option ignore the flag; the flag may be
-    /// repeated
-    #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
-    pub options: Vec<String>,
-    /// Repeat each run with these values of one option, and with the same seed; `*` in a path selects all matching
-    /// files; example: 'etcd-bin=versions/*/etcd'
-    #[arg(long, value_name = "KEY=VALUE,...")]
-    pub vary: Option<String>,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors; always 1
-    /// for ssh and vagrant]
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
-    pub jobs: Option<u32>,
-    /// Time limit for each run; a run that exceeds this limit is stopped and counts as failed [default: 5 minutes plus
-    /// twice --time-limit]
-    #[arg(long, value_name = "TIME")]
-    pub cell_limit: Option<Nanos>,
-    /// Skip runs that are impossible on this machine, for example because a program is not installed; the table lists
-    /// the skipped runs
-    #[arg(long)]
-    pub skip_missing: bool,
-    #[command(flatten)]
-    pub fail_on: FailOn,
-    #[command(flatten)]
-    pub ci: store::CiArgs,
-    /// Folder in which runs are stored
-    #[arg(long, value_name = "DIR", default_value = "store")]
-    pub store: PathBuf,
-    /// Continue the interrupted matrix in this folder; finished runs are not repeated
-    #[arg(long = "continue", id = "resume", value_name = "DIR", conflicts_with_all = [
-        "fail_on",
-        "systems", "faults", "workloads", "seeds", "seed", "env", "time_limit", "options", "skip_missing", "store",
-        "rest", "vary",
-    ])]
-    pub resume: Option<PathBuf>,
-    /// Print the result as one JSON object
-    #[arg(long)]
-    pub json: bool,
-    /// Other flags of `run`, which are used for each run of the matrix
-    #[arg(last = true, value_name = "FLAGS OF run")]
-    pub rest: Vec<String>,
 }
 
 /// Value of the flag `--faults`.

@@ -28,7 +28,7 @@ pub enum CellResult {
     /// The run was skipped, because it is impossible on this machine. For example, a program is not installed.
     #[serde(rename = "left-out")]
     Skipped,
-    /// The matrix was interrupted before this run started.
+    /// The matrix was interrupted before this run ended, or the result of its shard is missing.
     #[serde(rename = "open")]
     NotRun,
 }
@@ -51,7 +51,7 @@ impl CellResult {
             CellResult::Judged(validity) => crate::verdict_text::validity_name(validity),
             CellResult::Failed => "failed",
             CellResult::Skipped => "skipped",
-            CellResult::NotRun => "not run",
+            CellResult::NotRun => "not reached",
         }
     }
 

@@ -81,17 +81,17 @@ impl RunDir {
 
     /// Changes the link `latest` to this run. The history file must already exist.
     pub fn update_latest_link(&self) -> Result<(), String> {
-        let (parent, id) = (self.path.parent(), self.path.file_name());
-        let (parent, id) = (
-            parent.expect("a run's folder has a parent"),
-            id.expect("a run's folder has a name"),
-        );
-        point_latest(parent, Path::new(id)).map_err(|e| {
-            format!(
-                "failed to change the link {link} to the run: {e}",
-                link = parent.join("latest").display()
-            )
-        })
+        self.update_link(&self.path.with_file_name("latest"))
+    }
+
+    /// Atomically changes `link` to this run. The link must be in the same folder as the run.
+    pub fn update_link(&self, link: &Path) -> Result<(), String> {
+        // Shards on different machines can have the same process id, but not the same folder.
+        let draft = self.file_path(".link.draft");
+        let _ = fs::remove_file(&draft);
+        let created = std::os::unix::fs::symlink(self.path.file_name().unwrap_or_default(), &draft);
+        let changed = created.and_then(|()| fs::rename(&draft, link));
+        changed.map_err(|e| format!("failed to change the link {} to the run: {e}", link.display()))
     }
 
     /// Returns the path of a file in the folder of the run.
@@ -175,13 +175,6 @@ fn same(a: &mut impl Read, b: &mut impl Read) -> std::io::Result<bool> {
         a.consume(n);
         b.consume(n);
     }
-}
-
-fn point_latest(parent: &Path, id: &Path) -> std::io::Result<()> {
-    let draft = parent.join(format!(".latest-{}", std::process::id()));
-    let _ = fs::remove_file(&draft);
-    std::os::unix::fs::symlink(id, &draft)?;
-    fs::rename(&draft, parent.join("latest"))
 }
 
 /// Formats a time as `20261120T190512.345Z`. Timestamps in this format can be sorted as text.

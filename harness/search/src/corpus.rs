@@ -80,6 +80,25 @@ impl Corpus {
             reward,
             uses,
         });
+        self.limit_entries();
+    }
+
+    /// Adds the schedules and the features of another search of the same plan.
+    pub fn merge(&mut self, other: Corpus) {
+        let slots = |features: BTreeSet<u32>| features.into_iter().filter(|slot| u64::from(*slot) < FEATURE_SLOTS);
+        self.states.extend(slots(other.states));
+        self.near_misses.extend(slots(other.near_misses));
+        for entry in other.entries {
+            let is_same = |known: &&mut Entry| known.seed == entry.seed && known.script == entry.script;
+            match self.entries.iter_mut().find(is_same) {
+                Some(known) => known.uses = known.uses.max(entry.uses),
+                None => self.entries.push(entry),
+            }
+        }
+        self.limit_entries();
+    }
+
+    fn limit_entries(&mut self) {
         if self.entries.len() > MAX_ENTRIES {
             self.entries.sort_by_key(|entry| std::cmp::Reverse(entry.weight()));
             self.entries.truncate(MAX_ENTRIES);

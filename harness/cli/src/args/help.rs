@@ -22,14 +22,16 @@ pub(super) const MATRIX_HELP: &str = "Exit codes (if several codes apply, the fi
   130  interrupted; all faults were healed; use --continue to start the remaining runs
   1    a run violated a promise, or has a result that --fail-on lists
   4    a run failed or exceeded its time limit
-  3    a run has an unknown verdict, or all runs were skipped
+  3    a run has an unknown verdict, a merged run was not reached, or all runs were skipped
   0    all completed runs are valid, or valid with hazards
 
 Examples:
   splitbrain matrix --systems raft --env sim --seeds 10
   splitbrain matrix --systems etcd,etcd-election --faults partition,kill,pause --faults clock --seeds 3
   splitbrain matrix --systems raft --env sim --seeds 5 -- --mutant ignore-log --nodes 3
-  splitbrain matrix --continue store/matrix/latest";
+  splitbrain matrix --continue store/matrix/latest
+  splitbrain matrix --systems raft --env sim --seeds 400 --seed 1 --shard 3/8 --store shards
+  splitbrain matrix --merge shards/matrix/shard-*";
 
 pub(super) const SEARCH_HELP: &str = "Defaults that differ from `run`:
   --env     sim for the protocols of this project, otherwise local
@@ -87,5 +89,6 @@ pub(super) const ISOLATION_HELP: &str = "Isolation of the tested processes (deta
                 Memory, processor time and the size of their folder are not limited.
   docker        The processes have no capabilities and cannot connect to this machine.
                 The image is read-only. Each container has 2 GB of memory.
+  kubernetes    As docker, but the processes can connect to everything that the cluster allows for pods.
   ssh, vagrant  The processes run as root and are not isolated. Use machines that you can discard.
 A plan file can run any command and disable the isolation. `conform` does not isolate its program.";

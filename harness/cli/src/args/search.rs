@@ -1,4 +1,5 @@
 //! Flags of the commands that execute one plan many times.
+use super::shard::Shard;
 use clap::{ArgGroup, Args, ValueEnum};
 use splitbrain_core::Nanos;
 use std::path::PathBuf;
@@ -47,6 +48,12 @@ pub struct SearchArgs {
     /// Neither read nor write the corpus of earlier searches
     #[arg(long)]
     pub no_corpus: bool,
+    /// Folder of the corpus; shards with the same folder exchange their schedules every 30 s [default: STORE/corpus]
+    #[arg(long, value_name = "DIR", conflicts_with = "no_corpus")]
+    pub corpus: Option<PathBuf>,
+    /// Execute part I of N parts of the search, as in `matrix`; each part has its own seed and its share of --runs
+    #[arg(long, value_name = "I/N", requires = "seed", value_parser = Shard::from_flag)]
+    pub shard: Option<Shard>,
 }
 
 /// Value of the flag `--strategy`.

@@ -15,25 +15,32 @@
 //!
 //! - [`plan`] creates the list of runs, and checks all runs before the first run starts.
 //! - [`variants`] lists the values of an option that differs between the runs.
-//! - [`pool`] executes several runs at the same time.
+//! - [`pool`] executes several runs at the same time. [`admission`] measures how many runs fit on the machine.
+//! - [`merge`] combines the results of shards.
 //! - [`record`] converts the output of each run to a line of `cells.jsonl`.
+//!
+//! **Shards.** A shard has the plan of the whole matrix, and executes every n-th run. The link
+//! `STORE/matrix/shard-HASH-I-of-N` leads to its newest folder.
 //!
 //! **Interrupts.** If the user interrupts the matrix, the active runs heal their faults and exit. If the process of the
 //! matrix is killed, the kernel stops the active runs with SIGTERM, and each run heals its faults. `--continue` starts
 //! all runs that have no line in `cells.jsonl`. Each active run locks the file `lock`, and `--continue` waits until
 //! this file is unlocked.
+mod admission;
+mod merge;
 mod plan;
 mod pool;
 mod progress;
 mod record;
 mod variants;
 
-use crate::args::MatrixArgs;
+use crate::args::{MatrixArgs, Shard};
 use crate::cancellation::Cancellation;
 use crate::ci::Ci;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json, terminal_width};
 use crate::{interrupts, judge, run};
+use merge::Merged;
 pub use plan::{CpuDemand, cpu_demand};
 use plan::{MatrixPlan, PLAN_FILE};
 use pool::Pool;
@@ -57,16 +64,26 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs `splitbrain matrix`.
 pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
     let ci = Ci::open(&args.ci)?;
+    if !args.merge.is_empty() {
+        let merged = Merged::read(&args.merge).map_err(Failure::usage_error)?;
+        let (dir, _lock) = create(&args.store, &merged.plan)?;
+        let records = Records::open(&dir.path, &merged.plan).map_err(Failure::harness_error)?;
+        merged.write(&dir.path, &records)?;
+        let matrix = write_reports(&dir, &merged.plan, &records)?;
+        return conclude(args, &ci, &dir, &merged.plan, &matrix, false);
+    }
     let (dir, plan, lock) = match &args.resume {
         Some(path) => resume(path)?,
-        None => create(args)?,
+        None => start(args)?,
     };
     let records = Records::open(&dir.path, &plan).map_err(Failure::harness_error)?;
-    let pending: Vec<_> = plan.cells.iter().filter(|cell| records.is_pending(cell)).collect();
-    let progress = Progress::new(args.json, plan.cells.len(), plan.cells.len() - pending.len());
+    let (cells, pending) = (plan.own_cells().count(), records.pending(&plan));
+    let progress = Progress::new(args.json, cells, cells - pending.len());
     progress.print(&format!(
-        "matrix of {cells} runs ({pending} not finished yet), seed {seed}: {dir}",
-        cells = plan.cells.len(),
+        "{name} of {cells} runs ({pending} not finished yet), seed {seed}: {dir}",
+        name = plan
+            .shard
+            .map_or("matrix".to_string(), |shard| format!("shard {shard}")),
         pending = pending.len(),
         seed = plan.seed,
         dir = dir.path.display()
@@ -81,43 +98,63 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
         lock_file: &lock,
         cancellation: &cancellation,
     };
-    let result = pool.run(&pending, progress, |cell| records.add(cell));
+    let result = pool.run(&pending, progress, |cell| records.add(&[cell]));
     let matrix = write_reports(&dir, &plan, &records)?;
     result.map_err(Failure::harness_error)?;
-    let code = match cancellation.was_interrupted() && matrix.count(CellResult::NotRun) > 0 {
+    conclude(args, &ci, &dir, &plan, &matrix, cancellation.was_interrupted())
+}
+
+/// Prints the result, and returns the exit code.
+fn conclude(
+    args: &MatrixArgs,
+    ci: &Ci,
+    dir: &RunDir,
+    plan: &MatrixPlan,
+    matrix: &Matrix,
+    was_interrupted: bool,
+) -> Result<ExitCode, Failure> {
+    let code = match was_interrupted && matrix.count(CellResult::NotRun) > 0 {
         true => exit::INTERRUPTED,
-        false => exit_code(&dir, &plan, &matrix, &ci),
+        false => exit_code(dir, plan, matrix, ci),
     };
-    ci.summarize(|| splitbrain_report::matrix_markdown(&matrix))?;
-    print_result(args, &dir, &matrix, &record::total_coverage(&dir.path, &plan), code)
+    ci.summarize(|| splitbrain_report::matrix_markdown(matrix))?;
+    print_result(args, dir, matrix, &record::total_coverage(&dir.path, plan), code)
 }
 
 /// Returns the number of runs that a matrix has when it is complete, or `None` if `dir` has no readable plan.
 pub fn planned_runs(dir: &Path) -> Option<usize> {
-    let plan = MatrixPlan::parse(&std::fs::read_to_string(dir.join(PLAN_FILE)).ok()?).ok()?;
-    Some(plan.cells.iter().filter(|cell| cell.skip_reason.is_none()).count())
+    let plan = MatrixPlan::read(dir).ok()?;
+    Some(plan.own_cells().filter(|cell| cell.skip_reason.is_none()).count())
 }
 
-fn create(args: &MatrixArgs) -> Result<(RunDir, MatrixPlan, File), Failure> {
-    let seed = args.seed.unwrap_or_else(run::random_seed);
-    let plan = plan::create_plan(args, seed)?;
-    let dir = RunDir::create(&args.store, MATRIX_NAME).map_err(Failure::harness_error)?;
-    let lock = lock(&dir.path)?;
-    dir.write(PLAN_FILE, &plan.to_toml()).map_err(Failure::harness_error)?;
-    dir.update_latest_link().map_err(Failure::harness_error)?;
+/// Creates a matrix, or continues an unfinished shard with the same plan.
+fn start(args: &MatrixArgs) -> Result<(RunDir, MatrixPlan, File), Failure> {
+    let plan = plan::create_plan(args, args.seed.unwrap_or_else(run::random_seed))?;
+    let name = |shard: Shard| format!("shard-{}-{}-of-{}", plan.fingerprint(), shard.number, shard.count);
+    let link = plan.shard.map(|shard| args.store.join(MATRIX_NAME).join(name(shard)));
+    if let Some(link) = link.as_ref().filter(|link| link.exists()) {
+        let (dir, _, lock) = resume(link)?;
+        let records = Records::open(&dir.path, &plan).map_err(Failure::harness_error)?;
+        if !records.pending(&plan).is_empty() {
+            return Ok((dir, plan, lock));
+        }
+    }
+    let (dir, lock) = create(&args.store, &plan)?;
+    link.map_or(Ok(()), |link| dir.update_link(&link))
+        .map_err(Failure::harness_error)?;
     Ok((dir, plan, lock))
 }
 
+fn create(store: &Path, plan: &MatrixPlan) -> Result<(RunDir, File), Failure> {
+    let dir = RunDir::create(store, MATRIX_NAME).map_err(Failure::harness_error)?;
+    let lock = lock(&dir.path)?;
+    dir.write(PLAN_FILE, &plan.to_toml()).map_err(Failure::harness_error)?;
+    dir.update_latest_link().map_err(Failure::harness_error)?;
+    Ok((dir, lock))
+}
+
 fn resume(path: &Path) -> Result<(RunDir, MatrixPlan, File), Failure> {
-    let file = path.join(PLAN_FILE);
-    let name = file.display();
-    let text = std::fs::read_to_string(&file).map_err(|e| {
-        Failure::usage_error(format!(
-            "failed to read {name}: {e}: pass the folder of a matrix to --continue"
-        ))
-    })?;
-    let plan =
-        MatrixPlan::parse(&text).map_err(|e| Failure::usage_error(format!("invalid matrix plan {name}:\n{e}")))?;
+    let plan = MatrixPlan::read(path).map_err(Failure::usage_error)?;
     let path = path
         .canonicalize()
         .map_err(|e| Failure::harness_error(format!("failed to find {dir}: {e}", dir = path.display())))?;
@@ -160,8 +197,10 @@ fn write_reports(dir: &RunDir, plan: &MatrixPlan, records: &Records) -> Result<M
         .map_or("matrix".into(), |name| name.to_string_lossy());
     let matrix = Matrix {
         title: title.into_owned(),
-        command: plan.command.clone(),
-        cells: plan.cells.iter().map(|cell| records.get(cell)).collect(),
+        command: plan.shard.map_or(plan.command.clone(), |shard| {
+            (plan.command).replacen(" matrix ", &format!(" matrix --shard {shard} "), 1)
+        }),
+        cells: plan.own_cells().map(|cell| records.get(cell)).collect(),
     };
     dir.write("index.html", &report::html(&matrix))
         .map_err(Failure::harness_error)?;
@@ -203,7 +242,7 @@ fn print_result(
 /// result is unknown.
 fn exit_code(dir: &RunDir, plan: &MatrixPlan, matrix: &Matrix, ci: &Ci) -> u8 {
     let (mut results, mut has_failed) = (Vec::new(), matrix.count(CellResult::Failed) > 0);
-    for (planned, cell) in plan.cells.iter().zip(&matrix.cells) {
+    for (planned, cell) in plan.own_cells().zip(&matrix.cells) {
         let CellResult::Judged(validity) = cell.result else {
             continue;
         };
@@ -221,6 +260,7 @@ fn exit_code(dir: &RunDir, plan: &MatrixPlan, matrix: &Matrix, ci: &Ci) -> u8 {
             results.extend((cell.hazards > 0).then_some(Validity::ValidWithHazards));
         }
     }
+    results.extend((matrix.count(CellResult::NotRun) > 0).then_some(Validity::Unknown));
     match plan.fail_on.exit_code(&results) {
         code if code != exit::PROMISE_VIOLATED && has_failed => exit::HARNESS_ERROR,
         code => code,

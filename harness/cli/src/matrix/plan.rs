@@ -2,7 +2,7 @@
 //!
 //! Before the first run starts, this module checks all command lines with the code of `splitbrain run`.
 use super::variants::{self, Variant};
-use crate::args::{Args, Command, MatrixArgs, RunArgs};
+use crate::args::{Args, Command, MatrixArgs, RunArgs, Shard};
 use crate::backends::backend;
 use crate::exit::{FailOn, Failure};
 use crate::{plan_check, plan_file};
@@ -12,7 +12,7 @@ use splitbrain_core::plan::Workload;
 use splitbrain_core::{Nanos, Plan};
 use splitbrain_nemesis::Platform;
 use splitbrain_systems::System;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// File name of the plan.
 pub const PLAN_FILE: &str = "matrix.toml";
@@ -34,10 +34,13 @@ pub struct MatrixPlan {
     /// folder.
     #[serde(rename = "folder")]
     pub working_dir: PathBuf,
-    /// Maximum number of runs that execute at the same time. If the value is `None`, the number of processors
+    /// Maximum number of runs that execute at the same time. If the value is `None`, the load of the machine
     /// determines the maximum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<u32>,
+    /// Part of the runs that this matrix executes. `None` selects all runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard: Option<Shard>,
     /// Results that cause exit code 1.
     #[serde(default)]
     pub fail_on: FailOn,
@@ -68,24 +71,24 @@ pub struct PlannedCell {
     /// Number of processors that the run requires.
     #[serde(rename = "weight")]
     pub cpu_demand: CpuDemand,
+    /// Longest scheduling delay with which the time bounds of the run are reliable, in milliseconds.
+    #[serde(default)]
+    pub max_delay_ms: u64,
     /// Reason why the run is skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "left-out")]
     pub skip_reason: Option<String>,
 }
 
-/// Number of processors that a run requires.
-///
-/// A run starts only if enough processors are free. On an overloaded machine, a correct system could recover too
-/// slowly, and a checker would report a false violation.
+/// Processor time that a run requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CpuDemand {
     /// One processor, for a simulation.
     Simulated,
-    /// Two processors, for real processes.
+    /// A small share of a processor, for real processes that mostly wait.
     Real,
-    /// Four processors, for Java processes. The JVM needs additional processors to compile code at run time.
+    /// Like `Real`, but the JVM needs all processors for several seconds after its start.
     Java,
     /// All processors. Only one run at a time can use the ssh or vagrant hosts.
     #[serde(rename = "alone")]
@@ -93,8 +96,30 @@ pub enum CpuDemand {
 }
 
 impl MatrixPlan {
-    /// Parses `matrix.toml`.
-    pub fn parse(text: &str) -> Result<MatrixPlan, String> {
+    /// Reads the plan of the matrix in the folder `dir`.
+    pub fn read(dir: &Path) -> Result<MatrixPlan, String> {
+        let file = dir.join(PLAN_FILE);
+        let name = file.display();
+        let text = std::fs::read_to_string(&file);
+        let text = text.map_err(|e| format!("failed to read {name}: {e}: expected the folder of a matrix"))?;
+        MatrixPlan::parse(&text).map_err(|e| format!("invalid matrix plan {name}:\n{e}"))
+    }
+
+    /// Returns the runs that belong to the shard of this matrix.
+    pub fn own_cells(&self) -> impl Iterator<Item = &PlannedCell> {
+        let shard = self.shard.unwrap_or(Shard::WHOLE);
+        let cells = self.cells.iter().enumerate();
+        cells.filter_map(move |(index, cell)| shard.contains(index).then_some(cell))
+    }
+
+    /// Returns a hash that is equal for all shards of a matrix.
+    pub fn fingerprint(&self) -> String {
+        let cells = Vec::from_iter(self.cells.iter().map(|cell| (&cell.id, &cell.args)));
+        let text = serde_json::to_string(&(&self.fail_on, cells)).expect("serialization to JSON cannot fail");
+        format!("{:08x}", splitbrain_core::seed::derive_seed(0, &text))
+    }
+
+    fn parse(text: &str) -> Result<MatrixPlan, String> {
         let plan: MatrixPlan = toml::from_str(text).map_err(|e| e.to_string().trim_end().to_string())?;
         // Only letters, digits, `-` and `.` are allowed, because the id is part of a file path.
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
@@ -170,20 +195,17 @@ pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> 
             }
         }
     }
-    problems.dedup();
-    if !problems.is_empty() {
-        let more = problems.len().saturating_sub(MAX_PROBLEMS);
-        problems.truncate(MAX_PROBLEMS);
-        problems.extend((more > 0).then(|| format!("and {more} more")));
-        return Err(Failure::usage_error(format!(
-            "no run was started:\n  {problems}",
-            problems = problems.join("\n  ")
-        )));
-    }
+    check_problems(problems)?;
     if args.jobs.is_some_and(|jobs| jobs > 1) && cells.iter().any(|cell| cell.cpu_demand == CpuDemand::AllProcessors) {
         return Err(Failure::usage_error(
             "--jobs must be 1, because all runs use the same machines",
         ));
+    }
+    if let Some(shard) = args.shard.filter(|shard| shard.count > cells.len() as u64) {
+        let runs = cells.len();
+        return Err(Failure::usage_error(format!(
+            "--shard {shard}: the matrix has only {runs} runs"
+        )));
     }
     for (number, cell) in cells.iter_mut().enumerate() {
         cell.id = format!("{:03}-{}", number + 1, cell.id);
@@ -194,9 +216,24 @@ pub fn create_plan(args: &MatrixArgs, seed: u64) -> Result<MatrixPlan, Failure> 
         working_dir: std::env::current_dir()
             .map_err(|e| Failure::harness_error(format!("failed to find the current folder: {e}")))?,
         jobs: args.jobs,
+        shard: args.shard,
         fail_on: args.fail_on.clone(),
         cells,
     })
+}
+
+fn check_problems(mut problems: Vec<String>) -> Result<(), Failure> {
+    problems.dedup();
+    if !problems.is_empty() {
+        let more = problems.len().saturating_sub(MAX_PROBLEMS);
+        problems.truncate(MAX_PROBLEMS);
+        problems.extend((more > 0).then(|| format!("and {more} more")));
+        return Err(Failure::usage_error(format!(
+            "no run was started:\n  {problems}",
+            problems = problems.join("\n  ")
+        )));
+    }
+    Ok(())
 }
 
 fn systems(args: &MatrixArgs) -> Result<Vec<Box<dyn System>>, Failure> {
@@ -295,6 +332,7 @@ fn template(
     let limit = args
         .cell_limit
         .map_or_else(|| Nanos::secs(OVERHEAD_SECS).0 + 2 * plan.time_limit.0, |limit| limit.0);
+    let header = left_out.is_none().then(|| crate::run::header(&plan, seed, system));
     let cell = PlannedCell {
         id,
         system: variant.map_or(name.to_string(), |variant| format!("{name} {}", variant.label)),
@@ -304,6 +342,7 @@ fn template(
         args: words,
         time_limit_secs: limit.div_ceil(1_000_000_000),
         cpu_demand: cpu_demand(&plan, system),
+        max_delay_ms: header.map_or(0, |header| header.max_scheduling_delay().0 / 1_000_000),
         skip_reason: left_out,
     };
     Ok(Template { cell, seed_at })
@@ -356,9 +395,12 @@ pub fn cpu_demand(plan: &Plan, system: &dyn System) -> CpuDemand {
 }
 
 /// Returns the command that creates the same matrix again. The command always contains the seed, even if the seed was
-/// random.
+/// random. It never contains `--shard`.
 fn command(args: &MatrixArgs, seed: u64) -> String {
     let mut words: Vec<String> = std::env::args().skip(2).collect();
+    if let Some(at) = words.iter().position(|word| word.starts_with("--shard")) {
+        words.drain(at..at + if words[at] == "--shard" { 2 } else { 1 });
+    }
     if args.seed.is_none() {
         words.splice(..0, ["--seed".to_string(), seed.to_string()]);
     }

@@ -3,6 +3,7 @@
 //! For each run, a separate thread starts the process and waits for its exit. If the thread ends before the process,
 //! the kernel sends SIGTERM to the process (see [`splitbrain_host::subprocess`]). If a run exceeds its time limit, it
 //! is interrupted and heals its faults.
+use super::admission::{self, Admission};
 use super::plan::{CpuDemand, MatrixPlan, PlannedCell};
 use super::progress::Progress;
 use super::record::{self, CellExit};
@@ -15,16 +16,13 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{Scope, scope};
 use std::time::{Duration, Instant};
 
-/// Interval between two updates of the progress line.
-const REDRAW: Duration = Duration::from_secs(1);
-
 /// Executes the runs of a matrix concurrently.
 pub struct Pool<'a> {
     /// Folder of the matrix.
     pub dir: &'a Path,
     /// Plan of the matrix.
     pub plan: &'a MatrixPlan,
-    /// Maximum number of runs that execute at the same time. If the value is `None`, the number of processors
+    /// Maximum number of runs that execute at the same time. If the value is `None`, the load of the machine
     /// determines the maximum.
     pub jobs: Option<u32>,
     /// Lock file of the matrix. Each run also holds the lock, so the matrix stays locked until all runs have exited.
@@ -42,29 +40,29 @@ impl Pool<'_> {
         mut progress: Progress,
         save: impl Fn(&Cell) -> Result<(), String>,
     ) -> Result<(), String> {
-        let slots = self.jobs.unwrap_or_else(processors);
-        let (mut waiting, mut used) = (pending.iter().peekable(), 0);
+        let mut admission = Admission::start().map_err(|e| format!("failed to start a thread: {e}"))?;
+        let (mut waiting, mut active) = (pending.iter().peekable(), Vec::new());
         let (send, ended) = channel();
         let mut failed = None;
         scope(|scope| {
             loop {
                 while let Some(cell) = waiting.peek()
-                    && used + self.weight(cell, slots) <= slots
+                    && self.may_start(cell, &active, &mut admission)
                     && !self.cancellation.was_interrupted()
                 {
-                    used += self.weight(cell, slots);
+                    active.push(**cell);
                     progress.cell_started(cell);
                     self.start(scope, cell, &send);
                     waiting.next();
                 }
-                if used == 0 {
+                if active.is_empty() {
                     break;
                 }
-                match ended.recv_timeout(REDRAW) {
+                match ended.recv_timeout(admission::INTERVAL) {
                     Err(RecvTimeoutError::Timeout) => progress.draw(),
                     Err(RecvTimeoutError::Disconnected) => unreachable!("this function holds one of the senders"),
                     Ok((planned, cell)) => {
-                        used -= self.weight(planned, slots);
+                        active.retain(|cell| cell.id != planned.id);
                         // The result of a run is stored on disk before it is printed.
                         if let Some(Err(why)) = cell.as_ref().map(&save) {
                             failed = Some(why);
@@ -79,16 +77,15 @@ impl Pool<'_> {
         failed.map_or(Ok(()), Err)
     }
 
-    fn weight(&self, cell: &PlannedCell, slots: u32) -> u32 {
-        let processors = match cell.cpu_demand {
-            CpuDemand::AllProcessors => slots,
-            // `--jobs` limits the number of runs, and not the number of processors.
-            _ if self.jobs.is_some() => 1,
-            CpuDemand::Simulated => 1,
-            CpuDemand::Real => 2,
-            CpuDemand::Java => 4,
-        };
-        processors.min(slots)
+    /// Returns whether `next` may start while the runs in `active` execute.
+    fn may_start(&self, next: &PlannedCell, active: &[&PlannedCell], admission: &mut Admission) -> bool {
+        let needs_all = |cell: &&PlannedCell| cell.cpu_demand == CpuDemand::AllProcessors;
+        match (self.jobs, next.cpu_demand) {
+            _ if needs_all(&next) || active.iter().any(needs_all) => active.is_empty(),
+            (Some(jobs), _) => active.len() < jobs.max(1) as usize,
+            (None, CpuDemand::Simulated) => active.len() < processors() as usize,
+            (None, _) => admission.admit(next, active),
+        }
     }
 
     fn start<'scope, 'env>(
@@ -120,6 +117,7 @@ impl Pool<'_> {
     fn run_cell(&self, cell: &PlannedCell) -> anyhow::Result<CellExit> {
         let folder = self.dir.join("cells").join(&cell.id);
         std::fs::create_dir_all(&folder)?;
+        std::fs::create_dir_all(self.dir.join("logs"))?;
         let mut args = cell.args.clone();
         args.extend(["--json", "--store"].map(str::to_string));
         args.push(folder.display().to_string());

@@ -44,7 +44,12 @@ impl Progress {
             Some(cell) => {
                 self.done += 1;
                 self.print(&format!(
-                    "[{done}/{all}] {symbol} {id}: {result}, {elections} elections, {faults} faults, {seconds:.1} s",
+                    "[{done}/{all}] {symbol} {id}: {result}, {elections} elections, {faults} faults, \
+                     {seconds:.1} s{active}",
+                    active = match self.running.len() {
+                        0 => String::new(),
+                        n => format!("; {n} active"),
+                    },
                     done = self.done,
                     all = self.all,
                     symbol = cell.result.symbol(),

@@ -10,7 +10,7 @@ use splitbrain_report::anomaly_count;
 use splitbrain_report::matrix::{Cell, CellResult};
 use splitbrain_search::CoverageGrid;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Read, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -65,7 +65,7 @@ struct RunResult {
 /// Returns the sum of the coverage grids of all runs that have printed a result.
 pub fn total_coverage(dir: &Path, plan: &MatrixPlan) -> CoverageGrid {
     let mut total = CoverageGrid::default();
-    for cell in &plan.cells {
+    for cell in plan.own_cells() {
         if let Ok(result) = serde_json::from_slice::<RunResult>(&read_start(&stdout_path(dir, cell))) {
             total.merge(&result.coverage);
         }
@@ -146,7 +146,7 @@ pub fn unfinished_cell(planned: &PlannedCell) -> Cell {
         workload: planned.workload.clone(),
         seed: planned.seed,
         result: CellResult::NotRun,
-        summary: "not run".to_string(),
+        summary: "the run has no result".to_string(),
         exit: None,
         seconds: 0.0,
         elections: 0,
@@ -216,6 +216,27 @@ fn relative_run(dir: &Path, run: &Path) -> Option<String> {
     run.join("report.html").is_file().then(|| parts.join("/"))
 }
 
+/// Returns the last record of each finished run of `plan` in the folder `dir`. An incomplete line is ignored.
+pub fn read_finished(dir: &Path, plan: &MatrixPlan) -> Result<BTreeMap<String, Cell>, String> {
+    let path = dir.join(FILE);
+    let text = match std::fs::read(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        text => text.map_err(|e| format!("failed to read {}: {e}", path.display()))?,
+    };
+    let (ids, mut finished) = (
+        BTreeSet::from_iter(plan.own_cells().map(|cell| &cell.id)),
+        BTreeMap::new(),
+    );
+    let lines = text.split_inclusive(|b| *b == b'\n').zip(1..);
+    for (line, number) in lines.filter(|(line, _)| line.len() > 1 && line.ends_with(b"\n")) {
+        let cell: Cell = serde_json::from_slice(line).map_err(|e| format!("{}, line {number}: {e}", path.display()))?;
+        if ids.contains(&cell.id) {
+            finished.insert(cell.id.clone(), cell);
+        }
+    }
+    Ok(finished)
+}
+
 /// Records of finished runs, in memory and on disk.
 pub struct Records {
     path: PathBuf,
@@ -239,17 +260,7 @@ impl Records {
         let whole = text.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
         // An incomplete last line is removed from the file, so that the next record starts on a new line.
         file.set_len(whole as u64).map_err(failed)?;
-        let mut finished = BTreeMap::new();
-        for (number, line) in text[..whole].split(|b| *b == b'\n').enumerate() {
-            if line.is_empty() {
-                continue;
-            }
-            let cell: Cell = serde_json::from_slice(line)
-                .map_err(|e| format!("{file}, line {line}: {e}", file = path.display(), line = number + 1))?;
-            if plan.cells.iter().any(|planned| planned.id == cell.id) {
-                finished.insert(cell.id.clone(), cell);
-            }
-        }
+        let finished = read_finished(dir, plan)?;
         Ok(Records {
             path,
             file: RefCell::new(file),
@@ -257,19 +268,24 @@ impl Records {
         })
     }
 
-    /// Returns whether a run of the plan has no result yet.
-    pub fn is_pending(&self, planned: &PlannedCell) -> bool {
-        planned.skip_reason.is_none() && !self.finished.borrow().contains_key(&planned.id)
+    /// Returns the runs of the plan that have no result yet. A shard also repeats its failed runs.
+    pub fn pending<'a>(&self, plan: &'a MatrixPlan) -> Vec<&'a PlannedCell> {
+        let is_pending = |planned: &&PlannedCell| match self.get(planned).result {
+            CellResult::NotRun => true,
+            CellResult::Failed => plan.shard.is_some(),
+            CellResult::Judged(_) | CellResult::Skipped => false,
+        };
+        plan.own_cells().filter(is_pending).collect()
     }
 
-    /// Adds the record of a finished run. The record is on disk when this function returns.
-    pub fn add(&self, cell: &Cell) -> Result<(), String> {
-        let line = serde_json::to_string(cell).expect("serialization to JSON cannot fail") + "\n";
+    /// Adds the records of finished runs. The records are on disk when this function returns.
+    pub fn add(&self, cells: &[&Cell]) -> Result<(), String> {
+        let line = |cell| serde_json::to_string(cell).expect("serialization to JSON cannot fail") + "\n";
         let mut file = self.file.borrow_mut();
-        file.write_all(line.as_bytes())
+        file.write_all(String::from_iter(cells.iter().map(line)).as_bytes())
             .and_then(|()| file.sync_data())
             .map_err(|e| format!("failed to write {file}: {e}", file = self.path.display()))?;
-        self.finished.borrow_mut().insert(cell.id.clone(), cell.clone());
+        (self.finished.borrow_mut()).extend(cells.iter().map(|&cell| (cell.id.clone(), cell.clone())));
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 //! is stored in `STORE/searches/`.
 mod baseline;
 mod executor;
+mod files;
 mod mutants;
 mod scratch;
 mod session;
@@ -14,17 +15,18 @@ mod summary;
 pub use mutants::test_mutants;
 pub use shrink::shrink_run;
 
-use crate::args::RunArgs;
 use crate::args::search::{DEFAULT_MIN_RATE, RepeatArgs, SearchArgs, StrategyChoice};
+use crate::args::{RunArgs, Shard};
 use crate::exit::{self, Failure};
+use crate::run;
 use crate::status_line::StatusLine;
-use crate::{plan_file, run};
 use executor::{FinishedRun, Runs};
+use files::{CorpusFiles, save_json};
 use session::{Budget, prepare_plan, start_search};
-use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, secrets, seed};
-use splitbrain_runner::run_store::{self, RunDir, SEARCHES_FOLDER};
+use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, seed};
+use splitbrain_runner::run_store::{self, SEARCHES_FOLDER};
 use splitbrain_search::{FindingKind, Observation, Search, Strategy};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 use summary::{Outcome, StoredFinding};
@@ -44,27 +46,29 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     let mut plan = prepare_plan(flags, true)?;
     let checker = args.first.clone().flatten();
     checker.as_deref().map_or(Ok(()), shrink::check_checker)?;
-    plan.seed.get_or_insert_with(run::random_seed);
-    let mut search = start_search(&plan, args.strategy)?;
-    let corpus = (!args.no_corpus && args.strategy == StrategyChoice::Guided).then(|| corpus_path(&flags.store, &plan));
-    if let Some(path) = corpus.as_ref().filter(|path| path.exists()) {
-        let invalid = |e| {
-            format!(
-                "invalid corpus {}: {e}; remove the file, or use --no-corpus",
-                path.display()
-            )
-        };
-        let text = std::fs::read_to_string(path).map_err(|e| e.to_string());
-        let read = text.and_then(|text| serde_json::from_str(&text).map_err(|e| e.to_string()));
-        search.corpus = read.map_err(invalid).map_err(Failure::usage_error)?;
+    let shard = args.shard.unwrap_or(Shard::WHOLE);
+    if args.runs.is_some_and(|runs| runs < shard.count) {
+        return Err(Failure::usage_error(format!(
+            "--shard {shard} needs at least --runs {}",
+            shard.count
+        )));
     }
+    let seed = plan.seed.unwrap_or_else(run::random_seed);
+    plan.seed = Some((args.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}"))));
+    let mut search = start_search(&plan, args.strategy)?;
+    let uses_corpus = !args.no_corpus && args.strategy == StrategyChoice::Guided;
+    let folder = args.corpus.clone().unwrap_or(flags.store.join("corpus"));
+    let corpus = uses_corpus.then(|| CorpusFiles::new(folder, &plan, args.shard));
+    corpus
+        .iter()
+        .try_for_each(|files| files.read_into(&mut search.corpus))?;
     let default_time = Nanos::secs(if plan.environment == Environment::Sim { 60 } else { 600 });
     let is_goal = |kind: &FindingKind| match &checker {
         Some(checker) => kind.checker == *checker,
         None => kind.severity >= flags.fail_on.min_severity(),
     };
     let budget = Budget {
-        runs: args.runs.unwrap_or(u64::MAX),
+        runs: shard.share_of(args.runs.unwrap_or(u64::MAX)),
         time: args.time.or(args.runs.is_none().then_some(default_time)),
         stops_at: &|kind| args.first.is_some() && is_goal(kind),
     };
@@ -72,7 +76,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
     let started = run_store::timestamp(SystemTime::now());
-    let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_deref())?;
+    let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_ref())?;
     let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
     // Shrinking can take minutes, so violations are first.
     cases.sort_by_key(|(finding, _)| std::cmp::Reverse(finding.group.kind.severity));
@@ -130,7 +134,7 @@ fn explore(
     budget: &Budget,
     runs: &mut Runs,
     progress: &mut StatusLine,
-    corpus: Option<&Path>,
+    corpus: Option<&CorpusFiles>,
 ) -> Result<(Outcome, Vec<Case>), Failure> {
     let (mut outcome, mut cases, mut folders) = (Outcome::new(plan), Vec::new(), Vec::new());
     let (began, mut saved) = (Instant::now(), Instant::now());
@@ -179,8 +183,8 @@ fn explore(
             folders.push((dir.clone(), began.elapsed().as_secs_f64()));
         }
         outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
-        if let Some(path) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
-            save_json(path, &search.corpus)?;
+        if let Some(files) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
+            files.exchange(&mut search.corpus)?;
             saved = Instant::now();
         }
         progress.update(|| {
@@ -201,7 +205,7 @@ fn explore(
         });
         Ok(())
     })?;
-    corpus.map_or(Ok(()), |path| save_json(path, &search.corpus))?;
+    corpus.map_or(Ok(()), |files| files.exchange(&mut search.corpus))?;
     let stored = search.summary.findings.iter().cloned().zip(folders);
     outcome.findings = Vec::from_iter(stored.map(|(group, (run, first_seconds))| StoredFinding {
         group,
@@ -230,25 +234,4 @@ fn exit_code(flags: &RunArgs, outcome: &Outcome, runs: &Runs, is_unknown: bool) 
             code => code,
         },
     )
-}
-
-/// Returns the file of the corpus. Its name depends on all settings of the plan except the seed.
-fn corpus_path(store: &Path, plan: &Plan) -> PathBuf {
-    let settings = Plan {
-        seed: None,
-        ..secrets::masked_plan(plan)
-    };
-    let hash = seed::derive_seed(0, &plan_file::to_toml(&settings));
-    store.join("corpus").join(format!("{}-{hash:08x}.json", plan.name))
-}
-
-fn save_json(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
-    let (folder, name) = (path.parent().zip(path.file_name())).expect("the file is in the store");
-    let failed = |e| Failure::harness_error(format!("failed to create {}: {e}", folder.display()));
-    std::fs::create_dir_all(folder).map_err(failed)?;
-    let text = serde_json::to_string(value).expect("serialization to JSON cannot fail");
-    let folder = RunDir { path: folder.into() };
-    folder
-        .write(&name.to_string_lossy(), &text)
-        .map_err(Failure::harness_error)
 }

@@ -60,7 +60,7 @@ pub fn start_search(plan: &Plan, choice: StrategyChoice) -> Result<Search, Failu
 }
 
 /// Function that receives each run, with the kinds of anomaly that no earlier run had.
-pub type OnRun<'a> = dyn FnMut(&Search, &Runs, &Plan, FinishedRun, Vec<FindingKind>) -> Result<(), Failure> + 'a;
+pub type OnRun<'a> = dyn FnMut(&mut Search, &Runs, &Plan, FinishedRun, Vec<FindingKind>) -> Result<(), Failure> + 'a;
 
 /// Limits of a search.
 pub struct Budget<'a> {

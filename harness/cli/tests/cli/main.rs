@@ -13,6 +13,7 @@ mod nightly;
 mod outcomes;
 mod protocols;
 mod search;
+mod shards;
 mod sim;
 mod stonith;
 mod store;

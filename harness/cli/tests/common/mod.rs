@@ -59,7 +59,9 @@ impl Bench {
     pub fn command(&self, line: &str) -> Command {
         let mut command = Command::new(PROGRAM);
         command.args(line.split_whitespace()).current_dir(self.dir.path());
+        // `doctor` must not contact a cluster of the developer.
         command
+            .env("KUBECONFIG", "/dev/null")
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

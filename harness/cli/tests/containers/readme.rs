@@ -87,6 +87,14 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
                 .replace("nemesis/plans/", plans)
                 .replace("checkers/samples/", samples)
                 .replace("workloads/examples/", examples);
+            let expand = |word: &str| match word.contains('*') {
+                true => {
+                    let paths = glob::glob(&format!("{}/{word}", bench.dir.path().display())).unwrap();
+                    Vec::from_iter(paths.flatten().map(|path| path.display().to_string())).join(" ")
+                }
+                false => word.to_string(),
+            };
+            let rest = Vec::from_iter(rest.split(' ').map(expand)).join(" ");
             match rest.as_str() {
                 "serve" => drop(Server::start(&bench).get("/", 200)),
                 _ => drop(bench.run(&rest).exits(code)),
@@ -113,7 +121,7 @@ fn table_of_faults_matches_list_faults() {
             .collect::<Vec<_>>()
     };
     let listed = words(&listed);
-    for place in ["sim", "local", "docker", "ssh", "vagrant"] {
+    for place in ["sim", "local", "docker", "kubernetes", "ssh", "vagrant"] {
         let row = README
             .lines()
             .find(|line| line.starts_with(&format!("| {place} | ")))

@@ -217,7 +217,7 @@ fn continued(bench: &Bench, dir: &Path) {
     // The verdict of a short run with real processes is not deterministic, but each run must have a result.
     assert!(matches!(ran.code, Some(0 | 3)), "{:?} {}", ran.code, ran.out);
     assert!(
-        !ran.out.contains("not run") && !ran.out.contains("failed"),
+        !ran.out.contains("not reached") && !ran.out.contains("failed"),
         "{}",
         ran.out
     );
@@ -249,12 +249,12 @@ fn interrupted_matrix_can_be_continued() {
         let (dir, ran) = stopped(&bench, place, libc::SIGINT);
         let ran = ran.exits(130);
         assert!(
-            ran.out.contains("not run") && ran.out.contains("--continue"),
+            ran.out.contains("not reached") && ran.out.contains("--continue"),
             "{}",
             ran.out
         );
         let page = fs::read_to_string(dir.join("index.html")).unwrap();
-        assert!(page.contains("not run"), "{page}");
+        assert!(page.contains("not reached"), "{page}");
         all_gone(&dir);
         continued(&bench, &dir);
     }

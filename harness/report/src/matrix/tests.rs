@@ -74,7 +74,7 @@ fn table_has_totals_and_lists_cells_that_are_not_valid() {
     );
     assert_eq!(
         matrix().summary(),
-        "7 runs: 1 invalid, 1 failed, 1 unknown, 1 not run, 1 skipped, 2 valid"
+        "7 runs: 1 invalid, 1 failed, 1 unknown, 1 not reached, 1 skipped, 2 valid"
     );
 }
 

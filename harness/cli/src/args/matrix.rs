@@ -1,0 +1,84 @@
+//! Flags of the command `matrix`.
+use super::shard::Shard;
+use super::store;
+use crate::exit::FailOn;
+use clap::Args;
+use splitbrain_core::plan::Workload;
+use splitbrain_core::{Environment, Nanos};
+use std::path::PathBuf;
+
+#[derive(Debug, Args)]
+pub struct MatrixArgs {
+    /// Systems to test, comma separated, see `list systems`
+    #[arg(long, value_delimiter = ',', required_unless_present_any = ["resume", "merge"])]
+    pub systems: Vec<String>,
+    /// Set of fault kinds, as in `run`; to test several sets, repeat the flag or separate the sets by ';' [default:
+    /// partition,kill,pause]
+    #[arg(long, value_delimiter = ';', value_name = "FAULT,...")]
+    pub faults: Vec<String>,
+    /// Workloads, comma separated, see `list workloads` [default: leadership]
+    #[arg(long, value_delimiter = ',')]
+    pub workloads: Vec<Workload>,
+    /// Number of runs for each combination of system, faults and workload; each run has a different seed
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub seeds: u32,
+    /// Seed from which the seeds of all runs are derived [default: a random seed, which is printed]
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// Environment of all runs [default: local]
+    #[arg(long, visible_alias = "environment")]
+    pub env: Option<Environment>,
+    /// Time during which each run sends operations and injects faults [default: 30s]
+    #[arg(long, value_name = "TIME")]
+    pub time_limit: Option<String>,
+    /// Option of the systems, see `list system NAME`; systems without this option ignore the flag; the flag may be
+    /// repeated
+    #[arg(short = 'o', long = "option", value_name = "KEY=VALUE")]
+    pub options: Vec<String>,
+    /// Repeat each run with these values of one option, and with the same seed; `*` in a path selects all matching
+    /// files; example: 'etcd-bin=versions/*/etcd'
+    #[arg(long, value_name = "KEY=VALUE,...")]
+    pub vary: Option<String>,
+    /// Maximum number of runs that execute at the same time [default: depends on the measured load; always 1 for ssh
+    /// and vagrant]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub jobs: Option<u32>,
+    /// Time limit for each run; a run that exceeds this limit is stopped and counts as failed [default: 5 minutes plus
+    /// twice --time-limit]
+    #[arg(long, value_name = "TIME")]
+    pub cell_limit: Option<Nanos>,
+    /// Skip runs that are impossible on this machine, for example because a program is not installed; the table lists
+    /// the skipped runs
+    #[arg(long)]
+    pub skip_missing: bool,
+    #[command(flatten)]
+    pub fail_on: FailOn,
+    #[command(flatten)]
+    pub ci: store::CiArgs,
+    /// Folder in which runs are stored
+    #[arg(long, value_name = "DIR", default_value = "store")]
+    pub store: PathBuf,
+    /// Continue the interrupted matrix in this folder; finished runs are not repeated
+    #[arg(long = "continue", id = "resume", value_name = "DIR", conflicts_with_all = [
+        "fail_on",
+        "systems", "faults", "workloads", "seeds", "seed", "env", "time_limit", "options", "skip_missing", "store",
+        "rest", "vary", "shard", "merge",
+    ])]
+    pub resume: Option<PathBuf>,
+    /// Execute only part I of N parts of the matrix; `auto` takes the part from a Slurm array job, and `auto/N` from an
+    /// Indexed Job of Kubernetes; the same command continues an unfinished shard
+    #[arg(long, value_name = "I/N", requires = "seed", value_parser = Shard::from_flag)]
+    pub shard: Option<Shard>,
+    /// Combine the folders of shards in a new matrix; no run is started
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = [
+        "fail_on", "systems", "faults", "workloads", "seeds", "seed", "env", "time_limit", "options", "skip_missing",
+        "rest", "vary", "shard", "jobs", "cell_limit",
+    ])]
+    pub merge: Vec<PathBuf>,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    pub json: bool,
+    /// Other flags of `run`, which are used for each run of the matrix
+    #[arg(last = true, value_name = "FLAGS OF run")]
+    pub rest: Vec<String>,
+}

@@ -1,0 +1,107 @@
+//! The flag `--shard`, which selects one part of a matrix or a search.
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Part `number` of `count` parts. The numbers start at 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Shard {
+    pub number: u64,
+    pub count: u64,
+}
+
+impl Shard {
+    /// The only part of an undivided matrix or search.
+    pub const WHOLE: Shard = Shard { number: 1, count: 1 };
+
+    /// Parses the value of the flag: `I/N`, `auto` or `auto/N`.
+    pub fn from_flag(text: &str) -> Result<Shard, String> {
+        Shard::resolve(text, |name| std::env::var(name).ok()?.parse().ok())
+    }
+
+    fn resolve(text: &str, variable: impl Fn(&str) -> Option<u64>) -> Result<Shard, String> {
+        let Some(count) = text.strip_prefix("auto") else {
+            return text.to_string().try_into();
+        };
+        let slurm = |name| variable(&format!("SLURM_ARRAY_TASK_{name}"));
+        let index = match (slurm("ID"), variable("JOB_COMPLETION_INDEX")) {
+            (Some(id), _) => id.saturating_sub(slurm("MIN").unwrap_or(0)),
+            (None, Some(index)) => index,
+            (None, None) => return Err("auto needs a Slurm array job or an Indexed Job of Kubernetes".into()),
+        };
+        let count = match (count, slurm("COUNT")) {
+            ("", None) => return Err("the number of shards is unknown: write auto/N".into()),
+            ("", Some(count)) => format!("/{count}"),
+            (count, _) => count.to_string(),
+        };
+        format!("{}{count}", index.saturating_add(1)).try_into()
+    }
+
+    /// Returns whether this shard executes the run with the given index, counted from 0.
+    pub fn contains(self, index: usize) -> bool {
+        index as u64 % self.count + 1 == self.number
+    }
+
+    /// Returns how many of `runs` runs this shard executes.
+    pub fn share_of(self, runs: u64) -> u64 {
+        runs / self.count + u64::from(self.number <= runs % self.count)
+    }
+}
+
+impl TryFrom<String> for Shard {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Shard, String> {
+        let numbers = text
+            .split_once('/')
+            .and_then(|(i, n)| i.parse().ok().zip(n.parse().ok()));
+        match numbers {
+            Some((number, count)) if (1..=count).contains(&number) => Ok(Shard { number, count }),
+            _ => Err(format!("expected I/N with I from 1 to N, found {text}")),
+        }
+    }
+}
+
+impl fmt::Display for Shard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.number, self.count)
+    }
+}
+
+impl From<Shard> for String {
+    fn from(shard: Shard) -> String {
+        shard.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_and_the_variables_select_the_shard() {
+        let slurm = [("_ID", 12), ("_MIN", 10), ("_COUNT", 4)];
+        for (text, variables, expected) in [
+            ("2/3", &slurm[..], Some("2/3")),
+            ("auto", &slurm, Some("3/4")),
+            ("auto/8", &[("_INDEX", 0)], Some("1/8")),
+            ("auto/8", &[("_INDEX", 8)], None),
+            ("auto", &[("_INDEX", 0)], None),
+            ("auto/8", &[], None),
+            ("0/3", &[], None),
+            ("1/0", &[], None),
+        ] {
+            let variable = |name: &str| Some(variables.iter().find(|(end, _)| name.ends_with(end))?.1);
+            let shard = Shard::resolve(text, variable).map(String::from);
+            assert_eq!(shard.as_deref().ok(), expected, "{text} {variables:?}");
+        }
+    }
+
+    #[test]
+    fn each_run_belongs_to_one_shard() {
+        let shards = [1, 2, 3].map(|number| Shard { number, count: 3 });
+        let runs = shards.map(|shard| Vec::from_iter((0..5).filter(|index| shard.contains(*index))));
+        assert_eq!(runs, [vec![0, 3], vec![1, 4], vec![2]]);
+        assert_eq!(shards.map(|shard| shard.share_of(5)), [2, 2, 1]);
+    }
+}

@@ -1,0 +1,97 @@
+//! Decides when the next run on hosts may start, if the user has not set `--jobs`.
+//!
+//! Runs on hosts mostly wait for timers, so many of them fit on one processor. On an overloaded machine, however, a
+//! correct system recovers late. A run therefore starts only if the machine has idle processor time and free memory,
+//! and if the recent scheduling delay was far below the limits of all runs. The starts are spread over time, so that
+//! each measurement includes the load of the previous run. Under load, fewer runs start than end.
+//!
+//! Caveat: only this machine is measured, and not the nodes of a Kubernetes cluster.
+use super::plan::{CpuDemand, PlannedCell};
+use splitbrain_core::Nanos;
+use splitbrain_host::load::{DelayMeter, Usage};
+use std::time::{Duration, Instant};
+
+/// Minimum time between two measurements.
+pub const INTERVAL: Duration = Duration::from_millis(400);
+/// Share of the processor time that must be idle. Elections and restarts need this reserve.
+const MIN_IDLE: f64 = 0.3;
+const MAX_RUNS_PER_PROCESSOR: usize = 16;
+
+/// Load of the machine since the previous measurement.
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    delay: Nanos,
+    idle: f64,
+    free_megabytes: u64,
+}
+
+pub struct Admission {
+    meter: DelayMeter,
+    usage: Usage,
+    next_measurement: Instant,
+}
+
+impl Admission {
+    pub fn start() -> std::io::Result<Admission> {
+        Ok(Admission {
+            meter: DelayMeter::start()?,
+            usage: Usage::read(),
+            next_measurement: Instant::now(),
+        })
+    }
+
+    /// Returns whether `next` may start now. If no run is active, the answer is always `true`.
+    pub fn admit(&mut self, next: &PlannedCell, active: &[&PlannedCell]) -> bool {
+        if !active.is_empty() && Instant::now() < self.next_measurement {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.usage, Usage::read());
+        let load = Load {
+            delay: self.meter.take_worst(),
+            idle: self.usage.idle_share_since(&before),
+            free_megabytes: self.usage.free_megabytes,
+        };
+        let limits = active
+            .iter()
+            .chain([&next])
+            .map(|cell| Nanos::millis(cell.max_delay_ms));
+        let has_room =
+            active.len() < MAX_RUNS_PER_PROCESSOR * std::thread::available_parallelism().map_or(1, usize::from);
+        let is_admitted = active.is_empty() || (has_room && load.allows(next.cpu_demand, limits.min()));
+        // A JVM compiles code for several seconds after its start.
+        let is_slow_start = is_admitted && next.cpu_demand == CpuDemand::Java;
+        self.next_measurement = Instant::now() + INTERVAL * if is_slow_start { 10 } else { 1 };
+        is_admitted
+    }
+}
+
+impl Load {
+    fn allows(self, demand: CpuDemand, max_delay: Option<Nanos>) -> bool {
+        let megabytes = if demand == CpuDemand::Java { 4000 } else { 1000 };
+        Some(self.delay * 2) <= max_delay && self.idle >= MIN_IDLE && self.free_megabytes >= megabytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_load_prevents_a_start() {
+        for (delay, idle, free_megabytes, expected) in [
+            (50, 0.3, 4000, [true, true]),
+            (51, 0.3, 4000, [false, false]),
+            (50, 0.29, 4000, [false, false]),
+            (50, 0.3, 3999, [true, false]),
+        ] {
+            let delay = Nanos::millis(delay);
+            let load = Load {
+                delay,
+                idle,
+                free_megabytes,
+            };
+            let allows = |demand| load.allows(demand, Some(Nanos::millis(100)));
+            assert_eq!([CpuDemand::Real, CpuDemand::Java].map(allows), expected, "{load:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Implements `matrix --merge`, which combines the results of shards in a new matrix.
+//!
+//! The shards are only read, so they may still be active. The new matrix gets hard links to their files, or copies if
+//! the shards are on another file system.
+//!
+//! If several shards contain the same run, a verdict replaces a failure. Two different verdicts are refused.
+use super::plan::{MatrixPlan, PlannedCell};
+use super::record::{self, Records};
+use crate::exit::Failure;
+use splitbrain_report::matrix::{Cell, CellResult};
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+use std::{fs, io};
+
+/// Plan of the whole matrix, and the result of each finished run with the folder of its shard.
+pub struct Merged<'a> {
+    pub plan: MatrixPlan,
+    results: BTreeMap<String, (Cell, &'a Path)>,
+}
+
+impl<'a> Merged<'a> {
+    /// Reads the shards in `folders`, which must not be empty. Fails if their plans or their verdicts differ.
+    pub fn read(folders: &'a [PathBuf]) -> Result<Merged<'a>, String> {
+        let mut merged = Merged {
+            plan: MatrixPlan::read(&folders[0])?,
+            results: BTreeMap::new(),
+        };
+        merged.plan.shard = None;
+        merged.plan.cells.iter_mut().for_each(|cell| cell.skip_reason = None);
+        let (mut skipped, fingerprint) = (BTreeMap::new(), merged.plan.fingerprint());
+        for folder in folders {
+            let plan = MatrixPlan::read(folder)?;
+            if plan.fingerprint() != fingerprint {
+                return Err(format!(
+                    "the shards have different plans:\n  {}: {}\n  {}: {}",
+                    folders[0].display(),
+                    merged.plan.command,
+                    folder.display(),
+                    plan.command
+                ));
+            }
+            skipped.extend(
+                plan.own_cells()
+                    .filter_map(|cell| Some((cell.id.clone(), cell.skip_reason.clone()?))),
+            );
+            for cell in record::read_finished(folder, &plan)?.into_values() {
+                merged.add(cell, folder)?;
+            }
+        }
+        for cell in merged
+            .plan
+            .cells
+            .iter_mut()
+            .filter(|cell| !merged.results.contains_key(&cell.id))
+        {
+            cell.skip_reason = skipped.remove(&cell.id);
+        }
+        Ok(merged)
+    }
+
+    fn add(&mut self, mut cell: Cell, folder: &'a Path) -> Result<(), String> {
+        let is_inside = |run: &String| {
+            let mut parts = Path::new(run).components();
+            run.starts_with(&format!("cells/{}/", cell.id)) && parts.all(|part| matches!(part, Component::Normal(_)))
+        };
+        cell.run_dir = cell.run_dir.take().filter(is_inside);
+        match self
+            .results
+            .get(&cell.id)
+            .filter(|(old, _)| old.result != CellResult::Failed)
+        {
+            None => drop(self.results.insert(cell.id.clone(), (cell, folder))),
+            Some((old, _)) if [old.result, CellResult::Failed].contains(&cell.result) => {}
+            Some((old, old_folder)) => {
+                return Err(format!(
+                    "the run {} is {} in {}, but {} in {}: merge only one of these folders",
+                    cell.id,
+                    old.result.name(),
+                    old_folder.display(),
+                    cell.result.name(),
+                    folder.display()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files and the records of all finished runs to the new matrix in `dir`.
+    pub fn write(&self, dir: &Path, records: &Records) -> Result<(), Failure> {
+        let link_files = |planned: &PlannedCell, shard: &Path| {
+            let files = |dir: &Path| {
+                let logs = [record::stdout_path(dir, planned), record::stderr_path(dir, planned)];
+                logs.into_iter().chain([dir.join("cells").join(&planned.id)])
+            };
+            let has_links = ["logs", "cells"].iter().any(|name| shard.join(name).is_symlink());
+            let mut pairs = files(shard).zip(files(dir)).filter(|_| !has_links);
+            let linked = pairs.try_for_each(|(source, target)| link_tree(&source, &target));
+            linked.map_err(|e| format!("failed to copy the run {} from {}: {e}", planned.id, shard.display()))
+        };
+        let mut cells = Vec::new();
+        for planned in &self.plan.cells {
+            if let Some((cell, shard)) = self.results.get(&planned.id) {
+                link_files(planned, shard).map_err(Failure::harness_error)?;
+                cells.push(cell);
+            }
+        }
+        records.add(&cells).map_err(Failure::harness_error)
+    }
+}
+
+/// Skips a missing source, and everything except folders and regular files. Folders keep their permissions.
+fn link_tree(source: &Path, target: &Path) -> io::Result<()> {
+    match source.symlink_metadata() {
+        Ok(found) if found.is_dir() => {
+            fs::create_dir_all(target)?;
+            for entry in fs::read_dir(source)? {
+                let name = entry?.file_name();
+                link_tree(&source.join(&name), &target.join(name))?;
+            }
+            fs::set_permissions(target, found.permissions())
+        }
+        Ok(found) if found.is_file() => fs::hard_link(source, target).or_else(|_| fs::copy(source, target).map(drop)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,80 @@
+//! Stores the corpus and the result of a search.
+//!
+//! Each shard writes only its own file of the corpus, and replaces it atomically. It reads the files of all shards.
+//! Shards on different machines therefore need only a common folder, and no locks.
+use crate::args::Shard;
+use crate::exit::Failure;
+use crate::plan_file;
+use splitbrain_core::{Plan, secrets, seed};
+use splitbrain_runner::run_store::RunDir;
+use splitbrain_search::Corpus;
+use std::path::{Path, PathBuf};
+
+/// Files of the corpus of one plan.
+pub struct CorpusFiles {
+    folder: PathBuf,
+    /// Start of all file names. It depends on all settings of the plan except the seed.
+    prefix: String,
+    shard: Option<Shard>,
+}
+
+impl CorpusFiles {
+    pub fn new(folder: PathBuf, plan: &Plan, shard: Option<Shard>) -> CorpusFiles {
+        let settings = Plan {
+            seed: None,
+            ..secrets::masked_plan(plan)
+        };
+        let prefix = format!(
+            "{}-{:08x}.",
+            plan.name,
+            seed::derive_seed(0, &plan_file::to_toml(&settings))
+        );
+        CorpusFiles { folder, prefix, shard }
+    }
+
+    /// Adds the content of all files to `corpus`. Fails if a file is invalid.
+    pub fn read_into(&self, corpus: &mut Corpus) -> Result<(), Failure> {
+        let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
+        let entries = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&self.prefix));
+        let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+        paths.sort();
+        for path in paths {
+            let text = std::fs::read_to_string(&path).map_err(|e| e.to_string());
+            let read = text.and_then(|text| serde_json::from_str(&text).map_err(|e| e.to_string()));
+            let invalid = |e| {
+                format!(
+                    "invalid corpus {}: {e}; remove the file, or use --no-corpus",
+                    path.display()
+                )
+            };
+            corpus.merge(read.map_err(invalid).map_err(Failure::usage_error)?);
+        }
+        Ok(())
+    }
+
+    /// Writes the own file. A shard then reads the files of the other shards.
+    pub fn exchange(&self, corpus: &mut Corpus) -> Result<(), Failure> {
+        let shard = self.shard.map(|shard| format!("shard-{}.", shard.number));
+        save_json(
+            &self
+                .folder
+                .join(format!("{}{}json", self.prefix, shard.unwrap_or_default())),
+            corpus,
+        )?;
+        if self.shard.is_some() {
+            // A file on a network file system can be unreadable while it is replaced. The next exchange reads it.
+            let _ = self.read_into(corpus);
+        }
+        Ok(())
+    }
+}
+
+/// Atomically writes a file, and creates its folder if necessary.
+pub fn save_json(path: &Path, value: &impl serde::Serialize) -> Result<(), Failure> {
+    let (folder, name) = (path.parent().zip(path.file_name())).expect("the path has a folder and a name");
+    let failed = |e| Failure::harness_error(format!("failed to create {}: {e}", folder.display()));
+    std::fs::create_dir_all(folder).map_err(failed)?;
+    let text = serde_json::to_string(value).expect("serialization to JSON cannot fail");
+    let folder = RunDir { path: folder.into() };
+    (folder.write(&name.to_string_lossy(), &text)).map_err(Failure::harness_error)
+}

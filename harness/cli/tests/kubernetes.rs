@@ -1,0 +1,297 @@
+//! Tests with a real Kubernetes cluster: pods as hosts, refusals, cleanup, and shards as an Indexed Job.
+//!
+//! All tests share one cluster, and run one after the other, because they check that no object remains.
+mod common;
+
+use common::machines::{eventually, sh, try_sh};
+use common::{Bench, Ran, elections, history_bytes};
+use libtest_mimic::{Arguments, Trial};
+use splitbrain_core::{Body, FaultKind, Kind};
+use std::collections::BTreeSet;
+use std::process::{Child, Command};
+use std::sync::Arc;
+use std::time::Duration;
+
+const ENVIRONMENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments");
+/// Image with etcd and ZooKeeper. It is not removed after the tests.
+const IMAGE: &str = "splitbrain-test-pods";
+const PATIENCE: Duration = Duration::from_secs(180);
+
+struct Cluster {
+    dir: tempfile::TempDir,
+    /// Image that contains the splitbrain binary.
+    runner: String,
+}
+
+impl Cluster {
+    fn start() -> Cluster {
+        if try_sh("docker", &["image", "inspect", IMAGE]).is_none() {
+            let arguments = [IMAGE, "zookeeper", "default-jre-headless", "libslf4j-java"];
+            sh(&format!("{ENVIRONMENTS}/docker/base-image"), &arguments);
+        }
+        let cluster = Cluster {
+            dir: tempfile::tempdir().unwrap(),
+            runner: format!("splitbrain-test-shard-{}", std::process::id()),
+        };
+        std::fs::copy(common::PROGRAM, cluster.path("splitbrain")).unwrap();
+        let (file, base) = (
+            format!("{ENVIRONMENTS}/docker/runner.Dockerfile"),
+            format!("BASE={IMAGE}"),
+        );
+        sh(
+            "docker",
+            &[
+                "build",
+                "--file",
+                &file,
+                "--build-arg",
+                &base,
+                "--tag",
+                &cluster.runner,
+                &cluster.path(""),
+            ],
+        );
+        let hyperkube = sh(&format!("{ENVIRONMENTS}/versions/fetch"), &["kubernetes"]);
+        cluster.script("up", &[hyperkube.trim(), IMAGE, &cluster.runner]);
+        cluster
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
+    }
+
+    fn script(&self, action: &str, args: &[&str]) {
+        sh(
+            &format!("{ENVIRONMENTS}/kubernetes/test-cluster"),
+            &[&[action, &self.path("")], args].concat(),
+        );
+    }
+
+    fn kubectl(&self, line: &str) -> Option<String> {
+        try_sh(&self.path("bin/kubectl"), &Vec::from_iter(line.split(' ')))
+    }
+
+    fn command(&self, bench: &Bench, line: &str) -> Command {
+        let mut command = bench.command(line);
+        command.env(
+            "PATH",
+            format!("{}:{}", self.path("bin"), std::env::var("PATH").unwrap()),
+        );
+        command
+    }
+
+    fn run_command(&self, bench: &Bench, flags: &str) -> Command {
+        self.command(
+            bench,
+            &format!("run {flags} --env kubernetes --pod-image {IMAGE} --seed 1"),
+        )
+    }
+
+    /// Starts a run, and waits for its first fault.
+    fn start_run(&self, bench: &Bench) -> Child {
+        let flags = "--nodes 3 --faults partition,pause --every 1s --lasting 20s --time-limit 5m";
+        let mut child = self.run_command(bench, flags).spawn().unwrap();
+        eventually("a fault", PATIENCE, || {
+            let text = std::fs::read_to_string(bench.store().join("raft/latest/history.jsonl")).unwrap_or_default();
+            let is_done = text.contains("\"f\":\"fault\"") || child.try_wait().unwrap().is_some();
+            is_done.then_some(()).ok_or("no fault yet".to_string())
+        });
+        child
+    }
+
+    fn await_cleanup(&self) {
+        eventually("the cleanup", PATIENCE, || {
+            match self.kubectl("get namespaces,jobs,pods --all-namespaces --selector=splitbrain.run --output=name") {
+                Some(left) if left.is_empty() => Ok(()),
+                left => Err(format!("{left:?}")),
+            }
+        });
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        try_sh(
+            &format!("{ENVIRONMENTS}/kubernetes/test-cluster"),
+            &["down", &self.path("")],
+        );
+        try_sh("docker", &["image", "rm", &self.runner]);
+    }
+}
+
+fn output(mut command: Command) -> Ran {
+    Ran::of(command.output().unwrap())
+}
+
+fn faults_are_proven_in_pods(cluster: &Cluster) {
+    use FaultKind::{Clock, Kill, Packet, Partition, Pause};
+    let script = "script = [
+        { at = '1s', lasting = '1s', fault = 'packet', target = 'leader', packets = { duplicate-ppm = 200000 } },
+        { at = '4s', lasting = '6s', fault = 'partition', target = 'leader', shape = 'isolate-one' },
+        { at = '12s', lasting = '6s', fault = 'kill', target = 'leader' },
+        { at = '20s', lasting = '6s', fault = 'pause', target = 'leader' },
+        { at = '28s', lasting = '1s', fault = 'clock', target = 'leader', clock = { offset = '1h' } },
+    ]";
+    for system in ["raft", "etcd-election", "zk-sequential"] {
+        let (bench, head) = (Bench::new(), "environment = 'local'\ntime-limit = '32s'");
+        std::fs::write(
+            bench.dir.path().join("plan.toml"),
+            format!("system = '{system}'\n{head}\n{script}"),
+        )
+        .unwrap();
+        output(cluster.run_command(&bench, "plan.toml")).exits(0);
+        let history = bench.history(system);
+        let proven = history.events.iter().filter_map(|event| match &event.body {
+            Body::Fault(step) if event.kind == Kind::Ok && !step.proofs.is_empty() => Some(step.kind),
+            _ => None,
+        });
+        assert_eq!(
+            BTreeSet::from_iter(proven),
+            [Partition, Kill, Pause, Packet, Clock].into(),
+            "{system}"
+        );
+        assert!(elections(&history) >= 3, "{system}");
+    }
+    cluster.await_cleanup();
+}
+
+fn the_shipped_rights_suffice_and_refusals_have_remedies(cluster: &Cluster) {
+    let bench = Bench::new();
+    cluster
+        .kubectl(&format!("apply --filename={ENVIRONMENTS}/kubernetes/rbac.yaml"))
+        .unwrap();
+    let token = cluster
+        .kubectl("create token splitbrain --namespace=splitbrain")
+        .unwrap();
+    let admin = std::fs::read_to_string(cluster.path("kubeconfig")).unwrap();
+    std::fs::write(
+        cluster.path("user"),
+        admin.replace("token: token", &format!("token: {}", token.trim())),
+    )
+    .unwrap();
+    let as_user = |flags: &str| {
+        let mut command = cluster.run_command(&bench, &format!("--nodes 1 --faults none --time-limit 1s {flags}"));
+        command.env("TEST_KUBECONFIG", cluster.path("user"));
+        output(command)
+    };
+    let refused = |ran: Ran, text: &str| {
+        let errors = ran.exits(2).err;
+        assert!(errors.contains(text) && !bench.store().exists(), "{errors}");
+    };
+    refused(as_user(""), "may not create jobs");
+    let invalid_image = "run --env kubernetes --pod-image INVALID --nodes 1 --faults none";
+    refused(output(cluster.command(&bench, invalid_image)), "InvalidImageName");
+    refused(
+        output(cluster.run_command(&bench, "--system etcd --faults disk")),
+        "/dev/fuse",
+    );
+    cluster
+        .kubectl("label namespace default pod-security.kubernetes.io/enforce=baseline")
+        .unwrap();
+    refused(
+        output(cluster.run_command(&bench, "--namespace default")),
+        "Pod Security level privileged",
+    );
+    cluster
+        .kubectl("label namespace default pod-security.kubernetes.io/enforce-")
+        .unwrap();
+    as_user("--namespace splitbrain").exits(0);
+    cluster.await_cleanup();
+    assert!(cluster.kubectl("get namespace splitbrain").is_some());
+}
+
+fn nothing_remains_after_kills(cluster: &Cluster) {
+    let bench = Bench::new();
+    let mut control = cluster.start_run(&bench);
+    let healed = output(cluster.command(&bench, "heal --env kubernetes")).exits(0).out;
+    assert!(
+        !healed.contains("Kubernetes") && control.try_wait().unwrap().is_none(),
+        "{healed}"
+    );
+    control.kill().unwrap();
+    control.wait().unwrap();
+    cluster.await_cleanup();
+
+    let delete_pod = || {
+        drop(
+            cluster
+                .kubectl("delete pods --all-namespaces --selector=splitbrain.host=n1")
+                .unwrap(),
+        )
+    };
+    let api_server = std::fs::read_to_string(cluster.path("api.pid")).unwrap();
+    let kill_api_server = || cluster.script("in", &["bash", "-c", &format!("kill -KILL {api_server}")]);
+    for kill in [&delete_pod as &dyn Fn(), &kill_api_server] {
+        let bench = Bench::new();
+        let control = cluster.start_run(&bench);
+        kill();
+        let errors = Ran::of(control.wait_with_output().unwrap()).exits(4).err;
+        assert!(errors.contains("lost the connection to the host"), "{errors}");
+        cluster.await_cleanup();
+    }
+}
+
+fn an_indexed_job_gives_the_same_histories(cluster: &Cluster) {
+    let (bench, results) = (Bench::new(), cluster.path("results"));
+    sh("install", &["--directory", "--owner=65534", &results]);
+    let manifest = std::fs::read_to_string(format!("{ENVIRONMENTS}/kubernetes/matrix-job.yaml")).unwrap();
+    let manifest = manifest
+        .replace("image: splitbrain", &format!("image: {}", cluster.runner))
+        .replace(
+            "persistentVolumeClaim: {claimName: splitbrain-results}",
+            &format!("hostPath: {{path: {results}}}"),
+        )
+        .replace("cpu: \"1\"", "cpu: 100m")
+        .replace("\"400\"", "\"9\"");
+    std::fs::write(cluster.path("job.yaml"), manifest).unwrap();
+    cluster
+        .kubectl(&format!("create --filename={}", cluster.path("job.yaml")))
+        .unwrap();
+    cluster
+        .kubectl("wait --for=condition=Complete --timeout=180s job/splitbrain-matrix")
+        .unwrap();
+    let paths = |pattern: String| Vec::from_iter(glob::glob(&pattern).unwrap().flatten());
+    let histories = || {
+        let runs = paths(format!("{}/cells/*/raft/2*", bench.latest("matrix").display()));
+        Vec::from_iter(runs.iter().map(|run| history_bytes(run)))
+    };
+    output({
+        let mut command = bench.command("matrix --merge");
+        command.args(paths(format!("{results}/matrix/shard-*")));
+        command
+    })
+    .exits(0);
+    let merged = histories();
+    bench
+        .run("matrix --systems raft --env sim --time-limit 60s --seeds 9 --seed 1")
+        .exits(0);
+    assert!(merged.len() == 9 && merged == histories());
+}
+
+fn main() -> std::process::ExitCode {
+    let cluster = Arc::new(std::sync::LazyLock::new(Cluster::start));
+    let trial = |name, test: fn(&Cluster)| {
+        let cluster = cluster.clone();
+        Trial::test(name, move || {
+            test(&cluster);
+            Ok(())
+        })
+    };
+    let trials = vec![
+        trial("faults_are_proven_in_pods", faults_are_proven_in_pods),
+        trial(
+            "rights_and_refusals",
+            the_shipped_rights_suffice_and_refusals_have_remedies,
+        ),
+        trial(
+            "an_indexed_job_gives_the_same_histories",
+            an_indexed_job_gives_the_same_histories,
+        ),
+        trial("nothing_remains_after_kills", nothing_remains_after_kills),
+    ];
+    let arguments = Arguments {
+        test_threads: Some(1),
+        ..Arguments::from_args()
+    };
+    libtest_mimic::run(&arguments, trials).exit_code()
+}

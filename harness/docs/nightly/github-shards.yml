@@ -1,0 +1,81 @@
+# Executes a matrix as 4 shards on GitHub Actions, and merges their results. The repository must contain Splitbrain as
+# a git submodule in the folder `splitbrain`. See harness/docs/shards.md.
+name: splitbrain shards
+on:
+  schedule:
+    - cron: "0 3 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          submodules: true
+      - run: cargo install --locked --path splitbrain/harness/cli --root .
+      - uses: actions/upload-artifact@v4
+        with:
+          name: program
+          path: bin/splitbrain
+
+  shard:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: program
+      # The job `merge` reports the verdicts. Only exit code 4, a failure of the harness or a host, is retried.
+      - name: Run the shard
+        env:
+          SHARD: ${{ matrix.shard }}/4
+        run: |
+          chmod +x splitbrain
+          for _ in 1 2 3; do
+            code=0
+            ./splitbrain matrix --shard "$SHARD" --seed "$GITHUB_RUN_NUMBER"000 \
+              --systems raft,multi-paxos --env sim --seeds 400 --time-limit 2m || code=$?
+            [ "$code" = 4 ] || break
+          done
+          [ "$code" != 2 ]
+      - name: Pack the results
+        if: always()
+        run: tar --create --zstd --exclude hosts --file "shard-${{ matrix.shard }}.tar.zst" store
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: shard-${{ matrix.shard }}
+          path: shard-*.tar.zst
+          overwrite: true
+          retention-days: 1
+
+  merge:
+    needs: shard
+    if: ${{ !cancelled() }}
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          merge-multiple: true
+      - name: Merge the shards
+        run: |
+          chmod +x splitbrain
+          for archive in shard-*.tar.zst; do tar --extract --file "$archive"; done
+          ./splitbrain matrix --store merged --summary "$GITHUB_STEP_SUMMARY" --merge store/matrix/shard-*
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: splitbrain-store
+          path: |
+            merged
+            !merged/matrix/latest
+          retention-days: 14
