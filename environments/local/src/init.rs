@@ -222,23 +222,21 @@ impl Init {
     fn unblock(&mut self, links: &[Link]) -> Result<Vec<Proof>, String> {
         let switch = &self.cluster()?.switch;
         switch.unblock(links).map_err(|e| e.to_string())?;
-        let state = |link| switch.link_state(link).map_err(|e| e.to_string());
-        self.verify(links, |link| Ok(Expect::Open(state(link)?.shape)))
+        let faults = switch.link_faults(links).map_err(|e| e.to_string())?;
+        self.verify(links, |link| Ok(Expect::Open(faults[&link].1)))
     }
 
     fn shape(&mut self, links: &[Link], shape: TrafficShape) -> Result<Vec<Proof>, String> {
         let switch = &self.cluster()?.switch;
         switch.set_shape(links, shape).map_err(|e| e.to_string())?;
+        let faults = switch.link_faults(links).map_err(|e| e.to_string())?;
         let mut proofs = self.verify(links, |link| {
-            let state = switch.link_state(link).map_err(|e| e.to_string())?;
-            if state.shape != shape {
-                return Err(format!(
-                    "{link}: the traffic shape is {found:?}, expected {shape:?}",
-                    found = state.shape
-                ));
+            let (is_blocked, found) = faults[&link];
+            if found != shape {
+                return Err(format!("{link}: the traffic shape is {found:?}, expected {shape:?}"));
             }
             // Probes cannot verify a delay or another fault while the link is blocked.
-            Ok(if state.blocked {
+            Ok(if is_blocked {
                 Expect::Blocked
             } else {
                 Expect::Open(shape)
@@ -255,8 +253,8 @@ impl Init {
         match injection {
             Action::Block { links } => self.verify(&links.to_vec(), |_| Ok(Expect::Blocked)),
             Action::Shape { links, shape } => {
-                let switch = &self.cluster()?.switch;
-                let check = |link: &Link| match switch.link_state(*link).map_err(|e| e.to_string())?.shape {
+                let faults = (self.cluster()?.switch.link_faults(&links.to_vec())).map_err(|e| e.to_string())?;
+                let check = |link: &Link| match faults[link].1 {
                     found if found == *shape => Ok(Proof::new(link, "the traffic shape is unchanged")),
                     found => Err(format!("{link}: the traffic shape has changed to {found:?}")),
                 };

@@ -11,6 +11,8 @@
 //! - If the peer refuses the connection, the next attempt starts after 50 ms to 250 ms. If the peer connects to this
 //!   node, the next attempt starts immediately.
 //!
+//! In a large cluster, the first two times and the time between keepalive probes are longer (see [`slowdown`]).
+//!
 //! **Measurement.** In a test with 42 partitions of up to 15 s, the next message arrived within 0.49 s after each
 //! partition.
 //!
@@ -45,6 +47,8 @@ pub(crate) struct Link {
     /// Bytes that the node sends first on every new connection.
     pub greeting: Vec<u8>,
     pub outbox: Outbox,
+    /// Factor for the timeouts of the connection.
+    pub slowdown: u32,
     /// A notification makes the node connect immediately.
     pub reconnect_now: Notify,
 }
@@ -56,6 +60,7 @@ impl Link {
             addr,
             greeting,
             outbox: Outbox::default(),
+            slowdown: 1,
             reconnect_now: Notify::new(),
         }
     }
@@ -76,13 +81,13 @@ impl Link {
         let mut attempts = JoinSet::new();
         let mut backoff = MIN_BACKOFF;
         loop {
-            attempts.spawn(timeout(CONNECT_TIMEOUT, TcpStream::connect(self.addr)));
+            attempts.spawn(timeout(CONNECT_TIMEOUT * self.slowdown, TcpStream::connect(self.addr)));
             let refused = tokio::select! {
                 found = first_connected(&mut attempts) => match found {
                     Some(stream) => return stream,
                     None => true,
                 },
-                () = sleep(CONNECT_INTERVAL) => false,
+                () = sleep(CONNECT_INTERVAL * self.slowdown) => false,
                 () = self.reconnect_now.notified() => false,
             };
             if refused {
@@ -94,7 +99,7 @@ impl Link {
 
     /// Sends the queued messages and passes received bytes to `read`, until an error occurs.
     async fn transfer(&self, mut stream: TcpStream, mut read: impl FnMut(&[u8]) -> Result<()>) -> Error {
-        if let Err(e) = configure_socket(&stream) {
+        if let Err(e) = configure_socket(&stream, self.slowdown) {
             return e;
         }
         let (mut input, mut output) = stream.split();
@@ -131,13 +136,21 @@ async fn first_connected(
     None
 }
 
+/// Returns the factor for all timeouts in a cluster of this size: 1 up to 44 nodes, and 10 for 100 nodes.
+///
+/// The number of connections grows with the square of the size. With short timeouts, an overloaded machine closes and
+/// opens so many connections that it stays overloaded.
+pub(crate) fn slowdown(nodes: usize) -> u32 {
+    (nodes * nodes / 1000).clamp(1, 100) as u32
+}
+
 /// Sets the TCP options for low latency and for the detection of dead peers.
-pub(crate) fn configure_socket(stream: &TcpStream) -> Result<()> {
+pub(crate) fn configure_socket(stream: &TcpStream, slowdown: u32) -> Result<()> {
     let socket = SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
-    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
+    socket.set_tcp_user_timeout(Some(USER_TIMEOUT * slowdown))?;
     let probes = TcpKeepalive::new()
-        .with_time(Duration::from_secs(5))
-        .with_interval(Duration::from_secs(1));
+        .with_time(Duration::from_secs(5) * slowdown)
+        .with_interval(Duration::from_secs(1) * slowdown);
     socket.set_tcp_keepalive(&probes)
 }

@@ -100,7 +100,7 @@ struct Shared {
 impl Shared {
     /// Serves one candidate until it disconnects, and returns an error if the runner has disconnected.
     async fn connection(self: Arc<Shared>, mut stream: TcpStream, addr: SocketAddr) -> Result<(), StdoutClosed> {
-        if let Err(e) = link::configure_socket(&stream) {
+        if let Err(e) = link::configure_socket(&stream, 1) {
             note(format_args!("failed to set up the connection from {addr}: {e}"));
             return Ok(());
         }

@@ -51,7 +51,9 @@ impl Transport {
             .map(|(peer, addr)| {
                 let mut greeting_frame = Vec::new();
                 frame::encode(greeting(name, *peer).as_bytes(), &mut greeting_frame);
-                (*peer, Arc::new(Link::new(peer.to_string(), *addr, greeting_frame)))
+                let mut link = Link::new(peer.to_string(), *addr, greeting_frame);
+                link.slowdown = link::slowdown(peers.len());
+                (*peer, Arc::new(link))
             })
             .collect();
         for link in links.values() {
@@ -100,8 +102,8 @@ fn greeting(from: Name, to: Name) -> String {
     format!("{GREETING} {from} {to}")
 }
 
-/// Returns the sender and the receiver of a captured connection, or `None` if it is no connection between nodes. Also
-/// returns each complete message, with the position of its end in `stream`.
+/// Returns the sender and the receiver of a captured connection, or `None` if the connection is not between nodes.
+/// Also returns each complete message, with the position of its end in `stream`.
 pub fn decode_stream(stream: &[u8]) -> Option<([Name; 2], impl Iterator<Item = (&[u8], usize)>)> {
     let mut end = 0;
     let mut frames = std::iter::from_fn(move || {
@@ -160,11 +162,15 @@ impl Acceptor {
         stream: TcpStream,
         permit: tokio::sync::OwnedSemaphorePermit,
     ) -> Result<std::convert::Infallible> {
-        link::configure_socket(&stream)?;
+        let slowdown = link::slowdown(self.links.len() + 1);
+        link::configure_socket(&stream, slowdown)?;
         let mut input = BufReader::new(stream);
-        let from = match timeout(HANDSHAKE_TIMEOUT, self.read_greeting(&mut input)).await {
+        let from = match timeout(HANDSHAKE_TIMEOUT * slowdown, self.read_greeting(&mut input)).await {
             Ok(from) => from?,
-            Err(_) => bail!("the other node sent no greeting within {HANDSHAKE_TIMEOUT:?}"),
+            Err(_) => bail!(
+                "the other node sent no greeting within {:?}",
+                HANDSHAKE_TIMEOUT * slowdown
+            ),
         };
         drop(permit);
         let (keep, superseded) = oneshot::channel();

@@ -3,7 +3,9 @@
 //! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
 use crate::{Manifest, ParticipantKind, System};
 use splitbrain_core::script::{Condition, Trigger};
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed};
+use splitbrain_core::{
+    ClusterLayout, Environment, Guarantee, Holds, HostRole, HostSpec, Name, Plan, ProcessSpec, Promise, seed,
+};
 use splitbrain_frame::Ports;
 use splitbrain_frame::processes::{count, numbered_hosts, own_process, storage_address, storage_host, storage_process};
 use splitbrain_frame::promises::storage_promises;
@@ -16,12 +18,31 @@ use std::net::SocketAddr;
 
 /// Port on which each member accepts connections from the other members.
 const NODE_PORT: u16 = 7000;
+/// Largest cluster that uses the default timers of its protocol on hosts.
+const MAX_SMALL_CLUSTER: usize = 32;
+const TIMERS: [&str; 2] = ["election-timeout", "heartbeat"];
 
 /// A system that runs a protocol of this project.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberSystem(pub ProtocolKind);
 
 impl MemberSystem {
+    /// Returns the options of the plan, with longer default timers for a large cluster on hosts.
+    ///
+    /// Without a leader, each member sends a message to each other member in every election timeout. The timeout must
+    /// therefore grow with the square of the size. Otherwise, the messages overload one machine.
+    fn options(&self, plan: &Plan) -> BTreeMap<String, String> {
+        let (mut options, nodes) = (plan.options.clone(), count(plan.nodes, 0));
+        let is_default = |name: &&str| {
+            self.0.definition().options.iter().any(|(known, _)| known == name) && !options.contains_key(*name)
+        };
+        if plan.environment != Environment::Sim && nodes > MAX_SMALL_CLUSTER && TIMERS.iter().all(is_default) {
+            let timers = TIMERS.into_iter().zip([2, 20]);
+            options.extend(timers.map(|(name, divisor)| (name.into(), format!("{}ms", nodes * nodes / divisor))));
+        }
+        options
+    }
+
     /// Returns the configuration of each node in the plan.
     pub fn nodes(&self, plan: &Plan) -> BTreeMap<Name, NodeSpec> {
         let hosts = self
@@ -29,7 +50,7 @@ impl MemberSystem {
             .into_iter()
             .filter(|host| host.role != HostRole::Storage);
         let peers: BTreeMap<Name, HostRole> = hosts.map(|host| (host.name, host.role)).collect();
-        let mut options = plan.options.clone();
+        let mut options = self.options(plan);
         if plan.conditions().contains(&Condition::Event(Trigger::Vote)) {
             options.insert(VOTES_OPTION.to_string(), "true".to_string());
         }
@@ -87,7 +108,7 @@ impl System for MemberSystem {
             .iter()
             .filter(|host| host.role != HostRole::Storage)
             .count();
-        let mut promises = (self.0.definition().promises)(&plan.options, nodes);
+        let mut promises = (self.0.definition().promises)(&self.options(plan), nodes);
         let has_token = promises
             .iter()
             .any(|p| p.guarantee == Guarantee::TokenPerReign && p.holds != Holds::Never);
@@ -127,13 +148,27 @@ impl System for MemberSystem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use splitbrain_core::Environment;
     use splitbrain_core::plan::Storage;
 
     const RAFT: MemberSystem = MemberSystem(ProtocolKind::Raft);
 
     fn plan() -> Plan {
         Plan::new("raft", Environment::Local)
+    }
+
+    #[test]
+    fn only_large_clusters_on_hosts_get_longer_timers() {
+        let timeout = |environment, nodes, options: &[(&str, &str)]| {
+            let mut plan = Plan::new("raft", environment);
+            plan.nodes = nodes;
+            (plan.options).extend(options.iter().map(|(key, value)| (key.to_string(), value.to_string())));
+            let promised = RAFT.promises(&plan).iter().find_map(|promise| promise.failure_timeout);
+            promised.unwrap().0 / 1_000_000
+        };
+        assert_eq!(timeout(Environment::Local, 100, &[]), 5000);
+        assert_eq!(timeout(Environment::Local, 32, &[]), 300);
+        assert_eq!(timeout(Environment::Sim, 100, &[]), 300);
+        assert_eq!(timeout(Environment::Local, 100, &[("heartbeat", "10ms")]), 300);
     }
 
     #[test]

@@ -42,6 +42,7 @@ use engine::{SwitchTask, SwitchThread};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::signal::SigSet;
 use splitbrain_core::{Link, Name, TrafficShape};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -160,6 +161,19 @@ impl Switch {
             shape,
             counters,
         })
+    }
+
+    /// Returns for each link whether it is blocked, and its other faults.
+    pub fn link_faults(&self, links: &[Link]) -> io::Result<BTreeMap<Link, (bool, TrafficShape)>> {
+        let links = links.to_vec();
+        self.ask(move |e| {
+            let faults = |link| {
+                e.fabric
+                    .link_state(link)
+                    .map(|(blocked, shape, _)| (link, (blocked, shape)))
+            };
+            links.into_iter().map(faults).collect()
+        })?
     }
 
     /// Returns the counters of all links, sorted by name.

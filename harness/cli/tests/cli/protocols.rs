@@ -212,5 +212,5 @@ fn a_large_cluster_has_a_verdict_and_a_report_of_its_leaders() {
     assert!(report.contains("hosts that were never elected") && report.contains("more links"));
     bench.run(&format!("{run} --sabotage block")).exits(4);
     bench.run("run --env sim --nodes 1001").exits(2);
-    bench.run("run --nodes 51").exits(2);
+    bench.run("run --nodes 101").exits(2);
 }
