@@ -11,9 +11,11 @@ use splitbrain_core::{Name, environment};
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::isolation::Mount;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+const MAX_CONCURRENT_REQUESTS: usize = 8;
 const NETWORK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Docker engine, image and network of a run's containers. Dropping this value removes all containers and networks of
@@ -32,6 +34,8 @@ pub(super) struct Cluster {
     pub isolation: environment::Isolation,
     /// The splitbrain binary as a tar archive.
     pub archive: PerProgram<Archive>,
+    /// Bounded channel with one message for each active start. A busy engine would exceed the time limit of a start.
+    active_requests: (SyncSender<()>, Mutex<Receiver<()>>),
     /// Hosts that the run still uses.
     unreleased: Mutex<BTreeSet<Name>>,
     _guard: Option<Guard>,
@@ -54,6 +58,7 @@ impl Cluster {
             .map(|text| Mount::parse(text))
             .collect::<Result<_>>()?;
         let network = create_network(&engine, &name, &labels)?;
+        let (sender, receiver) = sync_channel(MAX_CONCURRENT_REQUESTS);
         let mut cluster = Cluster {
             _guard: guard,
             engine,
@@ -65,11 +70,20 @@ impl Cluster {
             mounts,
             isolation: config.settings.isolation,
             archive: PerProgram::default(),
+            active_requests: (sender, Mutex::new(receiver)),
             unreleased: Mutex::new(config.hosts.iter().map(|host| host.name).collect()),
         };
         // If the build fails, dropping `cluster` removes the network and the incomplete image.
         cluster.image = image::find_or_build(&cluster.engine, settings, &cluster.labels)?;
         Ok(cluster)
+    }
+
+    /// Calls `request` when fewer than [`MAX_CONCURRENT_REQUESTS`] other requests are active.
+    pub fn throttled<T>(&self, request: impl FnOnce() -> T) -> T {
+        let _ = self.active_requests.0.send(());
+        let result = request();
+        let _ = self.active_requests.1.lock().map(|receiver| receiver.recv());
+        result
     }
 
     /// Records that the run no longer uses `host`. If `host` was the last host, removes the network and verifies that

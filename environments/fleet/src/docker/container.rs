@@ -155,7 +155,8 @@ impl Remote for Container {
             network: cluster.network.clone(),
             archive,
         };
-        let (address, streams) = cluster.engine.run(START_TIMEOUT, start.run()).with_context(context)?;
+        let (address, streams) =
+            (cluster.throttled(|| cluster.engine.run(START_TIMEOUT, start.run()))).with_context(context)?;
         *self.address.lock().expect("the mutex is not poisoned") = address;
         let (near, far) = UnixStream::pair().with_context(context)?;
         near.set_nonblocking(true).with_context(context)?;

@@ -74,11 +74,23 @@ fn create_hosts(
     let engine = Engine::connect().context(context)?;
     // An error is ignored, because old networks do not affect this run.
     let _ = cleanup::heal(&engine, Scope::EndedRuns);
+    check_neighbour_table(config.hosts.len());
 
     let cluster = Arc::new(Cluster::create(engine, config, settings, guard).context(context)?);
     let remote =
         |host: &splitbrain_core::HostSpec| -> Arc<dyn Remote> { Arc::new(Container::new(cluster.clone(), host.name)) };
     Ok(config.hosts.iter().map(remote).collect())
+}
+
+/// All containers share the ARP table of the kernel, which has 1,024 entries by default. A full table drops packets.
+fn check_neighbour_table(hosts: usize) {
+    let size = std::fs::read_to_string("/proc/sys/net/ipv4/neigh/default/gc_thresh3").unwrap_or_default();
+    if size.trim().parse().is_ok_and(|size: usize| size < hosts * hosts) {
+        splitbrain_host::stderr_note!(
+            "{hosts} containers can fill the ARP table: run `sysctl net.ipv4.neigh.default.gc_thresh3={}`",
+            2 * hosts * hosts
+        );
+    }
 }
 
 /// Removes the containers and networks of runs whose control process has ended. If `images` is true, also removes the

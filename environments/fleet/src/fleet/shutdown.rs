@@ -11,6 +11,9 @@ use std::time::Duration;
 /// Maximum time that a running agent may need to heal its host.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Number of hosts that end at the same time. After 100 simultaneous exits, docker could not remove their network.
+const RELEASE_BATCH: usize = 8;
+
 impl Fleet {
     /// Heals and releases all hosts concurrently. Returns a description of each failure.
     pub(super) fn heal_all(&self) -> Vec<String> {
@@ -33,12 +36,14 @@ impl Fleet {
                 Err(_) => {}
             }
         }
-        for host in &hosts {
-            host.connection.close();
-        }
+        unreachable.iter().for_each(|(host, _)| host.connection.close());
         failures.extend(self.heal_with_new_agents(&unreachable));
-        let remotes: Vec<Arc<dyn Remote>> = hosts.iter().map(|host| host.remote.clone()).collect();
-        failures.extend(release_all(&remotes));
+        for batch in hosts.chunks(RELEASE_BATCH) {
+            batch.iter().for_each(|host| host.connection.close());
+            failures.extend(release_all(&Vec::from_iter(
+                batch.iter().map(|host| host.remote.clone()),
+            )));
+        }
         for failure in &failures {
             splitbrain_host::stderr_note!("splitbrain: {failure}");
         }
