@@ -46,7 +46,7 @@ impl Drop for Guard {
 /// Waits until standard input ends, and then calls `clean_up` at most `attempts` times. Returns the exit code.
 pub(crate) fn clean_up_after_control(attempts: usize, clean_up: impl Fn() -> Result<()>) -> i32 {
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
-    // A request of the control process may still be active, so the cleanup must succeed three times.
+    // A late request of the control process can create objects after a cleanup, so the cleanup is done three times.
     let results = (0..attempts).map(|_| {
         let result = clean_up();
         std::thread::sleep(Duration::from_secs(1));

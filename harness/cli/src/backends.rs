@@ -147,7 +147,12 @@ pub static BACKENDS: &[Backend] = &[
         start: |launch| {
             let plan = launch.plan;
             start::start_remote(launch, |config| {
-                kubernetes::hosts(config, &plan.kubernetes, plan.time_limit)
+                kubernetes::hosts(
+                    config,
+                    &plan.kubernetes,
+                    plan.time_limit,
+                    crate::interrupts::was_interrupted,
+                )
             })
         },
         check_requirements: || Ok(vec![kubernetes::check_requirements()]),

@@ -1,7 +1,15 @@
 //! Handles the signals SIGINT, SIGTERM and SIGHUP.
 use crate::exit::Failure;
 use std::io::pipe;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{SignalKind, signal};
+
+static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether [`watch_interrupts`] has received a signal.
+pub fn was_interrupted() -> bool {
+    WAS_INTERRUPTED.load(Ordering::Acquire)
+}
 
 /// Starts a thread that calls `on_interrupt` after each signal. The argument of `on_interrupt` is the number of signals
 /// so far.
@@ -24,6 +32,7 @@ pub fn watch_interrupts(mut on_interrupt: impl FnMut(u32) + Send + 'static) -> R
                     _ = hangup.recv(), if count == 1 => {}
                 }
                 on_interrupt(count);
+                WAS_INTERRUPTED.store(true, Ordering::Release);
             }
         };
         std::thread::Builder::new()

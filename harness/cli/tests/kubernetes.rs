@@ -178,7 +178,7 @@ fn the_shipped_rights_suffice_and_refusals_have_remedies(cluster: &Cluster) {
         let errors = ran.exits(2).err;
         assert!(errors.contains(text) && !bench.store().exists(), "{errors}");
     };
-    refused(as_user(""), "may not create jobs");
+    refused(as_user(""), "lacks these rights: create jobs");
     let invalid_image = "run --env kubernetes --pod-image INVALID --nodes 1 --faults none";
     refused(output(cluster.command(&bench, invalid_image)), "InvalidImageName");
     refused(

@@ -2,12 +2,19 @@
 //!
 //! `kubectl` supports the credentials and proxies of every cluster, and needs no TLS library in the splitbrain binary.
 use anyhow::{Context, Result, bail};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use splitbrain_host::threads::spawn_named;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+use std::sync::mpsc::channel;
+use std::time::Duration;
 
+/// Time limit of a command that only reads.
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum length of an error message of `kubectl`, in characters.
 const MAX_MESSAGE: usize = 600;
 pub(super) const MISSING: &str = "failed to start kubectl: install it, and add it to the PATH";
@@ -33,15 +40,33 @@ impl Kubectl {
     /// Runs a command with `input` as its standard input. Returns its output, or an error with a remedy.
     pub fn run(&self, args: &[&str], input: &str) -> Result<String> {
         let mut command = self.command();
-        command.args(args).arg("--request-timeout=20s");
+        command.args(args);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.spawn().context(MISSING)?;
-        // If kubectl ends early, its error message is more useful than the error of this write.
-        let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
-        let output = child.wait_with_output()?;
+        let (group, input, (sender, ended)) = (Pid::from_raw(child.id().try_into()?), input.to_string(), channel());
+        spawn_named("kubectl", move || {
+            // If kubectl ends early, its error message is more useful than the error of this write.
+            let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
+            let _ = sender.send(child.wait_with_output());
+        })?;
+        // The flag --request-timeout would disable the credentials that kubectl finds inside a pod.
+        let timeout = if ["create", "delete"].contains(&args[0]) {
+            4 * TIMEOUT
+        } else {
+            TIMEOUT
+        };
+        let Ok(output) = ended.recv_timeout(timeout) else {
+            let _ = killpg(group, Signal::SIGKILL);
+            bail!(
+                "`kubectl {}` failed: {}",
+                args[0],
+                explain(&format!("no answer within {timeout:?}"))
+            );
+        };
+        let output = output?;
         let (out, errors) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
@@ -69,7 +94,7 @@ fn explain(errors: &str) -> String {
             line,
             "the pods need NET_ADMIN, so the namespace needs the Pod Security level privileged",
         ),
-        (_, Some(line)) => (line, "apply environments/kubernetes/rbac.yaml"),
+        (_, Some(line)) => (line, "environments/kubernetes/README.md lists the necessary rights"),
         _ => (
             line("").unwrap_or_default(),
             "check the API server with `kubectl cluster-info`",

@@ -62,7 +62,12 @@ struct Cluster {
 ///
 /// # Errors
 /// Returns an error with a remedy if the cluster refuses the pods, or if they do not start within 5 minutes.
-pub fn hosts(config: &HostBackendConfig, settings: &Kubernetes, time_limit: Nanos) -> Result<Vec<Arc<dyn Remote>>> {
+pub fn hosts(
+    config: &HostBackendConfig,
+    settings: &Kubernetes,
+    time_limit: Nanos,
+    was_interrupted: fn() -> bool,
+) -> Result<Vec<Arc<dyn Remote>>> {
     ensure!(
         !settings.image.is_empty(),
         "the pods need an image: add --pod-image IMAGE, see environments/kubernetes"
@@ -107,7 +112,11 @@ pub fn hosts(config: &HostBackendConfig, settings: &Kubernetes, time_limit: Nano
             attachment: Mutex::default(),
         })
     };
-    Ok(cluster.wait_for_pods(&names)?.into_iter().map(remote).collect())
+    Ok(cluster
+        .wait_for_pods(&names, was_interrupted)?
+        .into_iter()
+        .map(remote)
+        .collect())
 }
 
 fn own_namespace(run_id: &str) -> String {
@@ -133,7 +142,7 @@ fn check_rights(kubectl: &Kubectl, needs_namespace: bool) -> Result<()> {
     }
     ensure!(
         missing.is_empty(),
-        "the user of kubectl may not {}; apply environments/kubernetes/rbac.yaml, and set --namespace",
+        "kubectl lacks these rights: {}; see environments/kubernetes/README.md",
         missing.join(", ")
     );
     Ok(())
@@ -141,9 +150,11 @@ fn check_rights(kubectl: &Kubectl, needs_namespace: bool) -> Result<()> {
 
 impl Cluster {
     /// Returns the name and the address of the pod of each host.
-    fn wait_for_pods(&self, hosts: &[Name]) -> Result<Vec<(String, IpAddr)>> {
+    fn wait_for_pods(&self, hosts: &[Name], was_interrupted: fn() -> bool) -> Result<Vec<(String, IpAddr)>> {
         let (began, mut next_note) = (Instant::now(), Duration::from_secs(15));
+        let mut most_pods = 0;
         loop {
+            ensure!(!was_interrupted(), "the start of the pods was interrupted");
             let (pods, mut running, mut waiting) = (self.kubectl.list("pods", &selector(&self.run_id))?, vec![], None);
             for host in hosts {
                 let Some(pod) = pods
@@ -159,6 +170,11 @@ impl Cluster {
                 }
             }
             let Some(waiting) = waiting else { return Ok(running) };
+            most_pods = pods.len().max(most_pods);
+            ensure!(
+                pods.len() == most_pods,
+                "a pod has ended or was deleted during its start ({waiting}); the image needs /bin/sh and coreutils"
+            );
             if pods.len() < hosts.len() {
                 self.check_admission()?;
             }
@@ -184,7 +200,8 @@ impl Cluster {
             let message = message.filter(|message| !message.contains("serviceaccount"));
             if let Some(message) = message.filter(|_| job.is_some_and(|job| job.contains(&self.run_id))) {
                 bail!(
-                    "the cluster refuses the pods: {message}; they need the Pod Security level privileged, and quota"
+                    "the cluster refuses the pods: {message}; the namespace needs the Pod Security level \
+                     privileged and enough quota"
                 );
             }
         }
@@ -268,7 +285,9 @@ pub fn check_requirements() -> Check {
     let Ok(context) = kubectl.run(&["config", "current-context"], "") else {
         return Check::failed(NAME, "kubectl is missing or has no current context", "set KUBECONFIG");
     };
-    match check_rights(&kubectl, true) {
+    let needs_flag = || check_rights(&kubectl, true).is_err();
+    match check_rights(&kubectl, false) {
+        Ok(()) if needs_flag() => Check::passed(NAME, &format!("context {}, only with --namespace", context.trim())),
         Ok(()) => Check::passed(NAME, &format!("context {}", context.trim())),
         Err(error) => {
             let text = format!("{error:#}");

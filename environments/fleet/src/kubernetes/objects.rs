@@ -53,7 +53,7 @@ impl Objects<'_> {
             "metadata": self.metadata(&format!("splitbrain-{}-{host}", self.run_id)),
             "spec": {
                 "backoffLimit": 0, "ttlSecondsAfterFinished": 2,
-                // This limit applies to a pod that never starts.
+                // Without a deadline, a pod that never starts would remain after the loss of the control machine.
                 "activeDeadlineSeconds": (self.time_limit + Nanos::secs(3600)).0 / Nanos::secs(1).0,
                 "template": {"metadata": {"labels": labels}, "spec": self.pod(host)},
             },
