@@ -39,13 +39,14 @@ for (const f of run.faults) {
   f.row = row;
 }
 
-// In a large cluster, the storage and the leaders come first, followed by the hosts of faults with few targets. Only
-// the first MAX_LANES hosts are shown, until the user asks for all hosts.
+// In a large cluster, the order is: the storage, the hosts of anomalies, the leaders, and the hosts of faults with few
+// targets. Only the first MAX_LANES hosts are shown, until the user asks for all hosts.
 const MAX_LANES = 16, laneOrder = [...run.lanes.keys()];
 let showsAllLanes = laneOrder.length <= MAX_LANES;
 if (!showsAllLanes) {
-  const rank = run.lanes.map((lane, i) => i === run.storage ? -1 : lane.reigns.length ? 0 : lane.exits.length ? 1 : 1e9);
+  const rank = run.lanes.map((lane, i) => i === run.storage ? -2 : lane.reigns.length ? 0 : lane.exits.length ? 1 : 1e9);
   for (const f of run.faults) for (const i of f.lanes) rank[i] = Math.min(rank[i], f.lanes.length);
+  for (const a of run.anomalies) if (a.lanes.length < MAX_LANES) for (const i of a.lanes) rank[i] = Math.min(rank[i], -1);
   laneOrder.sort((a, b) => rank[a] - rank[b]);
 }
 const shownLanes = () => showsAllLanes ? laneOrder : laneOrder.slice(0, MAX_LANES);

@@ -146,6 +146,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &
             "n": n.anomaly_number, "severity": verdict_text::severity_name(n.anomaly.severity),
                 "title": truncate_text(&n.anomaly.title, 200),
             "from": n.anomaly.from.0 / 1_000, "to": n.anomaly.to.0 / 1_000,
+            "lanes": Vec::from_iter(n.anomaly.hosts.iter().filter_map(|host| timeline.host_index(*host))),
         })).collect::<Vec<_>>(),
         "density": operations_per_interval(timeline, BINS),
         "ticks": ticks(splitbrain_core::Nanos::ZERO, timeline.end, 8).iter().map(|t| t.0 / 1_000).collect::<Vec<_>>(),
