@@ -39,6 +39,16 @@ impl<'a> Selected<'a> {
     }
 
     fn page(&self, title: &str, content: Markup) -> Markup {
+        let content = html! {
+            (self.form(&[]))
+            p #count.quiet { (self.runs.len()) " of " (plural(self.all.len() as u64, "run", "runs")) "." }
+            (content)
+        };
+        layout(title, &query(self.filter), content)
+    }
+
+    /// Creates the form of the filter without the fields in `omitted`.
+    fn form(&self, omitted: &[&str]) -> Markup {
         let filter = self.filter;
         let mut systems = BTreeSet::from_iter(self.all.iter().map(|run| run.subject()));
         systems.extend(self.all.iter().map(|run| run.system.clone()));
@@ -61,22 +71,21 @@ impl<'a> Selected<'a> {
                 Vec::from_iter(BTreeSet::from_iter(checkers)),
             ),
         ];
-        let content = html! {
+        html! {
             form {
-                @for (name, selected, values) in choices {
+                @for (name, selected, values) in choices.into_iter().filter(|choice| !omitted.contains(&choice.0)) {
                     select name=(name) aria-label=(name) {
                         option value="" { "any " (name) }
                         @for value in values { option selected[value == selected] { (value) } }
                     }
                 }
-                input name="version" value=(filter.version) placeholder="version" aria-label="version" size="8";
+                @if !omitted.contains(&"version") {
+                    input name="version" value=(filter.version) placeholder="version" aria-label="version" size="8";
+                }
                 label.quiet { "since " input type="date" name="since" value=(filter.since); }
                 button #filter { "Filter" }
             }
-            p #count.quiet { (self.runs.len()) " of " (plural(self.all.len() as u64, "run", "runs")) "." }
-            (content)
-        };
-        layout(title, &query(filter), content)
+        }
     }
 
     fn groups<K: Ord>(&self, key: impl Fn(&'a RunSummary) -> K) -> BTreeMap<K, Vec<&'a RunSummary>> {
@@ -222,10 +231,9 @@ fn failover(runs: &[&RunSummary]) -> Option<(f64, f64)> {
 }
 
 pub(crate) fn searches(selected: &Selected) -> Markup {
-    selected.page(
-        "Searches",
-        searches::list(&searches::read(selected.store, selected.filter)),
-    )
+    let list = searches::list(&searches::read(selected.store, selected.filter));
+    let content = html! { (selected.form(&["fault", "outcome", "version"])) (list) };
+    layout("Searches", &query(selected.filter), content)
 }
 
 pub(crate) fn matrices(selected: &Selected) -> Markup {

@@ -1,4 +1,4 @@
-//! Reads the results of searches, and shows them with the time to the first find.
+//! Reads the results of searches, and shows them with the time to the first anomaly.
 use crate::index::{Filter, read_json};
 use crate::pages::{badge, encode, table};
 use maud::{Markup, html};
@@ -73,7 +73,7 @@ pub(crate) fn list(searches: &[Search]) -> Markup {
             }
         }
     };
-    table(&["search (UTC)", "system", "runs", "duration", "first finds"], rows)
+    table(&["search (UTC)", "system", "runs", "duration", "first anomalies"], rows)
 }
 
 fn describe(finding: &Finding) -> Markup {

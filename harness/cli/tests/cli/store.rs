@@ -96,8 +96,8 @@ fn searches_are_listed_with_their_first_finds() {
     let page = server.get("/searches?checker=reign-per-epoch", 200);
     assert_eq!(page.matches("<tr>").count(), 2, "{page}");
     server.get(page.split('"').find(|part| part.starts_with("/files/")).unwrap(), 200);
-    let trends = server.get("/trends", 200);
-    assert!(trends.contains(">1 of 1<") && trends.contains(">0 of 1<"), "{trends}");
+    assert!(server.get("/trends?system=raft", 200).contains(">1 of 1<"));
+    assert!(server.get("/trends?system=bully", 200).contains(">0 of 1<"));
 }
 
 #[test]
