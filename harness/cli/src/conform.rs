@@ -58,7 +58,12 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
         Some(plan) => Some(Servers::start(crate::plan_file::plan_from_file(plan)?)?),
         None => args.servers.as_deref().map(Servers::start_service).transpose()?,
     };
-    let lacks_servers = servers.is_none() && std::env::var_os("SPLITBRAIN_SERVERS").is_none_or(|list| list.is_empty());
+    let started = servers
+        .as_ref()
+        .map(|servers| servers.list.clone())
+        .filter(|list| !list.is_empty());
+    let list = started.or(std::env::var("SPLITBRAIN_SERVERS").ok()).unwrap_or_default();
+    let lacks_servers = list.is_empty();
     if lacks_servers {
         splitbrain_host::stderr_note!("{NO_SERVERS}");
     }
@@ -71,11 +76,7 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     };
     // Later entries replace earlier ones.
     env.push(("SPLITBRAIN_STORAGE".into(), storage.addr.to_string()));
-    env.extend(
-        servers
-            .iter()
-            .map(|servers| ("SPLITBRAIN_SERVERS".into(), servers.list.clone())),
-    );
+    env.push(("SPLITBRAIN_SERVERS".into(), list));
     let candidate = Candidate::start(command, &env, dir)
         .map_err(|e| Failure::usage_error(format!("failed to start {program}: {e}", program = command[0])))?;
     let session = Session::new(candidate, args.patience.into(), args.election.into());
@@ -113,7 +114,6 @@ fn defaults() -> Vec<(String, String)> {
         ("SPLITBRAIN_HOST", checks::HOST.to_string()),
         ("SPLITBRAIN_IP", "127.0.0.1".to_string()),
         ("SPLITBRAIN_DIR", here),
-        ("SPLITBRAIN_SERVERS", String::new()),
         ("SPLITBRAIN_CANDIDATES", format!("{}=127.0.0.1", checks::HOST)),
         ("SPLITBRAIN_WORKLOAD", "leadership".to_string()),
     ];
