@@ -99,11 +99,11 @@ fn a_storage_that_cannot_be_believed() {
     let unheard = "10..15 n1 writes 41 ok 5@1; 20 phase final; 30 phase end";
     check(unheard, "1 acknowledged write not confirmed");
     let forgot = "5 storage started 1; 10 stored 1 t6 v1 base0 n2; 20 storage started 2; 30 stored 1 t5 v2 base0 n1";
-    check(forgot, "the storage restarted");
-    unknown("no-damage", forgot, "the storage restarted");
+    check(forgot, "the storage ended or restarted");
+    unknown("no-damage", forgot, "the storage ended or restarted");
     check(
         "10 stored 1 t6 v1 base0 n2; 20..30 fault 1 kill storage",
-        "the storage restarted",
+        "the storage ended or restarted",
     );
 }
 

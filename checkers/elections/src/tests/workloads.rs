@@ -201,7 +201,7 @@ fn what_the_storage_did_not_tell_is_unknown() {
     );
     check(
         "10..20 n1 runs 1 ok 5@1; 30..40 fault 1 kill storage",
-        "the storage restarted",
+        "the storage ended or restarted",
     );
 }
 
