@@ -12,10 +12,9 @@
 set -u
 command=$1
 shift
-shard=${SHARDS:+$SLURM_ARRAY_TASK_ID/$SHARDS}
 # Exit code 4 is a failure of the harness or a host. The next attempt of a matrix repeats only the failed runs.
 for _ in 1 2 3; do
-    "${SPLITBRAIN:-splitbrain}" "$command" --shard "${shard:-auto}" "$@"
+    "${SPLITBRAIN:-splitbrain}" "$command" --shard "auto${SHARDS:+/$SHARDS}" "$@"
     code=$?
     [ $code = 4 ] || break
 done

@@ -61,9 +61,10 @@ impl Usage {
             Vec::from_iter(line.unwrap_or_default().split(' ').flat_map(str::parse::<u64>))
         };
         // The first eight columns add up to the total. The fourth column is the idle time without waits for disks.
+        // The second column also counts as idle, because it is the time of processes with a low priority.
         let ticks = numbers(stat, "cpu ");
         Usage {
-            idle_ticks: ticks.get(3).copied().unwrap_or(0),
+            idle_ticks: [1, 3].iter().filter_map(|column| ticks.get(*column)).sum(),
             total_ticks: ticks.iter().take(8).sum(),
             free_megabytes: numbers(meminfo, "MemAvailable:").first().map_or(0, |size| size / 1000),
         }
@@ -81,10 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_idle_column_counts_as_idle() {
+    fn only_idle_time_and_low_priorities_count_as_idle() {
         let earlier = Usage::parse("cpu  5 0 5 10 0 0 0 0 0 0\ncpu0 1 1 1 1", "");
         let later = Usage::parse(
-            "cpu  45 0 15 35 15 0 0 10 7 0",
+            "cpu  45 5 15 30 15 0 0 10 7 0",
             "MemFree: 1 kB\nMemAvailable:   2000 kB",
         );
         assert_eq!((later.idle_share_since(&earlier), later.free_megabytes), (0.25, 2));

@@ -95,7 +95,7 @@ pub fn prune(args: &PruneArgs) -> Result<ExitCode, Failure> {
         if args.hosts_only {
             let disks = runs.iter().map(|run| args.store.join(&run.id).join(HOSTS_FOLDER));
             folders.extend(disks.filter(|disks| disks.is_dir()));
-        } else if !is_latest(folder) && (args.all || is_valid(folder, runs)) {
+        } else if !is_latest(folder) && !crate::matrix::is_shard(folder) && (args.all || is_valid(folder, runs)) {
             folders.push(folder.clone());
         }
     }

@@ -25,6 +25,8 @@ impl Shard {
         };
         let slurm = |name| variable(&format!("SLURM_ARRAY_TASK_{name}"));
         let index = match (slurm("ID"), variable("JOB_COMPLETION_INDEX")) {
+            // With a given count, the array may contain only some shards, so its ids are the numbers of the shards.
+            (Some(id), _) if !count.is_empty() => return format!("{id}{count}").try_into(),
             (Some(id), _) => id.saturating_sub(slurm("MIN").unwrap_or(0)),
             (None, Some(index)) => index,
             (None, None) => return Err("auto needs a Slurm array job or an Indexed Job of Kubernetes".into()),
@@ -57,7 +59,7 @@ impl TryFrom<String> for Shard {
             .and_then(|(i, n)| i.parse().ok().zip(n.parse().ok()));
         match numbers {
             Some((number, count)) if (1..=count).contains(&number) => Ok(Shard { number, count }),
-            _ => Err(format!("expected I/N with I from 1 to N, found {text}")),
+            _ => Err(format!("expected a shard such as 3/8, counted from 1; found {text}")),
         }
     }
 }
@@ -84,6 +86,7 @@ mod tests {
         for (text, variables, expected) in [
             ("2/3", &slurm[..], Some("2/3")),
             ("auto", &slurm, Some("3/4")),
+            ("auto/20", &slurm, Some("12/20")),
             ("auto/8", &[("_INDEX", 0)], Some("1/8")),
             ("auto/8", &[("_INDEX", 8)], None),
             ("auto", &[("_INDEX", 0)], None),

@@ -8,6 +8,7 @@ use super::plan::{MatrixPlan, PlannedCell};
 use super::record::{self, Records};
 use crate::exit::Failure;
 use splitbrain_report::matrix::{Cell, CellResult};
+use splitbrain_runner::run_store::HOSTS_FOLDER;
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
@@ -32,7 +33,7 @@ impl<'a> Merged<'a> {
             let plan = MatrixPlan::read(folder)?;
             if plan.fingerprint() != fingerprint {
                 return Err(format!(
-                    "the shards have different plans:\n  {}: {}\n  {}: {}",
+                    "the shards have different plans; select links with the same hash:\n  {}: {}\n  {}: {}",
                     folders[0].display(),
                     merged.plan.command,
                     folder.display(),
@@ -87,20 +88,22 @@ impl<'a> Merged<'a> {
 
     /// Adds the files and the records of all finished runs to the new matrix in `dir`.
     pub fn write(&self, dir: &Path, records: &Records) -> Result<(), Failure> {
-        let link_files = |planned: &PlannedCell, shard: &Path| {
-            let files = |dir: &Path| {
-                let logs = [record::stdout_path(dir, planned), record::stderr_path(dir, planned)];
-                logs.into_iter().chain([dir.join("cells").join(&planned.id)])
+        let link_files = |planned: &PlannedCell, cell: &Cell, shard: &Path| {
+            // The folder of a cell can also contain attempts that were killed.
+            let run = cell.run_dir.clone().unwrap_or(format!("cells/{}", planned.id));
+            let logs = [record::stdout_path, record::stderr_path].map(|path| path(Path::new(""), planned));
+            let has_no_links = |path: &PathBuf| {
+                let mut folders = path.ancestors().filter(|folder| *folder != Path::new(""));
+                folders.all(|folder| !shard.join(folder).is_symlink())
             };
-            let has_links = ["logs", "cells"].iter().any(|name| shard.join(name).is_symlink());
-            let mut pairs = files(shard).zip(files(dir)).filter(|_| !has_links);
-            let linked = pairs.try_for_each(|(source, target)| link_tree(&source, &target));
+            let mut paths = logs.into_iter().chain([run.into()]).filter(has_no_links);
+            let linked = paths.try_for_each(|path| link_tree(&shard.join(&path), &dir.join(&path)));
             linked.map_err(|e| format!("failed to copy the run {} from {}: {e}", planned.id, shard.display()))
         };
         let mut cells = Vec::new();
         for planned in &self.plan.cells {
             if let Some((cell, shard)) = self.results.get(&planned.id) {
-                link_files(planned, shard).map_err(Failure::harness_error)?;
+                link_files(planned, cell, shard).map_err(Failure::harness_error)?;
                 cells.push(cell);
             }
         }
@@ -108,10 +111,11 @@ impl<'a> Merged<'a> {
     }
 }
 
-/// Skips a missing source, and everything except folders and regular files. Folders keep their permissions.
+/// Skips a missing source, and everything except folders and regular files. Also skips the disks of the
+/// hosts, which the tested programs can make unreadable. Folders keep their permissions.
 fn link_tree(source: &Path, target: &Path) -> io::Result<()> {
     match source.symlink_metadata() {
-        Ok(found) if found.is_dir() => {
+        Ok(found) if found.is_dir() && !source.ends_with(HOSTS_FOLDER) => {
             fs::create_dir_all(target)?;
             for entry in fs::read_dir(source)? {
                 let name = entry?.file_name();

@@ -20,7 +20,7 @@
 //! - [`record`] converts the output of each run to a line of `cells.jsonl`.
 //!
 //! **Shards.** A shard has the plan of the whole matrix, and executes every n-th run. The link
-//! `STORE/matrix/shard-HASH-I-of-N` leads to its newest folder.
+//! `STORE/matrix/shard-HASH-I-of-N` leads to its folder.
 //!
 //! **Interrupts.** If the user interrupts the matrix, the active runs heal their faults and exit. If the process of the
 //! matrix is killed, the kernel stops the active runs with SIGTERM, and each run heals its faults. `--continue` starts
@@ -118,7 +118,13 @@ fn conclude(
         false => exit_code(dir, plan, matrix, ci),
     };
     ci.summarize(|| splitbrain_report::matrix_markdown(matrix))?;
-    print_result(args, dir, matrix, &record::total_coverage(&dir.path, plan), code)
+    let code = print_result(args, dir, matrix, &record::total_coverage(&dir.path, plan), code)?;
+    if let Some(shard) = plan.shard.filter(|_| !args.json) {
+        let folder = crate::plan_file::shell_quote(&dir.path.parent().unwrap_or(&dir.path).to_string_lossy());
+        let links = format!("shard-{}-*-of-{}", plan.fingerprint(), shard.count);
+        print(&format!("merge: splitbrain matrix --merge {folder}/{links}\n"))?;
+    }
+    Ok(code)
 }
 
 /// Returns the number of runs that a matrix has when it is complete, or `None` if `dir` has no readable plan.
@@ -127,17 +133,22 @@ pub fn planned_runs(dir: &Path) -> Option<usize> {
     Some(plan.own_cells().filter(|cell| cell.skip_reason.is_none()).count())
 }
 
-/// Creates a matrix, or continues an unfinished shard with the same plan.
+/// Returns `true` if `dir` contains a shard of a matrix.
+pub fn is_shard(dir: &Path) -> bool {
+    MatrixPlan::read(dir).is_ok_and(|plan| plan.shard.is_some())
+}
+
+/// Creates a matrix, or continues the shard with the same plan.
 fn start(args: &MatrixArgs) -> Result<(RunDir, MatrixPlan, File), Failure> {
     let plan = plan::create_plan(args, args.seed.unwrap_or_else(run::random_seed))?;
     let name = |shard: Shard| format!("shard-{}-{}-of-{}", plan.fingerprint(), shard.number, shard.count);
     let link = plan.shard.map(|shard| args.store.join(MATRIX_NAME).join(name(shard)));
     if let Some(link) = link.as_ref().filter(|link| link.exists()) {
-        let (dir, _, lock) = resume(link)?;
-        let records = Records::open(&dir.path, &plan).map_err(Failure::harness_error)?;
-        if !records.pending(&plan).is_empty() {
-            return Ok((dir, plan, lock));
-        }
+        // A scheduler retries exit code 4. The lock of a lost machine can remain for a while.
+        let (dir, _, lock) = resume(link).map_err(|failure| Failure::harness_error(failure.message()))?;
+        let earlier = dir.path.display();
+        splitbrain_host::stderr_note!("using the results in {earlier}; to start again, change --store or --seed");
+        return Ok((dir, plan, lock));
     }
     let (dir, lock) = create(&args.store, &plan)?;
     link.map_or(Ok(()), |link| dir.update_link(&link))

@@ -20,6 +20,7 @@ pub const PLAN_FILE: &str = "matrix.toml";
 const OVERHEAD_SECS: u64 = 300;
 /// Maximum number of errors that are printed for an invalid matrix.
 const MAX_PROBLEMS: usize = 12;
+const MAX_FILE_BYTES: u64 = 1_000_000_000;
 
 /// Content of `matrix.toml`.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -95,12 +96,20 @@ pub enum CpuDemand {
     AllProcessors,
 }
 
+/// Opens a file of a matrix that may come from another machine. Refuses links, pipes and very large files.
+pub fn open_regular(path: &Path) -> std::io::Result<std::fs::File> {
+    match path.symlink_metadata()? {
+        found if found.is_file() && found.len() <= MAX_FILE_BYTES => std::fs::File::open(path),
+        _ => Err(std::io::Error::other("not a regular file, or larger than 1 GB")),
+    }
+}
+
 impl MatrixPlan {
     /// Reads the plan of the matrix in the folder `dir`.
     pub fn read(dir: &Path) -> Result<MatrixPlan, String> {
         let file = dir.join(PLAN_FILE);
         let name = file.display();
-        let text = std::fs::read_to_string(&file);
+        let text = open_regular(&file).and_then(std::io::read_to_string);
         let text = text.map_err(|e| format!("failed to read {name}: {e}: expected the folder of a matrix"))?;
         MatrixPlan::parse(&text).map_err(|e| format!("invalid matrix plan {name}:\n{e}"))
     }

@@ -121,10 +121,15 @@ impl Pool<'_> {
         let mut args = cell.args.clone();
         args.extend(["--json", "--store"].map(str::to_string));
         args.push(folder.display().to_string());
+        // A merged matrix can have a hard link to the output of an earlier attempt.
+        let create = |path| {
+            let _ = std::fs::remove_file(&path);
+            File::create(path)
+        };
         let streams = Streams {
             lock_file: self.lock_file.try_clone()?,
-            out: File::create(record::stdout_path(self.dir, cell))?,
-            err: File::create(record::stderr_path(self.dir, cell))?,
+            out: create(record::stdout_path(self.dir, cell))?,
+            err: create(record::stderr_path(self.dir, cell))?,
         };
         let run = Subprocess::start(&args, &self.plan.working_dir, streams)?;
         let limit = Duration::from_secs(cell.time_limit_secs);

@@ -2,7 +2,7 @@
 //!
 //! If the exit code of a run does not match the verdict in its output, the run is recorded as failed. If the last line
 //! of `cells.jsonl` is incomplete, `--continue` deletes the line and repeats its run.
-use super::plan::{MatrixPlan, PlannedCell};
+use super::plan::{MatrixPlan, PlannedCell, open_regular};
 use crate::exit;
 use serde::Deserialize;
 use splitbrain_core::{Severity, Validity, Verdict};
@@ -219,10 +219,13 @@ fn relative_run(dir: &Path, run: &Path) -> Option<String> {
 /// Returns the last record of each finished run of `plan` in the folder `dir`. An incomplete line is ignored.
 pub fn read_finished(dir: &Path, plan: &MatrixPlan) -> Result<BTreeMap<String, Cell>, String> {
     let path = dir.join(FILE);
-    let text = match std::fs::read(&path) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-        text => text.map_err(|e| format!("failed to read {}: {e}", path.display()))?,
-    };
+    let mut text = Vec::new();
+    match open_regular(&path).and_then(|mut file| file.read_to_end(&mut text)) {
+        Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
+            return Err(format!("failed to read {}: {e}", path.display()));
+        }
+        _ => {}
+    }
     let (ids, mut finished) = (
         BTreeSet::from_iter(plan.own_cells().map(|cell| &cell.id)),
         BTreeMap::new(),

@@ -32,7 +32,7 @@ impl CorpusFiles {
         CorpusFiles { folder, prefix, shard }
     }
 
-    /// Adds the content of all files to `corpus`. Fails if a file is invalid.
+    /// Adds the content of all files to `corpus`. Fails if a file is invalid, unless this search is a shard.
     pub fn read_into(&self, corpus: &mut Corpus) -> Result<(), Failure> {
         let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let entries = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&self.prefix));
@@ -47,7 +47,12 @@ impl CorpusFiles {
                     path.display()
                 )
             };
-            corpus.merge(read.map_err(invalid).map_err(Failure::usage_error)?);
+            match read {
+                Ok(other) => corpus.merge(other),
+                // A file on a network file system can be unreadable while it is replaced. The next exchange reads it.
+                Err(_) if self.shard.is_some() => {}
+                Err(e) => return Err(Failure::usage_error(invalid(e))),
+            }
         }
         Ok(())
     }
@@ -61,11 +66,7 @@ impl CorpusFiles {
                 .join(format!("{}{}json", self.prefix, shard.unwrap_or_default())),
             corpus,
         )?;
-        if self.shard.is_some() {
-            // A file on a network file system can be unreadable while it is replaced. The next exchange reads it.
-            let _ = self.read_into(corpus);
-        }
-        Ok(())
+        self.shard.map_or(Ok(()), |_| self.read_into(corpus))
     }
 }
 

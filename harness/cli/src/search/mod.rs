@@ -94,7 +94,10 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     progress.clear();
     outcome.print(flags.json)?;
     let name = format!("{started}-{}.json", outcome.seed);
-    save_json(&flags.store.join(SEARCHES_FOLDER).join(name), &outcome)?;
+    // The result was printed, so this error does not change the exit code.
+    if let Err(failure) = save_json(&flags.store.join(SEARCHES_FOLDER).join(name), &outcome) {
+        failure.print_error();
+    }
     // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
     let fails_on_unknown = flags.fail_on.exit_code(&[Validity::Unknown]) == exit::PROMISE_VIOLATED;
     let (unknown, all) = (search.summary.unknown_runs, search.summary.runs);

@@ -84,17 +84,21 @@ fn missing_and_failed_runs_are_named_and_repeated() {
     fs::remove_dir_all(first.join("cells")).unwrap();
     assert!(run_shard("1/2").contains("3 runs (2 not finished yet)"));
     merge(&bench, &shards(&bench)).exits(0);
-    assert!(run_shard("1/2").contains("3 runs (3 not finished yet)"));
+    assert!(run_shard("1/2").contains("3 runs (0 not finished yet)"));
+    bench.run("prune --keep 1 --store shards").exits(0);
+    merge(&bench, &shards(&bench)).exits(0);
 }
 
 #[test]
 fn other_plans_and_contradictions_are_refused() {
     let bench = Bench::new();
-    let run_shard = |flags: &str| {
-        bench.run(&format!("{MATRIX} --shard 1/5 {flags}")).exits(0);
-        bench.latest("matrix")
+    let run_shard = |(store, flags): (&str, &str)| {
+        bench
+            .run(&format!("{MATRIX} --shard 1/5 --store {store} {flags}"))
+            .exits(0);
+        bench.dir.path().join(store).join("matrix/latest")
     };
-    let [first, second, other] = ["", "", "-- --nodes 3"].map(run_shard);
+    let [first, second, other] = [("a", ""), ("b", ""), ("c", "-- --nodes 3")].map(run_shard);
     assert!(
         merge(&bench, &[first.clone(), other])
             .exits(2)
@@ -124,6 +128,14 @@ fn a_merge_takes_no_files_from_outside_of_a_shard() {
     let merged = bench.latest("matrix");
     assert!(paths(&merged, "cells/*/link").is_empty() && histories(&merged).len() == 1);
     assert!(!fs::read_to_string(merged.join("index.html")).unwrap().contains("../.."));
+    fs::rename(shard.join("cells.jsonl"), bench.dir.path().join("secret")).unwrap();
+    std::os::unix::fs::symlink(bench.dir.path().join("secret"), shard.join("cells.jsonl")).unwrap();
+    assert!(
+        merge(&bench, &shards(&bench))
+            .exits(2)
+            .err
+            .contains("not a regular file")
+    );
 }
 
 #[test]
