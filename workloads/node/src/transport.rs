@@ -102,9 +102,12 @@ fn greeting(from: Name, to: Name) -> String {
     format!("{GREETING} {from} {to}")
 }
 
+/// Content of a message, and the position of its end in the stream.
+pub type CapturedMessage<'a> = (&'a [u8], usize);
+
 /// Returns the sender and the receiver of a captured connection, or `None` if the connection is not between nodes.
-/// Also returns each complete message, with the position of its end in `stream`.
-pub fn decode_stream(stream: &[u8]) -> Option<([Name; 2], impl Iterator<Item = (&[u8], usize)>)> {
+/// Also returns all complete messages.
+pub fn decode_stream(stream: &[u8]) -> Option<([Name; 2], impl Iterator<Item = CapturedMessage<'_>>)> {
     let mut end = 0;
     let mut frames = std::iter::from_fn(move || {
         let payload = frame::decode(&stream[end..]).ok()?;
