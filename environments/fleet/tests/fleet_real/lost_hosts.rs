@@ -9,7 +9,7 @@ use splitbrain_host::backend::HostBackend;
 fn check_other_hosts(network: &Network, rig: &mut Rig, reason: &str) {
     let exited = rig.exited(3);
     assert!(
-        exited.starts_with(&format!("toy: lost the connection to the host: {reason}")),
+        exited.starts_with(&format!("lost the connection to the host: {reason}")),
         "{exited}"
     );
     let lost = format!("lost the connection to host n3 (machine 3): {reason}");
