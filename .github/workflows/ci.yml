@@ -13,6 +13,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
         with: { go-version: "1.26" }
+      # .ci/run installs the Kubernetes programs with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
       # By default, Ubuntu forbids user namespaces without root. The local environment needs user namespaces.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo --preserve-env=PATH,HOME .ci/run

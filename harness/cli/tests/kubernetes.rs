@@ -51,8 +51,9 @@ impl Cluster {
                 &cluster.path(""),
             ],
         );
-        let hyperkube = sh(&format!("{ENVIRONMENTS}/versions/fetch"), &["kubernetes"]);
-        cluster.script("up", &[hyperkube.trim(), IMAGE, &cluster.runner]);
+        let fetched = |_| sh(&format!("{ENVIRONMENTS}/versions/fetch"), &["kubernetes"]);
+        let programs = std::env::var("SPLITBRAIN_KUBERNETES").unwrap_or_else(fetched);
+        cluster.script("up", &[programs.trim(), IMAGE, &cluster.runner]);
         cluster
     }
 
