@@ -442,7 +442,7 @@ fn search_stores_only_the_run_of_a_finding() {
             .map(|entry| entry.unwrap().file_name()),
     );
     folders.sort();
-    assert_eq!(folders, ["corpus", "lease-server"]);
+    assert_eq!(folders, ["corpus", "lease-server", "searches"]);
     nothing_is_left(bench.dir.path());
 }
 
