@@ -96,8 +96,8 @@ pub enum Command {
     Diff(store::DiffArgs),
     /// Delete old runs that are valid
     ///
-    /// The flags --keep and --older-than select the runs that remain. Active runs and the target of the link `latest`
-    /// always remain. A matrix counts as one run, and is valid if all its runs are valid.
+    /// The flags --keep and --older-than select the runs that remain. Active runs, shards and the target of the link
+    /// `latest` always remain. A matrix counts as one run, and is valid if all its runs are valid.
     Prune(store::PruneArgs),
     /// Manage the known anomalies that the flag --baseline reads
     #[command(subcommand)]

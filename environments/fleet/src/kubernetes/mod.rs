@@ -4,9 +4,9 @@
 //! control == kubectl attach == API server == kubelet == stdin and stdout of the agent -- processes
 //! ```
 //!
-//! Faults are injected inside the pod, which needs the capability `NET_ADMIN`. Of the default capabilities, only
-//! `NET_RAW` remains, which duplicates packets. Faults do not affect the connection to the agent, because this
-//! connection does not use the network of the pod.
+//! Faults are injected inside the pod, which needs the capability `NET_ADMIN`. The agent also needs `NET_RAW` to
+//! duplicate packets. Faults do not affect the connection to the agent, because this connection does not use the
+//! network of the pod.
 //!
 //! **Cleanup.** If the connection closes or is silent, the agent heals its faults and exits. The cluster then deletes
 //! the pod and its Job. A guard process deletes the namespace if the control process was killed. Only objects with

@@ -3,7 +3,7 @@
 //! Runs on hosts mostly wait for timers, so many of them fit on one processor. On an overloaded machine, however, a
 //! correct system recovers late. A run therefore starts only if the machine has idle processor time and free memory,
 //! and if the recent scheduling delay was far below the limits of all runs. The starts are spread over time, so that
-//! each measurement includes the load of the previous run. Under load, fewer runs start than end.
+//! each measurement includes the load of the previous run. Under load, the number of active runs falls.
 //!
 //! Caveat: only this machine is measured, and not the nodes of a Kubernetes cluster.
 use super::plan::{CpuDemand, PlannedCell};

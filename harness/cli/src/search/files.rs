@@ -57,7 +57,7 @@ impl CorpusFiles {
         Ok(())
     }
 
-    /// Writes the own file. A shard then reads the files of the other shards.
+    /// Writes the file of this search. A shard then reads the files of the other shards.
     pub fn exchange(&self, corpus: &mut Corpus) -> Result<(), Failure> {
         let shard = self.shard.map(|shard| format!("shard-{}.", shard.number));
         save_json(
