@@ -29,6 +29,7 @@ pub mod isolation;
 pub mod link_shaper;
 pub mod load;
 pub mod logs;
+pub mod netlink;
 pub mod network;
 pub mod processes;
 pub mod program_versions;

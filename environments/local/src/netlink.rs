@@ -1,19 +1,18 @@
-//! Configures interfaces, addresses and neighbours with rtnetlink.
+//! Configures interfaces, addresses and neighbours with the messages of rtnetlink(7).
 //!
-//! The `rtnetlink` crate provides the message types. A socket always belongs to the network namespace in which it was
-//! created.
-use nix::errno::Errno;
-use rtnetlink::packet_core::{
-    NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload,
-};
-use rtnetlink::packet_route::link::{InfoData, InfoVeth, LinkMessage};
-use rtnetlink::packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState};
-use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
-use rtnetlink::sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
-use rtnetlink::{AddressMessageBuilder, LinkMessageBuilder, LinkUnspec, LinkVeth};
+//! A socket always belongs to the network namespace in which it was created.
+use libc::{IFLA_ADDRESS, IFLA_IFNAME, IFLA_INFO_DATA, IFLA_INFO_KIND, IFLA_LINKINFO, IFLA_NET_NS_FD};
+use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
+use splitbrain_host::netlink::{self, Attribute, request, with_attributes};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, OwnedFd};
+
+/// Attribute with the second interface of a veth pair (linux/veth.h).
+const VETH_INFO_PEER: u16 = 1;
+/// Flags of a request that creates an object.
+const CREATE: libc::c_int = libc::NLM_F_ACK | libc::NLM_F_CREATE | libc::NLM_F_EXCL;
+const IPV4: u8 = libc::AF_INET as u8;
 
 /// Ethernet address.
 pub(super) type Mac = [u8; 6];
@@ -21,7 +20,6 @@ pub(super) type Mac = [u8; 6];
 /// Netlink socket for one network namespace.
 pub(super) struct Netlink {
     socket: Socket,
-    serial: u32,
 }
 
 impl Netlink {
@@ -30,91 +28,76 @@ impl Netlink {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         socket.connect(&SocketAddr::new(0, 0))?;
-        Ok(Netlink { socket, serial: 0 })
+        Ok(Netlink { socket })
     }
 
     /// Creates a veth pair. The interface `near` is in the namespace of this socket. The interface `far` has the
     /// address `mac` and is in the namespace `there`.
     pub fn add_veth(&mut self, near: &str, far: &str, mac: Mac, there: &OwnedFd) -> io::Result<()> {
-        let peer = LinkMessageBuilder::<LinkUnspec>::new()
-            .name(far)
-            .address(mac.to_vec())
-            .setns_by_fd(there.as_raw_fd())
-            .build();
-        let pair = LinkVeth::new(near, far)
-            .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
-            .build();
-        self.ask(RouteNetlinkMessage::NewLink(pair), NLM_F_CREATE | NLM_F_EXCL)
-            .map(drop)
+        let namespace = there.as_raw_fd().to_ne_bytes();
+        let peer = [
+            (IFLA_IFNAME, far.as_bytes()),
+            (IFLA_ADDRESS, &mac),
+            (IFLA_NET_NS_FD, &namespace),
+        ];
+        let peer = with_attributes(link_header(0, 0), &peer);
+        let data = with_attributes(Vec::new(), &[(VETH_INFO_PEER, &peer)]);
+        let info = with_attributes(Vec::new(), &[(IFLA_INFO_KIND, b"veth"), (IFLA_INFO_DATA, &data)]);
+        let attributes = [(IFLA_IFNAME, near.as_bytes()), (IFLA_LINKINFO, &info)];
+        self.create(libc::RTM_NEWLINK, &link_header(0, 0), &attributes)
     }
 
     pub fn interface_index(&mut self, name: &str) -> io::Result<u32> {
-        let message = LinkUnspec::new_with_name(name).build();
-        let answer = self.ask(RouteNetlinkMessage::GetLink(message), 0)?;
-        answer
-            .map(|link| link.header.index)
-            .ok_or_else(|| io::Error::other(format!("no answer about interface {name}")))
+        let attributes = [(IFLA_IFNAME, name.as_bytes())];
+        let reply = self.send(&request(libc::RTM_GETLINK, 0, &link_header(0, 0), &attributes))?;
+        let index = reply.get(netlink::HEADER + 4..).and_then(<[u8]>::first_chunk);
+        let index = index.ok_or_else(|| io::Error::other(format!("no answer about interface {name}")))?;
+        Ok(u32::from_ne_bytes(*index))
     }
 
     /// Brings an interface up.
     pub fn bring_up(&mut self, index: u32) -> io::Result<()> {
-        let message = LinkUnspec::new_with_index(index).up().build();
-        self.ask(RouteNetlinkMessage::SetLink(message), 0).map(drop)
+        let header = link_header(index, libc::IFF_UP as u32);
+        self.send(&request(libc::RTM_SETLINK, libc::NLM_F_ACK, &header, &[]))
+            .map(drop)
     }
 
     pub fn add_address(&mut self, index: u32, address: Ipv4Addr, prefix: u8) -> io::Result<()> {
-        let message = AddressMessageBuilder::<Ipv4Addr>::new()
-            .index(index)
-            .address(address, prefix)
-            .build();
-        self.ask(RouteNetlinkMessage::NewAddress(message), NLM_F_CREATE | NLM_F_EXCL)
-            .map(drop)
+        // struct ifaddrmsg
+        let header = [[IPV4, prefix, 0, 0], index.to_ne_bytes()].concat();
+        let broadcast = (address.to_bits() | u32::MAX.unbounded_shr(prefix.into())).to_be_bytes();
+        let attributes = [
+            (libc::IFA_LOCAL, &address.octets()[..]),
+            (libc::IFA_BROADCAST, &broadcast),
+        ];
+        self.create(libc::RTM_NEWADDR, &header, &attributes)
     }
 
     /// Adds a permanent neighbour entry, so that the host needs no ARP requests.
     pub fn add_neighbour(&mut self, index: u32, address: Ipv4Addr, mac: Mac) -> io::Result<()> {
-        let mut message = NeighbourMessage::default();
-        message.header.family = AddressFamily::Inet;
-        message.header.ifindex = index;
-        message.header.state = NeighbourState::Permanent;
-        message.attributes = vec![
-            NeighbourAttribute::Destination(NeighbourAddress::Inet(address)),
-            NeighbourAttribute::LinkLayerAddress(mac.to_vec()),
-        ];
-        self.ask(RouteNetlinkMessage::NewNeighbour(message), NLM_F_CREATE | NLM_F_REPLACE)
-            .map(drop)
+        let state = libc::NUD_PERMANENT.to_ne_bytes();
+        // struct ndmsg
+        let header = [[IPV4, 0, 0, 0], index.to_ne_bytes(), [state[0], state[1], 0, 0]].concat();
+        let attributes = [(libc::NDA_DST, &address.octets()[..]), (libc::NDA_LLADDR, &mac)];
+        self.create(libc::RTM_NEWNEIGH, &header, &attributes)
     }
 
-    /// Sends a request and returns the description of the interface, if the answer contains one.
-    fn ask(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<Option<LinkMessage>> {
-        self.serial += 1;
-        let mut request = NetlinkMessage::from(message);
-        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-        request.header.sequence_number = self.serial;
-        request.finalize();
-        let mut bytes = vec![0; request.buffer_len()];
-        request.serialize(&mut bytes);
-        self.socket.send(&bytes, 0)?;
-        let mut link = None;
-        loop {
-            let (packet, _) = self.socket.recv_from_full()?;
-            let mut rest = &packet[..];
-            while !rest.is_empty() {
-                let answer = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest)
-                    .map_err(|e| io::Error::other(format!("netlink answer: {e}")))?;
-                // Messages are aligned to four bytes. The minimum length prevents an endless loop after an invalid
-                // message.
-                let length = (answer.header.length as usize).next_multiple_of(4).max(16);
-                rest = rest.get(length..).unwrap_or_default();
-                match answer.payload {
-                    NetlinkPayload::Error(error) if error.raw_code() == 0 => return Ok(link),
-                    NetlinkPayload::Error(error) => {
-                        return Err(io::Error::from(Errno::from_raw(-error.raw_code())));
-                    }
-                    NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewLink(told)) => link = Some(told),
-                    _ => {}
-                }
-            }
+    fn create(&mut self, kind: u16, header: &[u8], attributes: &[Attribute]) -> io::Result<()> {
+        self.send(&request(kind, CREATE, header, attributes)).map(drop)
+    }
+
+    /// Sends a request that has exactly one reply, and returns this reply.
+    fn send(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.socket.send(request, 0)?;
+        let (reply, _) = self.socket.recv_from_full()?;
+        match netlink::error_number(&reply) {
+            None | Some(0) => Ok(reply),
+            Some(number) => Err(io::Error::from_raw_os_error(number)),
         }
     }
+}
+
+/// Returns a `struct ifinfomsg` that sets `flags`, and keeps the other flags of the interface.
+fn link_header(index: u32, flags: u32) -> Vec<u8> {
+    [0, index, flags, flags].map(u32::to_ne_bytes).concat()
 }

@@ -8,6 +8,7 @@
 //!
 //! If the thread that reads the queue fails, the kernel drops all queued packets instead of delivering them without
 //! faults.
+use crate::netlink::{self, Attribute, HEADER};
 use netlink_sys::{Socket, SocketAddr};
 use nix::sys::socket::{MsgFlags, recv, send, setsockopt, sockopt};
 use std::io;
@@ -30,9 +31,6 @@ const QUEUE: u16 = 3 << 8;
 const PACKET: u16 = QUEUE;
 const VERDICT: u16 = QUEUE | 1;
 const CONFIG: u16 = QUEUE | 2;
-const ERROR: u16 = 2;
-const REQUEST: u16 = 1;
-const ACK: u16 = 4;
 
 const CFG_CMD: u16 = 1;
 const CFG_PARAMS: u16 = 2;
@@ -45,8 +43,7 @@ const VERDICT_HDR: u16 = 2;
 const INPUT_INTERFACE: u16 = 5;
 const PAYLOAD: u16 = 10;
 
-/// Size of the netlink header in bytes. [`HEADERS`] also includes the netfilter header.
-const HEADER: usize = 16;
+/// Size of the netlink header and the netfilter header, in bytes.
 const HEADERS: usize = HEADER + 4;
 
 /// A netfilter queue. Dropping this value closes the queue, and the kernel drops the packets in the queue.
@@ -128,7 +125,7 @@ impl Queue {
     }
 
     fn configure(&mut self, attribute: u16, value: &[u8]) -> io::Result<()> {
-        self.send(&message(CONFIG, REQUEST | ACK, self.number, &[(attribute, value)]))?;
+        self.send(&message(CONFIG, libc::NLM_F_ACK, self.number, &[(attribute, value)]))?;
         let length = recv(self.socket.as_raw_fd(), &mut self.buffer, MsgFlags::empty())?;
         match parse(&self.buffer[..length]) {
             QueueMessage::Refused(0) => Ok(()),
@@ -169,7 +166,7 @@ impl Queue {
         if let PacketVerdict::AcceptModified(bytes) = verdict {
             attributes.push((PAYLOAD, bytes));
         }
-        self.send(&message(VERDICT, REQUEST, self.number, &attributes))
+        self.send(&message(VERDICT, 0, self.number, &attributes))
     }
 
     fn send(&self, message: &[u8]) -> io::Result<()> {
@@ -185,34 +182,14 @@ impl AsFd for Queue {
     }
 }
 
-fn message(kind: u16, flags: u16, number: u16, attributes: &[(u16, &[u8])]) -> Vec<u8> {
-    let mut bytes = vec![0; 4];
-    bytes.extend(kind.to_ne_bytes());
-    bytes.extend(flags.to_ne_bytes());
-    bytes.extend([0; 8]); // Serial number and port, for which zero is valid.
-    bytes.extend([0, 0]); // Zero means any address family and version 0.
-    bytes.extend(number.to_be_bytes());
-    for (attribute, value) in attributes {
-        let length = u16::try_from(value.len() + 4).expect("a packet has at most 65531 bytes");
-        bytes.extend(length.to_ne_bytes());
-        bytes.extend(attribute.to_ne_bytes());
-        bytes.extend(*value);
-        bytes.resize(bytes.len().next_multiple_of(4), 0);
-    }
-    let length = u32::try_from(bytes.len()).expect("the message is smaller than 4 GiB");
-    bytes[..4].copy_from_slice(&length.to_ne_bytes());
-    bytes
+fn message(kind: u16, flags: libc::c_int, number: u16, attributes: &[Attribute]) -> Vec<u8> {
+    let [high, low] = number.to_be_bytes();
+    // The zeros mean any address family and version 0.
+    netlink::request(kind, flags, &[0, 0, high, low], attributes)
 }
 
 fn parse(bytes: &[u8]) -> QueueMessage<'_> {
-    let word = |at: usize| bytes.get(at..at + 2).map(|b| u16::from_ne_bytes([b[0], b[1]]));
-    match word(4) {
-        Some(ERROR) => {
-            let code = bytes.get(HEADER..HEADER + 4).and_then(|b| b.try_into().ok());
-            code.map_or(QueueMessage::Other, |code| {
-                QueueMessage::Refused(-i32::from_ne_bytes(code))
-            })
-        }
+    match netlink::message_type(bytes) {
         Some(PACKET) => {
             let id = attribute(bytes, PACKET_HDR).and_then(|head| head.first_chunk::<4>());
             match (id, attribute(bytes, PAYLOAD)) {
@@ -220,7 +197,7 @@ fn parse(bytes: &[u8]) -> QueueMessage<'_> {
                 _ => QueueMessage::Other,
             }
         }
-        _ => QueueMessage::Other,
+        _ => netlink::error_number(bytes).map_or(QueueMessage::Other, QueueMessage::Refused),
     }
 }
 
@@ -260,7 +237,7 @@ mod tests {
     fn an_order_is_what_the_kernel_reads() {
         let bytes = message(
             VERDICT,
-            REQUEST,
+            0,
             7,
             &[(VERDICT_HDR, &[0, 0, 0, 1, 0, 0, 0, 9]), (PAYLOAD, b"abcde")],
         );
@@ -289,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_refusal_carries_its_error() {
-        let mut bytes = message(ERROR, 0, 0, &[]);
+        let mut bytes = message(libc::NLMSG_ERROR as u16, 0, 0, &[]);
         bytes[HEADER..].copy_from_slice(&(-libc::ENOENT).to_ne_bytes());
         assert_eq!(parse(&bytes), QueueMessage::Refused(libc::ENOENT));
     }
