@@ -145,25 +145,7 @@ impl<R: BufRead> Reader<R> {
         if buffer.pop() != Some(b'\n') {
             return Err(ReadError::Empty);
         }
-        #[derive(Deserialize)]
-        struct Version {
-            splitbrain: u32,
-        }
-        let malformed = |e: serde_json::Error| ReadError::Malformed {
-            line: 1,
-            why: e.to_string(),
-        };
-        let version: Version = serde_json::from_slice(&buffer).map_err(malformed)?;
-        if version.splitbrain != SCHEMA {
-            return Err(ReadError::UnsupportedSchema(version.splitbrain));
-        }
-        let header: Header = serde_json::from_slice(&buffer).map_err(malformed)?;
-        if header.hosts.len() > MAX_HOSTS {
-            return Err(ReadError::Malformed {
-                line: 1,
-                why: format!("more than {MAX_HOSTS} hosts"),
-            });
-        }
+        let header = Header::parse(&buffer)?;
         Ok(Reader {
             hosts: header.hosts.iter().map(|host| host.name.packed()).collect(),
             header,
@@ -258,6 +240,29 @@ impl<R: BufRead> Reader<R> {
 }
 
 impl Header {
+    fn parse(line: &[u8]) -> Result<Header, ReadError> {
+        #[derive(Deserialize)]
+        struct Version {
+            splitbrain: u32,
+        }
+        let malformed = |e: serde_json::Error| ReadError::Malformed {
+            line: 1,
+            why: e.to_string(),
+        };
+        let version: Version = serde_json::from_slice(line).map_err(malformed)?;
+        if version.splitbrain != SCHEMA {
+            return Err(ReadError::UnsupportedSchema(version.splitbrain));
+        }
+        let header: Header = serde_json::from_slice(line).map_err(malformed)?;
+        if header.hosts.len() > MAX_HOSTS {
+            return Err(ReadError::Malformed {
+                line: 1,
+                why: format!("more than {MAX_HOSTS} hosts"),
+            });
+        }
+        Ok(header)
+    }
+
     /// Returns the time bound that the system states for `guarantee`, even if the guarantee is not promised.
     pub fn time_bound(&self, guarantee: crate::Guarantee) -> Option<crate::Nanos> {
         self.promises

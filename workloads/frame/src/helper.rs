@@ -5,7 +5,7 @@
 //! `splitbrain helper KIND SETTINGS` starts a helper. If a helper does not know whether an operation happened, it
 //! reports `info`.
 use super::processes::own_process;
-use super::protocol_writer::{ProtocolWriter, run_over};
+use super::protocol_writer::{ProtocolWriter, run_with_output};
 use anyhow::{Context, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -47,10 +47,9 @@ where
     F: Future<Output = Result<()>> + 'static,
 {
     let settings = parse(settings);
-    Box::pin(async move {
-        let settings = settings?;
-        run_over(stdio, |requests, writer| serve(settings, requests, writer)).await
-    })
+    let (writer, queue) = ProtocolWriter::new();
+    let helper = async move { serve(settings?, stdio.requests, writer).await };
+    run_with_output(Box::pin(helper), queue, stdio.lines)
 }
 
 /// Parses the JSON settings of a helper.
@@ -64,9 +63,13 @@ where
     F: Future<Output = Outcome> + 'static,
 {
     while let Some(Request { id, op }) = requests.recv().await {
-        let (writer, outcome) = (writer.clone(), carry_out(op));
-        tokio::task::spawn_local(async move { writer.answer(id, outcome.await) });
+        spawn_answer(writer.clone(), id, Box::pin(carry_out(op)));
     }
+}
+
+/// This function is not generic, so the code of the task is compiled only once.
+fn spawn_answer(writer: ProtocolWriter, id: u64, outcome: Pin<Box<dyn Future<Output = Outcome>>>) {
+    tokio::task::spawn_local(async move { writer.answer(id, outcome.await) });
 }
 
 /// Returns the outcome of an operation that the helper does not support.

@@ -6,10 +6,11 @@
 //! [`ProtocolWriter`] adds each line to a queue, and one task copies the queue to standard output. Without the queue, a
 //! task could block on a full pipe, and another task could write its line first.
 use anyhow::{Result, bail};
-use splitbrain_core::wire::{CandidateLine, Request};
+use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Outcome, UnsolicitedEvent};
-use splitbrain_node::stdio::{LineSender, Stdio};
-use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender, unbounded_channel};
+use splitbrain_node::stdio::LineSender;
+use std::pin::Pin;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 
 /// Ordered output channel of a helper. All clones of a writer use the same queue.
@@ -39,26 +40,26 @@ impl ProtocolWriter {
     }
 }
 
-/// Runs `helper` until standard input ends. The arguments of `helper` are the requests from `stdio` and a writer for
-/// the output.
+/// Runs `helper` until it ends, and copies the lines in `queue` to standard output.
 ///
 /// # Errors
-/// Returns an error if the helper failed, or standard output is closed.
-pub async fn run_over<F>(stdio: Stdio, helper: impl FnOnce(Receiver<Request>, ProtocolWriter) -> F) -> Result<()>
-where
-    F: Future<Output = Result<()>>,
-{
-    let Stdio { requests, lines } = stdio;
-    let (writer, queue) = ProtocolWriter::new();
-    let both = async {
-        tokio::select! {
-            ended = helper(requests, writer) => ended,
-            ended = copy(queue, &lines) => ended,
-        }
-    };
-    let ended = LocalSet::new().run_until(both).await;
-    lines.drain().await;
-    ended
+/// The future returns an error if the helper failed, or standard output is closed.
+pub(crate) fn run_with_output(
+    helper: Pin<Box<dyn Future<Output = Result<()>>>>,
+    queue: UnboundedReceiver<CandidateLine>,
+    lines: LineSender,
+) -> Pin<Box<dyn Future<Output = Result<()>>>> {
+    Box::pin(async move {
+        let both = async {
+            tokio::select! {
+                ended = helper => ended,
+                ended = copy(queue, &lines) => ended,
+            }
+        };
+        let ended = LocalSet::new().run_until(both).await;
+        lines.drain().await;
+        ended
+    })
 }
 
 async fn copy(mut queue: UnboundedReceiver<CandidateLine>, lines: &LineSender) -> Result<()> {

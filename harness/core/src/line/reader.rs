@@ -10,7 +10,6 @@ use crate::{Epoch, Reign, Token};
 
 /// Parses the event at the start of `bytes` into `event`. Returns the length of the parsed text in bytes. If the
 /// result is `None`, the content of `event` is unspecified.
-#[inline]
 pub(crate) fn read_event(bytes: &[u8], event: &mut Event) -> Option<usize> {
     let mut line = Cursor { rest: bytes };
     line.literal(b"{\"index\":")?;
