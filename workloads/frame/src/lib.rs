@@ -5,7 +5,8 @@
 //! - [`helper`] and [`protocol_writer`]: processes that run a part of `splitbrain` on the hosts, together with the
 //!   processes of a system;
 //! - [`observed`], [`log_observer`] and [`status_observer`]: systems whose servers elect a leader among themselves;
-//! - [`client_system`] and [`candidate_runtime`]: systems whose clients elect a leader among themselves.
+//! - [`client_system`] and [`candidate_runtime`]: systems whose clients elect a leader among themselves;
+//! - [`postgres`] and [`ocf_resource`]: systems that promote a PostgreSQL server or another resource.
 //!
 //! To add a system whose servers are observed, implement [`observed::ObservedSystem`], and either
 //! [`log_observer::LogSource`] or [`status_observer::StatusSource`]. The file `toy.rs` in this folder is a minimal
@@ -21,7 +22,9 @@ pub mod log_observer;
 pub mod log_pipe;
 pub mod manifest;
 pub mod observed;
+pub mod ocf_resource;
 pub mod options;
+pub mod postgres;
 pub mod processes;
 pub mod programs;
 pub mod promises;

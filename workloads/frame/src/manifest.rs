@@ -13,6 +13,15 @@ use splitbrain_node::protocols::MutantInfo;
 /// Events, each with a regular expression for the log line that reports it.
 pub type TriggerLines = &'static [(Trigger, &'static str)];
 
+/// Creates [`Manifest::options`] from entries of the form `name => description`. An entry can also be a constant with
+/// a name and a description.
+#[macro_export]
+macro_rules! option_list {
+    ($($option:expr $(=> $description:expr)?,)*) => {
+        &[$(($option $(, $description)?)),*]
+    };
+}
+
 /// Properties of a system that do not depend on the plan.
 #[derive(Clone, Copy, Debug)]
 pub struct Manifest {
@@ -109,6 +118,13 @@ pub struct Ports {
     pub peer: &'static [u16],
     /// Ports to which candidates connect.
     pub client: &'static [u16],
+}
+
+impl Ports {
+    /// Returns the ports of servers that have no clients on other hosts.
+    pub const fn for_peers(peer: &'static [u16]) -> Ports {
+        Ports { peer, client: &[] }
+    }
 }
 
 /// Returns the requirements of a cluster whose servers need `programs`, and listen on the ports `peer` and `client`.

@@ -138,6 +138,11 @@ pub fn program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
         .ok_or_else(|| format!("program {name} not found on the PATH: {remedy}"))
 }
 
+/// Returns an error if one of `programs` does not exist, as described at [`program`].
+pub fn check_programs(plan: &Plan, programs: &[RequiredProgram]) -> Result<(), String> {
+    programs.iter().try_for_each(|need| program(plan, need).map(drop))
+}
+
 /// Returns the path of an installed program as a command-line argument. This function returns no errors, so the caller
 /// must check the plan first.
 pub fn command(plan: &Plan, need: &RequiredProgram) -> String {

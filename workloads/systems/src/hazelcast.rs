@@ -6,7 +6,7 @@ use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_process;
 use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::service::Service;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, options};
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, option_list, options};
 
 const PORT: u16 = 5701;
 const MEMBER: RequiredProgram = RequiredProgram {
@@ -33,13 +33,10 @@ pub(crate) const SERVICE: Service = Service {
         client: &[PORT],
     },
     programs: &[MEMBER, SCRIPT_JAVA],
-    options: &[
+    options: option_list! {
         TTL_OPTION,
-        (
-            MEMBER.path_option,
-            "path of the fetched script hazelcast-member on every host",
-        ),
-    ],
+        MEMBER.path_option => "path of the fetched script hazelcast-member on every host",
+    },
     marked_lines: &[],
     trigger_lines: &[],
     election_timeout: |_| None,

@@ -17,7 +17,7 @@ use splitbrain_frame::processes::{host_number, installed_process, path_text, wit
 use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::promises::{Timing, raft_promises, recovery};
 use splitbrain_frame::reign_tracker::ReignTracker;
-use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, options};
+use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, option_list, options};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,28 +37,13 @@ impl ObservedSystem for Kafka {
         marked_lines: &["Completed transition to"],
         belief_source: "each controller's log line 'Completed transition to STATE(epoch=N)'",
         required_programs: &[CONTROLLER, SCRIPT_JAVA],
-        ports: Ports {
-            peer: &[PORT],
-            client: &[],
+        ports: Ports::for_peers(&[PORT]),
+        options: option_list! {
+            FETCH_TIMEOUT.0 => "time without a successful fetch after which a follower campaigns (default: 2s)",
+            ELECTION_TIMEOUT.0 => "time after which a candidate starts a new election (default: 1s)",
+            "quorum" => "static (default), or dynamic for a set of voters in the log (KIP-853)",
+            CONTROLLER.path_option => "path of the fetched script kafka-controller on every host",
         },
-        options: &[
-            (
-                FETCH_TIMEOUT.0,
-                "time without a successful fetch after which a follower campaigns (default: 2s)",
-            ),
-            (
-                ELECTION_TIMEOUT.0,
-                "time after which a candidate starts a new election (default: 1s)",
-            ),
-            (
-                "quorum",
-                "static (default), or dynamic for a set of voters in the log (KIP-853)",
-            ),
-            (
-                CONTROLLER.path_option,
-                "path of the fetched script kafka-controller on every host",
-            ),
-        ],
         helpers: &[Kafka::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

@@ -14,7 +14,7 @@ use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::processes::{host_number, installed_process, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
-use splitbrain_frame::{Helper, Manifest, RequiredProgram, options};
+use splitbrain_frame::{Helper, Manifest, RequiredProgram, option_list, options};
 use std::net::{Ipv4Addr, UdpSocket};
 
 /// The virtual address is reserved for documentation (RFC 5737).
@@ -32,20 +32,11 @@ impl ObservedSystem for Keepalived {
         marked_lines: &["Entering "],
         belief_source: "the kernel of each host: the host leads while it has the virtual address",
         required_programs: &[KEEPALIVED],
-        options: &[
-            (
-                INTERVAL.0,
-                "time between two advertisements, from 100ms to 40s (default: 500ms)",
-            ),
-            (
-                "preempt",
-                "whether a host with a higher priority takes the address back (default: false)",
-            ),
-            (
-                KEEPALIVED.path_option,
-                "path of the keepalived binary (default: the first 'keepalived' on the PATH)",
-            ),
-        ],
+        options: option_list! {
+            INTERVAL.0 => "time between two advertisements, from 100ms to 40s (default: 500ms)",
+            "preempt" => "whether a host with a higher priority takes the address back (default: false)",
+            KEEPALIVED.path_option => "path of the keepalived binary (default: the first 'keepalived' on the PATH)",
+        },
         helpers: &[Keepalived::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

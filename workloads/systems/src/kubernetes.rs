@@ -9,7 +9,7 @@ use crate::etcd::server as etcd;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::{installed_process, path_text};
 use splitbrain_frame::service::Service;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, options};
+use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, option_list, options};
 
 const PORT: u16 = 6443;
 const ETCD_HOST: &str = "etcd";
@@ -33,13 +33,10 @@ pub(crate) const SERVICE: Service = Service {
         client: &[PORT],
     },
     programs: &[SERVER, etcd::NEEDS[0]],
-    options: &[
-        (
-            SERVER.path_option,
-            "path of the kube-apiserver binary on every host (default: the fetched binary)",
-        ),
+    options: option_list! {
+        SERVER.path_option => "path of the kube-apiserver binary on every host (default: the fetched binary)",
         etcd::BINARY_OPTION,
-    ],
+    },
     marked_lines: &[],
     trigger_lines: &[],
     election_timeout: |_| None,

@@ -23,7 +23,7 @@ use splitbrain_frame::processes::installed_process;
 use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
 use splitbrain_frame::reign_tracker::ReignTracker;
-use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, options};
+use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, option_list, options};
 use std::time::Duration;
 
 const PROGRAMS: [RequiredProgram; 2] = [
@@ -48,19 +48,13 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         marked_lines: &["coordinator becoming"],
         belief_source: "each node's log line 'coordinator becoming MODE in term N', confirmed by its cluster state",
         required_programs: &[PROGRAMS[IS_OPENSEARCH as usize], SCRIPT_JAVA],
-        ports: Ports {
-            peer: &[9300],
-            client: &[],
-        },
+        ports: Ports::for_peers(&[9300]),
         operations: &["observe", "get", "set", "cas"],
-        options: &[
-            (CHECK_INTERVAL.0, "time between two checks (default: 500ms)"),
-            (
-                CHECK_TIMEOUT.0,
-                "timeout of a check; a node has failed after three timeouts (default: 1s)",
-            ),
-            ("server-bin", "path of the fetched start script on every host"),
-        ],
+        options: option_list! {
+            CHECK_INTERVAL.0 => "time between two checks (default: 500ms)",
+            CHECK_TIMEOUT.0 => "timeout of a check; a node has failed after three timeouts (default: 1s)",
+            "server-bin" => "path of the fetched start script on every host",
+        },
         helpers: &[Self::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

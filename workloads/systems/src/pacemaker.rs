@@ -1,22 +1,12 @@
 //! The system `pacemaker`: the promoted instance of a resource that Pacemaker manages with Corosync.
 //!
-//! The resource is a helper process on each host. It writes to the storage from the action `promote` to the action
-//! `demote`, without a fencing token. With `election = dc`, the helper on the host of the Designated Controller (DC)
-//! writes instead. The helper finds the DC in log lines such as "State transition S_ELECTION -> S_INTEGRATION".
-//!
-//! The fence agent asks the runner to kill the target, and succeeds after the confirmation. The runner restarts the
-//! target about one second later.
-//!
-//! Caveat: the fencing device is always reachable, even during a partition.
-mod resource;
-
-use resource::Settings;
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
-use splitbrain_frame::candidate_runtime::CommonSettings;
+//! [`ocf_resource`] describes the resource and the fence agent. With `election = dc`, the host of the Designated
+//! Controller (DC) leads instead of the promoted instance.
+use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_OPTION};
 use splitbrain_frame::processes::{self, count, installed_process, numbered_hosts, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart, storage_promises};
-use splitbrain_frame::{Helper, Manifest, RequiredProgram, System, VersionQuery, helper, options};
+use splitbrain_frame::{Helper, Manifest, RequiredProgram, System, VersionQuery, ocf_resource, option_list, options};
 
 const PROGRAMS: [RequiredProgram; 2] = [
     RequiredProgram::debian("pacemaker", "/usr/sbin/pacemakerd", ""),
@@ -26,9 +16,9 @@ const PROGRAMS: [RequiredProgram; 2] = [
     },
 ];
 const TOKEN: (&str, Nanos) = ("token", Nanos::secs(1));
-const RESOURCE: Helper = Helper {
-    kind: "pacemaker-resource",
-    run: |settings, stdio| helper::run(settings, stdio, resource::serve),
+const DC: Helper = Helper {
+    kind: "pacemaker-dc",
+    run: |settings, stdio| ocf_resource::run(settings, stdio, Some(is_dc)),
 };
 
 pub(crate) struct Pacemaker;
@@ -42,59 +32,41 @@ impl System for Pacemaker {
             marked_lines: &["State transition", "Promote", "Demote", "uorum ", "Fence"],
             belief_source: "the resource on each host: it leads from the action promote to the action demote",
             required_programs: &PROGRAMS,
-            operations: &["observe", "write", "read", "next", "run", "fenced"],
-            options: &[
-                (
-                    "stonith-enabled",
-                    "whether Pacemaker fences a lost host before a promotion (default: true)",
-                ),
-                (
-                    "election",
-                    "resource (default), or dc to observe the Designated Controller",
-                ),
-                (
-                    TOKEN.0,
-                    "time without the token after which Corosync forms a new membership (default: 1s)",
-                ),
+            operations: ocf_resource::OPERATIONS,
+            options: option_list! {
+                "stonith-enabled" => "whether Pacemaker fences a lost host before a promotion (default: true)",
+                "election" => "resource (default), or dc to observe the Designated Controller",
+                TOKEN.0 => "time without the token after which Corosync forms a new membership (default: 1s)",
                 WORK_OPTION,
-            ],
-            helpers: &[RESOURCE],
+            },
+            helpers: &[ocf_resource::RESOURCE, DC],
             ..Manifest::OBSERVED_SYSTEM_DEFAULTS
         }
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        [
-            numbered_hosts("n", count(plan.nodes, 3), HostRole::Member, true),
-            vec![processes::storage_host()],
-        ]
-        .concat()
+        let members = numbered_hosts("n", count(plan.nodes, 3), HostRole::Member, true);
+        [members, vec![processes::storage_host()]].concat()
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
+        use splitbrain_core::{Guarantee::*, Holds::*};
         let token = options::time_or_default(plan, TOKEN);
-        let (exclusion, source) = match (has_stonith(plan), observes_dc(plan)) {
-            (_, Ok(true)) => (Holds::Never, "each partition elects its own DC (Pacemaker Explained)"),
-            (Ok(true), _) => (
-                Holds::Always,
-                "a lost host is fenced before a promotion (Pacemaker Explained, Fencing)",
-            ),
-            _ => (
-                Holds::Never,
-                "without fencing, a lost host is assumed to be stopped (Pacemaker Explained, Fencing)",
-            ),
-        };
+        let partition = "each partition elects its own DC (Pacemaker Explained)";
+        let fenced = "a lost host is fenced before a promotion (Pacemaker Explained, Fencing)";
+        let unfenced = "without fencing, a lost host is assumed to be stopped (Pacemaker Explained, Fencing)";
+        let agreement = "a connected cluster has one DC and one promoted instance (Pacemaker Explained, promoted-max)";
         let failover =
             "time for a new membership, a fence action with its timeout and a promotion (no documented bound)";
         let bound = token * 4 + Nanos::secs(30);
         let mut promises = vec![
-            promise(Guarantee::Exclusion, exclusion, source),
-            promise(
-                Guarantee::FinalAgreement,
-                Holds::Always,
-                "a connected cluster has one DC and one promoted instance (Pacemaker Explained, promoted-max)",
-            ),
-            Promise::for_progress(Holds::Never, bound, token, failover),
+            match (has_stonith(plan), resource(plan)) {
+                (_, Ok(helper)) if helper.kind == DC.kind => promise(Exclusion, Never, partition),
+                (Ok(true), _) => promise(Exclusion, Always, fenced),
+                _ => promise(Exclusion, Never, unfenced),
+            },
+            promise(FinalAgreement, Always, agreement),
+            Promise::for_progress(Never, bound, token, failover),
             Promise::for_stability(),
             restart(),
             recovery(bound * 3, failover),
@@ -109,48 +81,25 @@ impl System for Pacemaker {
         if plan.stonith.is_some() {
             return Err("pacemaker has its own STONITH: remove --stonith, and use the option stonith-enabled".into());
         }
-        has_stonith(plan)
-            .and(observes_dc(plan))
-            .and(client_system::work(plan))
-            .and(options::milliseconds(plan, TOKEN))?;
-        PROGRAMS
-            .iter()
-            .try_for_each(|program| options::program(plan, program).map(drop))
+        has_stonith(plan)?;
+        resource(plan)?;
+        client_system::work(plan)?;
+        options::milliseconds(plan, TOKEN)?;
+        options::check_programs(plan, &PROGRAMS)
     }
 
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let hosts = client_system::names(&self.hosts(plan), HostRole::Member);
         let mut specs = vec![processes::storage_process(plan, site)];
+        let resource = resource(plan).expect("the plan was checked before the deployment");
         for &host in &hosts {
-            let dir = site.host_locations[&host].dir.clone();
-            let shell = [
-                "unshare",
-                "--mount",
-                "--uts",
-                "/bin/sh",
-                "-c",
-                include_str!("pacemaker/start.sh"),
-                host.as_str(),
-            ];
-            let create = |argv, (name, text)| with_file(&dir.join(name), &[text], argv);
-            let argv = files(plan, site, &hosts)
-                .into_iter()
-                .fold(shell.map(str::to_string).into(), create);
-            let work_duration = client_system::work(plan).expect("the plan was checked before the deployment");
-            let settings = Settings {
-                common: CommonSettings {
-                    host,
-                    work_duration,
-                    campaigns_on_demand: false,
-                },
-                storage: processes::storage_address(site),
-                observes_dc: observes_dc(plan) == Ok(true),
-                dir,
-            };
-            specs.extend([
-                RESOURCE.process(site, host, "resource", &settings),
-                installed_process(host, "pacemaker", argv),
-            ]);
+            let shell = ["unshare", "--mount", "--uts", "/bin/sh", "-c", START, host.as_str()];
+            let mut argv = shell.map(str::to_string).into();
+            for (name, text) in files(plan, site, &hosts) {
+                argv = with_file(&site.host_locations[&host].dir.join(name), &[text], argv);
+            }
+            specs.push(ocf_resource::process(resource, plan, site, host));
+            specs.push(installed_process(host, "pacemaker", argv));
         }
         specs
     }
@@ -160,26 +109,24 @@ fn has_stonith(plan: &Plan) -> Result<bool, String> {
     options::switch(plan, "stonith-enabled", true)
 }
 
-fn observes_dc(plan: &Plan) -> Result<bool, String> {
-    options::choice(plan, "election", &[("resource", false), ("dc", true)])
+fn resource(plan: &Plan) -> Result<Helper, String> {
+    options::choice(plan, "election", &[("resource", ocf_resource::RESOURCE), ("dc", DC)])
 }
 
-/// Returns the names and contents of the files that `start.sh` needs.
+/// Parses a log line such as "State transition S_ELECTION -> S_INTEGRATION". A DC keeps its role during an election.
+fn is_dc(line: &str) -> Option<bool> {
+    const DC_STATES: &str = "S_INTEGRATION S_FINALIZE_JOIN S_POLICY_ENGINE S_TRANSITION_ENGINE S_IDLE";
+    let state = line.split_once("State transition ")?.1.split(' ').nth(2)?;
+    (state != "S_ELECTION").then(|| DC_STATES.split(' ').any(|known| known == state))
+}
+
+/// Returns the names and contents of the files that [`START`] needs.
 fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, String); 3] {
-    let each = |text: &dyn Fn(&Name, usize) -> String| {
-        hosts
-            .iter()
-            .zip(1..)
-            .map(|(name, id)| text(name, id))
-            .collect::<String>()
-    };
     let token = options::milliseconds(plan, TOKEN).expect("the plan was checked before the deployment");
-    let nodes = each(&|name, id| {
-        format!(
-            "node {{\nname: {name}\nnodeid: {id}\nring0_addr: {}\n}}\n",
-            site.host_locations[name].ip
-        )
-    });
+    let nodes = String::from_iter(hosts.iter().zip(1..).map(|(name, id)| {
+        let ip = site.host_locations[name].ip;
+        format!("node {{\nname: {name}\nnodeid: {id}\nring0_addr: {ip}\n}}\n")
+    }));
     let corosync = format!(
         "totem {{\nversion: 2\ncluster_name: splitbrain\ntransport: udpu\ntoken: {token}\ntoken_coefficient: 0\n}}\n\
          quorum {{\nprovider: corosync_votequorum\ntwo_node: {two_node}\n}}\n\
@@ -187,12 +134,77 @@ fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, S
          logging {{\nto_stderr: yes\nto_syslog: no\nblackbox: off\ntimestamp: hires\n}}\nnodelist {{\n{nodes}}}",
         two_node = u8::from(hosts.len() == 2)
     );
-    let cib = include_str!("pacemaker/cib.xml")
+    let cib = CIB
         .replace("STONITH", &(has_stonith(plan) == Ok(true)).to_string())
-        .replace("HOSTS", each(&|name, _| format!("{name} ")).trim_end());
+        .replace("HOSTS", &Vec::from_iter(hosts.iter().map(Name::as_str)).join(" "));
     [
         ("corosync.conf", corosync),
         ("cib.xml", cib),
-        ("agent.sh", include_str!("pacemaker/agent.sh").to_string()),
+        ("agent.sh", ocf_resource::AGENT.to_string()),
     ]
 }
+
+/// Starts Corosync and Pacemaker on one host. The shell runs in new mount and UTS namespaces, in the host's folder.
+/// $0 is the host name. Both programs use fixed paths, which this script replaces by private folders.
+const START: &str = r#"set -eu
+PATH=$PATH:/usr/sbin:/sbin
+hostname "$0"
+mkdir -p lib/corosync lib/pacemaker/cib lib/pacemaker/pengine lib/pacemaker/cores sbin ocf/splitbrain
+[ -e lib/pacemaker/cib/cib.xml ] || cp cib.xml lib/pacemaker/cib/cib.xml
+install agent.sh ocf/splitbrain/writer
+install agent.sh sbin/fence_splitbrain
+# The user namespace of an ordinary user has only one user id, so the account hacluster gets the id 0.
+printf 'root:x:0:0::/:/bin/sh\nhacluster:x:0:0::/:/bin/sh\n' > passwd
+printf 'root:x:0:\nhaclient:x:0:\n' > group
+mount --bind passwd /etc/passwd
+mount --bind group /etc/group
+mount --bind ocf /usr/lib/ocf/resource.d
+mount -t overlay -o lowerdir=sbin:/usr/sbin overlay /usr/sbin
+mount --bind lib /var/lib
+# Pacemaker reboots after a fatal error. To prevent this, the script hides this file and drops SYS_BOOT.
+[ ! -e /proc/sysrq-trigger ] || mount --bind /dev/null /proc/sysrq-trigger
+for folder in /run /dev/shm /var/log; do
+    mount -t tmpfs tmpfs "$folder"
+done
+corosync -f -c corosync.conf &
+until corosync-quorumtool -l > /dev/null 2>&1 || [ $? = 2 ]; do
+    kill -0 $!
+    sleep 0.1
+done
+[ -p server-log ] || mkfifo server-log
+PCMK_logfile=$PWD/server-log PCMK_logfacility=none exec setpriv --bounding-set -sys_boot pacemakerd"#;
+
+/// Initial configuration of the cluster (Cluster Information Base).
+const CIB: &str = r##"<cib validate-with="pacemaker-3.0" admin_epoch="0" epoch="1" num_updates="0">
+  <configuration>
+    <crm_config>
+      <cluster_property_set id="options">
+        <nvpair id="stonith" name="stonith-enabled" value="STONITH"/>
+        <nvpair id="stonith-timeout" name="stonith-timeout" value="10s"/>
+        <nvpair id="dc-deadtime" name="dc-deadtime" value="5s"/>
+      </cluster_property_set>
+    </crm_config>
+    <nodes/>
+    <resources>
+      <primitive id="fence" class="stonith" type="fence_splitbrain">
+        <instance_attributes id="fence-parameters">
+          <nvpair id="fence-hosts" name="pcmk_host_list" value="HOSTS"/>
+        </instance_attributes>
+      </primitive>
+      <clone id="writers">
+        <meta_attributes id="writers-options">
+          <nvpair id="promotable" name="promotable" value="true"/>
+        </meta_attributes>
+        <primitive id="writer" class="ocf" provider="splitbrain" type="writer"/>
+      </clone>
+    </resources>
+    <constraints>
+      <rsc_location id="any-host" rsc="writers">
+        <rule id="promotion-score" role="Master" score="10">
+          <expression id="all-hosts" attribute="#uname" operation="defined"/>
+        </rule>
+      </rsc_location>
+    </constraints>
+  </configuration>
+  <status/>
+</cib>"##;

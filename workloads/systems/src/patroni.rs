@@ -4,23 +4,20 @@
 //! cannot renew the key, it stops PostgreSQL. If only Patroni is killed or paused (`process:patroni@leader`), nothing
 //! stops PostgreSQL, because the hosts have no watchdog.
 //!
-//! A host leads while its PostgreSQL is not in recovery, even without the leader key. One query returns this state
-//! and the timeline (the epoch). With `belief = patroni`, the REST API must also confirm the leader key.
-mod observer;
-mod postgres;
-
+//! A host leads while its PostgreSQL is not in recovery. With `belief = patroni`, the REST API must also confirm the
+//! leader key. In synchronous mode, Patroni may promote any replica until it has selected the first synchronous
+//! replica. The first primary therefore reports `ready` only after this selection.
 use crate::etcd::server as etcd;
-use observer::Member;
-use postgres::Postgres;
-use serde_json::json;
+use serde_json::{Value, json};
 use splitbrain_core::environment::Isolation;
-use splitbrain_core::{
-    ClusterLayout, Environment, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise,
-};
-use splitbrain_frame::observed::ObservedSystem;
+use splitbrain_core::{ClusterLayout, Environment, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
+use splitbrain_frame::postgres::{Postgres, ReplicationStatus};
 use splitbrain_frame::processes::{installed_process, path_text, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart};
-use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, options, rows, status_observer};
+use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
+use splitbrain_frame::status_page::StatusPage;
+use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, option_list, options, rows};
 use std::path::Path;
 
 const PATRONI: RequiredProgram = RequiredProgram::debian("patroni", "patroni", "patroni-bin");
@@ -43,39 +40,18 @@ impl ObservedSystem for Patroni {
         marked_lines: &["promot", "emoting", "demoted", "session lock", "new timeline"],
         belief_source: "each PostgreSQL server: it leads while it is not in recovery; the epoch is its timeline",
         required_programs: &[PATRONI, POSTGRES, etcd::NEEDS[0]],
-        ports: Ports {
-            peer: &[2379, 2380, 5432, 8008],
-            client: &[],
-        },
+        ports: Ports::for_peers(&[2379, 2380, 5432, 8008]),
         operations: rows::OPERATIONS,
-        options: &[
-            ("ttl", "time to live of the leader key (default and minimum: 20s)"),
-            (
-                "loop-wait",
-                "time between two cycles of Patroni (default and minimum: 1s)",
-            ),
-            (
-                "retry-timeout",
-                "etcd outage after which a leader steps down (default and minimum: 3s)",
-            ),
-            (
-                "synchronous-mode",
-                "whether each commit waits for a replica (default: false)",
-            ),
-            (
-                "belief",
-                "postgresql (default), or patroni: a primary leads only while GET /leader succeeds",
-            ),
-            (
-                PATRONI.path_option,
-                "path of patroni on every host (default: the first 'patroni' on the PATH)",
-            ),
-            (
-                POSTGRES.path_option,
-                "path of postgres on every host (default: version 15 of Debian)",
-            ),
+        options: option_list! {
+            "ttl" => "time to live of the leader key (default and minimum: 20s)",
+            "loop-wait" => "time between two cycles of Patroni (default and minimum: 1s)",
+            "retry-timeout" => "etcd outage after which a leader steps down (default and minimum: 3s)",
+            "synchronous-mode" => "whether each commit waits for a replica (default: false)",
+            "belief" => "postgresql (default), or patroni: a primary leads only while GET /leader succeeds",
+            PATRONI.path_option => "path of patroni on every host (default: the first 'patroni' on the PATH)",
+            POSTGRES.path_option => "path of postgres on every host (default: version 15 of Debian)",
             etcd::BINARY_OPTION,
-        ],
+        },
         helpers: &[Patroni::OBSERVER, KEY_OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };
@@ -96,61 +72,36 @@ impl ObservedSystem for Patroni {
         timers(plan)?;
         observer(plan)?;
         options::switch(plan, "synchronous-mode", false)?;
-        Self::MANIFEST
-            .required_programs
-            .iter()
-            .try_for_each(|program| options::program(plan, program).map(drop))
+        options::check_programs(plan, Self::MANIFEST.required_programs)
     }
 
     fn promises(plan: &Plan) -> Vec<Promise> {
-        use Holds::{Always, Never, Unless};
+        use splitbrain_core::{FaultKind::*, Guarantee::*, Holds::*};
         let ttl = Nanos::secs(timers(plan).map_or(TIMERS[0].1, |[ttl, ..]| ttl));
         let cite = |guarantee, holds, text| promise(guarantee, holds, &format!("{text} (Patroni documentation)"));
-        let durability = match options::switch(plan, "synchronous-mode", false) {
-            Ok(true) => (
-                Unless(vec![FaultKind::Disk]),
-                "in synchronous mode, only a replica with all commits is promoted",
-            ),
-            _ => (
-                Never,
-                "in asynchronous mode, a failover may lose committed transactions",
-            ),
-        };
+        let collision = "replicas without a shared WAL archive can choose the same timeline";
+        let old_timeline = "an old primary keeps its timeline until it is rewound";
         let watchdog = "without a watchdog, a crashed, paused or slow Patroni does not stop its primary";
+        let demotion = "a leader that cannot renew its key within retry_timeout demotes itself";
+        let synchronous = "in synchronous mode, only a replica with all commits is promoted";
+        let asynchronous = "in asynchronous mode, a failover may lose committed transactions";
+        let agreement = "all replicas follow the holder of the leader key";
+        let lag = "a replica with a large lag is not promoted";
         let failover = "time for two expiries of the leader key, a crash recovery and pg_rewind (no documented bound)";
-        let stopped = Unless(vec![FaultKind::Kill, FaultKind::Pause, FaultKind::Clock]);
         vec![
-            promise(
-                Guarantee::LeaderPerEpoch,
-                Never,
-                "replicas without a shared WAL archive can choose the same timeline",
-            ),
-            promise(
-                Guarantee::EpochsInRealTime,
-                Never,
-                "an old primary keeps its timeline until it is rewound",
-            ),
-            cite(Guarantee::Exclusion, Never, watchdog),
+            promise(LeaderPerEpoch, Never, collision),
+            promise(EpochsInRealTime, Never, old_timeline),
+            cite(Exclusion, Never, watchdog),
             Promise {
                 time_bound: Some(ttl),
-                ..cite(
-                    Guarantee::StepDown,
-                    stopped,
-                    "a leader that cannot renew its key within retry_timeout demotes itself",
-                )
+                ..cite(StepDown, Unless(vec![Kill, Pause, Clock]), demotion)
             },
-            cite(Guarantee::DurableWrites, durability.0, durability.1),
-            cite(
-                Guarantee::FinalAgreement,
-                Always,
-                "all replicas follow the holder of the leader key",
-            ),
-            Promise::for_progress(
-                Never,
-                ttl + Nanos::secs(10),
-                ttl,
-                "a replica with a large lag is not promoted",
-            ),
+            match options::switch(plan, "synchronous-mode", false) {
+                Ok(true) => cite(DurableWrites, Unless(vec![Disk]), synchronous),
+                _ => cite(DurableWrites, Never, asynchronous),
+            },
+            cite(FinalAgreement, Always, agreement),
+            Promise::for_progress(Never, ttl + Nanos::secs(10), ttl, lag),
             Promise::for_stability(),
             restart(),
             recovery(ttl * 2 + Nanos::secs(60), failover),
@@ -192,11 +143,8 @@ impl ObservedSystem for Patroni {
         });
         // JSON is valid YAML.
         let file = dir.join("patroni.yml");
-        let argv = with_file(
-            &file,
-            &[config.to_string()],
-            vec![options::command(plan, &PATRONI), path_text(&file)],
-        );
+        let argv = vec![options::command(plan, &PATRONI), path_text(&file)];
+        let argv = with_file(&file, &[config.to_string()], argv);
         vec![
             etcd::process(plan, site, servers, host),
             installed_process(host, "patroni", argv),
@@ -205,11 +153,8 @@ impl ObservedSystem for Patroni {
 }
 
 fn observer(plan: &Plan) -> Result<Helper, String> {
-    options::choice(
-        plan,
-        "belief",
-        &[("postgresql", Patroni::OBSERVER), ("patroni", KEY_OBSERVER)],
-    )
+    let observers = [("postgresql", Patroni::OBSERVER), ("patroni", KEY_OBSERVER)];
+    options::choice(plan, "belief", &observers)
 }
 
 /// Returns the values of [`TIMERS`] in seconds.
@@ -224,4 +169,51 @@ fn timers(plan: &Plan) -> Result<[u64; 3], String> {
         }
         timers => Ok(timers),
     }
+}
+
+/// Observes one host. With `NEEDS_KEY`, a primary leads only while its Patroni reports the leader key.
+struct Member<const NEEDS_KEY: bool> {
+    postgres: ReplicationStatus,
+    key: StatusPage,
+    has_joined: bool,
+    settings: ObserverSettings,
+}
+
+impl<const NEEDS_KEY: bool> StatusSource for Member<NEEDS_KEY> {
+    fn new(settings: ObserverSettings) -> Self {
+        Member {
+            postgres: ReplicationStatus::new(settings.clone()),
+            key: page(&settings, "/leader"),
+            has_joined: false,
+            settings,
+        }
+    }
+
+    async fn poll(&mut self) -> Result<Observation, PollError> {
+        let seen = self.postgres.poll().await?;
+        self.has_joined = self.has_joined || seen.epoch != Epoch(1) || is_configured(&self.settings).await == Ok(true);
+        if NEEDS_KEY && seen.role == Role::Leader && self.key.is_successful().await != Ok(true) {
+            return Err(PollError::NotLeading("Patroni does not confirm the leader key".into()));
+        }
+        Ok(seen)
+    }
+
+    fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+}
+
+fn page(settings: &ObserverSettings, path: &str) -> StatusPage {
+    StatusPage::new((settings.ip(), 8008).into(), path).expect("a client without TLS can be created")
+}
+
+/// Returns `true` if Patroni needs no synchronous replica, or has selected one.
+async fn is_configured(settings: &ObserverSettings) -> Result<bool, Outcome> {
+    let config: Value = page(settings, "/config").read().await?;
+    if config["synchronous_mode"] == false || settings.addresses.len() == 1 {
+        return Ok(true);
+    }
+    let cluster: Value = page(settings, "/cluster").read().await?;
+    let mut members = cluster["members"].as_array().into_iter().flatten();
+    Ok(members.any(|member| member["role"] == "sync_standby"))
 }

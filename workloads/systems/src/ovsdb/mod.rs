@@ -25,7 +25,7 @@ use splitbrain_frame::options;
 use splitbrain_frame::processes::{installed_process, path_text};
 use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
-use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery};
+use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, option_list};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -88,16 +88,11 @@ impl ObservedSystem for OvsdbSystem {
             peer: &[RAFT_PORT],
             client: &[CLIENT_PORT],
         },
-        options: &[
-            (
-                SERVER_OPTION,
+        options: option_list! {
+            SERVER_OPTION =>
                 "path of the ovsdb-server binary on every host (default: the first 'ovsdb-server' on the PATH)",
-            ),
-            (
-                TOOL_OPTION,
-                "path of the ovsdb-tool binary on every host (default: the first 'ovsdb-tool' on the PATH)",
-            ),
-        ],
+            TOOL_OPTION => "path of the ovsdb-tool binary on every host (default: the first 'ovsdb-tool' on the PATH)",
+        },
         helpers: &[OvsdbSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

@@ -14,7 +14,7 @@ use splitbrain_frame::processes::{installed_process, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart};
 use splitbrain_frame::rows::{self, RowStore};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
-use splitbrain_frame::{Helper, Manifest, Ports, options};
+use splitbrain_frame::{Helper, Manifest, Ports, option_list, options};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -34,18 +34,12 @@ impl ObservedSystem for RedisCluster {
         marked_lines: &["Failover ", "Configuration change detected"],
         belief_source: "each node's reply to CLUSTER NODES: the master of slot 0 with its configuration epoch",
         required_programs: server::NEEDS,
-        ports: Ports {
-            peer: &[server::PORT, BUS_PORT],
-            client: &[],
-        },
+        ports: Ports::for_peers(&[server::PORT, BUS_PORT]),
         operations: rows::OPERATIONS,
-        options: &[
-            (
-                NODE_TIMEOUT.0,
-                "time without a reply after which a node is suspected (default: 1s)",
-            ),
+        options: option_list! {
+            NODE_TIMEOUT.0 => "time without a reply after which a node is suspected (default: 1s)",
             server::BINARY_OPTION,
-        ],
+        },
         helpers: &[RedisCluster::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

@@ -36,7 +36,7 @@ use splitbrain_frame::options;
 use splitbrain_frame::processes::{installed_process, path_text, with_file};
 use splitbrain_frame::promises::{promise, recovery, restart};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
-use splitbrain_frame::{Helper, Manifest, Ports};
+use splitbrain_frame::{Helper, Manifest, Ports, option_list};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -64,21 +64,13 @@ impl ObservedSystem for RedisSentinelSystem {
         marked_lines: &["+odown", "-leader", "+switch-master", "MASTER MODE", "REPLICAOF"],
         belief_source: "the host's sentinel names its redis with an epoch, and that redis is a master before and after",
         required_programs: server::NEEDS,
-        ports: Ports {
-            peer: &[server::PORT, SENTINEL_PORT],
-            client: &[],
-        },
-        options: &[
-            (
-                DOWN_AFTER.0,
-                "time without a reply after which a sentinel considers a server down (default: 1s)",
-            ),
-            (
-                FAILOVER_TIMEOUT.0,
+        ports: Ports::for_peers(&[server::PORT, SENTINEL_PORT]),
+        options: option_list! {
+            DOWN_AFTER.0 => "time without a reply after which a sentinel considers a server down (default: 1s)",
+            FAILOVER_TIMEOUT.0 =>
                 "failover timeout of Sentinel; a failed failover is repeated after twice this time (default: 2s)",
-            ),
             server::BINARY_OPTION,
-        ],
+        },
         helpers: &[RedisSentinelSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

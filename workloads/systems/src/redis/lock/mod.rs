@@ -35,7 +35,7 @@ use splitbrain_frame::client_system::{self, WORK_OPTION};
 use splitbrain_frame::options;
 use splitbrain_frame::processes::{storage_address, storage_process};
 use splitbrain_frame::promises::{Timing, promise, recovery, storage_promises};
-use splitbrain_frame::{Manifest, System};
+use splitbrain_frame::{Manifest, System, option_list};
 use std::net::SocketAddr;
 
 /// Default time to live of the lock's key. The default is short, so that a run of one minute contains many elections.
@@ -128,32 +128,28 @@ impl System for RedisLock {
             RedisLock::Single => Manifest {
                 name: "redis-lock",
                 description: "clients of one redis server compete for the lock from the redis documentation",
-                options: &[
+                options: option_list! {
                     TTL_OPTION,
                     EXTENSIONS_OPTION,
-                    (TIMEOUT_OPTION, "timeout of a request to the instance (default: 500ms)"),
+                    TIMEOUT_OPTION => "timeout of a request to the instance (default: 500ms)",
                     WORK_OPTION,
                     server::BINARY_OPTION,
-                ],
+                },
                 ..common
             },
             RedisLock::Redlock => Manifest {
                 name: "redlock",
                 description: "clients of five independent redis servers compete for a lock with the Redlock algorithm",
-                options: &[
+                options: option_list! {
                     TTL_OPTION,
                     EXTENSIONS_OPTION,
-                    (
-                        TIMEOUT_OPTION,
+                    TIMEOUT_OPTION =>
                         "timeout of a request to one instance; should be much shorter than the ttl (default: 50ms)",
-                    ),
-                    (
-                        DELAYED_RESTARTS_OPTION,
+                    DELAYED_RESTARTS_OPTION =>
                         "delay the restart of a crashed instance until all its old locks have expired (default: false)",
-                    ),
                     WORK_OPTION,
                     server::BINARY_OPTION,
-                ],
+                },
                 ..common
             },
         }

@@ -1,12 +1,16 @@
-//! Client for one PostgreSQL server. The client never repeats or cancels a query.
+//! Observes a PostgreSQL server with streaming replication, and stores rows in it.
+//!
+//! A server leads while it is not in recovery, even if its failover manager has selected another primary. One query
+//! returns this state and the timeline, which is the epoch. The client never repeats or cancels a query.
 //!
 //! | error | outcome | reason |
 //! |---|---|---|
 //! | no connection, read-only transaction | `fail` | the query was not executed |
 //! | timeout, closed connection, other error | `info` | a commit may wait for a synchronous replica |
-use splitbrain_core::Outcome;
-use splitbrain_frame::observed::ObserverSettings;
-use splitbrain_frame::rows::RowStore;
+use crate::observed::ObserverSettings;
+use crate::rows::RowStore;
+use crate::status_observer::{Observation, PollError, StatusSource};
+use splitbrain_core::{Epoch, Outcome, Role};
 use std::cell::Cell;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,9 +22,63 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 /// Without this setting, a replica logs every refused insert.
 const QUIET: &str = "-c log_min_messages=fatal";
 
+/// Returns the start time, the timeline of a primary, and the server from which a replica receives the log. After a
+/// failover, a replica first reads the old timeline and then reconnects, so a connection counts only after 2 s.
+const STATUS: &str = "SELECT pg_postmaster_start_time(), \
+    CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END, \
+    (SELECT sender_host FROM pg_stat_wal_receiver JOIN pg_stat_activity USING (pid) \
+     WHERE status = 'streaming' AND now() - backend_start NOT BETWEEN '0 s' AND '2 s')";
+
+/// Reads the role and the timeline of one server.
+pub struct ReplicationStatus {
+    settings: ObserverSettings,
+    postgres: Postgres,
+    /// Start time of PostgreSQL in the previous observation.
+    started: Option<String>,
+}
+
+impl StatusSource for ReplicationStatus {
+    fn new(settings: ObserverSettings) -> Self {
+        ReplicationStatus {
+            postgres: Postgres::new(&settings),
+            settings,
+            started: None,
+        }
+    }
+
+    async fn poll(&mut self) -> Result<Observation, PollError> {
+        let rows = self.postgres.query(STATUS).await.map_err(|error| match error {
+            QueryError::Refused(why) => PollError::NotLeading(why),
+            QueryError::Unknown(why) => PollError::Unknown(Outcome::Info(why)),
+        })?;
+        let column = |n| rows.first().and_then(|row| row.get(n));
+        let (role, timeline, leader) = match (column(1), column(2)) {
+            (Some(timeline), _) => (
+                Role::Leader,
+                u64::from_str_radix(timeline, 16).ok(),
+                Some(self.settings.host),
+            ),
+            (None, Some(sender)) => (
+                Role::Follower,
+                None,
+                sender.parse().ok().and_then(|ip| self.settings.host_at_ip(ip)),
+            ),
+            (None, None) => return Err(PollError::NotLeading("the replica has no primary".into())),
+        };
+        let previous = std::mem::replace(&mut self.started, column(0).map(str::to_string));
+        let epoch = timeline.map_or(Epoch::NONE, Epoch);
+        Ok(Observation {
+            role,
+            epoch,
+            leader,
+            is_reign_uninterrupted: previous == self.started,
+        })
+    }
+}
+
 /// Reason why a query has no result.
 #[derive(Debug)]
-pub(crate) enum QueryError {
+enum QueryError {
     /// The server does not run, or does not accept writes.
     Refused(String),
     /// The query may have been executed.
@@ -36,14 +94,15 @@ impl From<QueryError> for Outcome {
     }
 }
 
-pub(crate) struct Postgres {
+/// Client for the server on port 5432. The server must accept the user `postgres` without a password.
+pub struct Postgres {
     ip: IpAddr,
     idle: Cell<Option<Client>>,
 }
 
 impl Postgres {
     /// Executes `sql` as one transaction, and returns its rows.
-    pub(crate) async fn query(&self, sql: &str) -> Result<Vec<SimpleQueryRow>, QueryError> {
+    async fn query(&self, sql: &str) -> Result<Vec<SimpleQueryRow>, QueryError> {
         let query = async {
             let client = match self.idle.take().filter(|client| !client.is_closed()) {
                 Some(client) => client,

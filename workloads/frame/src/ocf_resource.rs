@@ -1,14 +1,22 @@
-//! The helper that Pacemaker manages as a resource. It also passes the requests of the fence agent to the runner.
+//! A promotable resource for cluster managers with the OCF resource agent API, and a fence agent.
 //!
-//! `agent.sh` sends each action as one line over a local TCP connection. The reply is the exit code of the action.
+//! The resource is a helper process on each host. It writes to the storage from the action `promote` to the action
+//! `demote`, without a fencing token. The script [`AGENT`] sends each action to the helper over a local TCP connection.
+//!
+//! The fence agent asks the runner to kill the target, and succeeds after the confirmation. The runner restarts the
+//! target about one second later.
+//!
+//! Caveat: the fencing device is always reachable, even during a partition.
+use crate::candidate_runtime::{CandidateRuntime, CommonSettings};
+use crate::log_pipe::{LogEvent, LogPipe};
+use crate::protocol_writer::ProtocolWriter;
+use crate::storage_client::StorageServer;
+use crate::{Helper, HelperFuture, client_system, helper, processes};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
-use splitbrain_core::{Answer, Epoch, Name, Op, Outcome, Token, UnsolicitedEvent};
-use splitbrain_frame::candidate_runtime::{CandidateRuntime, CommonSettings};
-use splitbrain_frame::log_pipe::{LogEvent, LogPipe};
-use splitbrain_frame::protocol_writer::ProtocolWriter;
-use splitbrain_frame::storage_client::StorageServer;
+use splitbrain_core::{Answer, ClusterLayout, Epoch, Name, Op, Outcome, Plan, ProcessSpec, Token, UnsolicitedEvent};
+use splitbrain_node::stdio::Stdio;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,12 +25,45 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{broadcast, mpsc};
 
+/// Bash script that is both the resource agent and the fence agent.
+pub const AGENT: &str = include_str!("ocf_agent.sh");
+/// Operations of the resource.
+pub const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "fenced"];
+/// Helper that leads while the resource is promoted.
+pub const RESOURCE: Helper = Helper {
+    kind: "ocf-resource",
+    run: |settings, stdio| run(settings, stdio, None),
+};
+
+/// Returns whether the host coordinates the cluster after this log line, or `None` if the line changes nothing.
+pub type CoordinatorParser = fn(&str) -> Option<bool>;
+
+/// Runs the resource. With a parser, the helper leads while its host coordinates the cluster, and ignores promotions.
+pub fn run(settings: &str, stdio: Stdio, parser: Option<CoordinatorParser>) -> HelperFuture {
+    helper::run(settings, stdio, move |settings, requests, writer| {
+        serve(settings, parser, requests, writer)
+    })
+}
+
+/// Returns the process of the resource on `host`. Panics if the option `work` is invalid.
+pub fn process(helper: Helper, plan: &Plan, site: &ClusterLayout, host: Name) -> ProcessSpec {
+    let settings = Settings {
+        common: CommonSettings {
+            host,
+            work_duration: client_system::work(plan).expect("the plan was checked before the deployment"),
+            campaigns_on_demand: false,
+        },
+        storage: processes::storage_address(site),
+        dir: site.host_locations[&host].dir.clone(),
+    };
+    helper.process(site, host, "resource", &settings)
+}
+
 #[derive(Serialize, Deserialize)]
-pub(super) struct Settings {
-    pub common: CommonSettings,
-    pub storage: SocketAddr,
-    pub observes_dc: bool,
-    pub dir: PathBuf,
+struct Settings {
+    common: CommonSettings,
+    storage: SocketAddr,
+    dir: PathBuf,
 }
 
 /// Exit codes of the OCF action `monitor`.
@@ -34,25 +75,25 @@ struct Resource {
     runtime: Rc<CandidateRuntime>,
     writer: ProtocolWriter,
     state: Cell<u8>,
-    observes_dc: bool,
+    parser: Option<CoordinatorParser>,
     /// Announces each host that the runner has fenced.
     fenced: broadcast::Sender<Name>,
 }
 
-pub(super) async fn serve(
+async fn serve(
     settings: Settings,
+    parser: Option<CoordinatorParser>,
     mut requests: mpsc::Receiver<Request>,
     writer: ProtocolWriter,
 ) -> Result<()> {
     let storage = Box::new(StorageServer::new(settings.common.host, settings.storage));
     let runtime = CandidateRuntime::new(settings.common, storage, writer.clone());
-    let (fenced, observes_dc) = (broadcast::Sender::new(16), settings.observes_dc);
     let resource = Rc::new(Resource {
         runtime,
         writer,
         state: Cell::new(STOPPED),
-        observes_dc,
-        fenced,
+        parser,
+        fenced: broadcast::Sender::new(16),
     });
     let (listener, log) = (TcpListener::bind("127.0.0.1:7200").await?, LogPipe::new(&settings.dir));
     let (forward, others) = mpsc::channel(1);
@@ -103,27 +144,19 @@ impl Resource {
 
     /// Changes the state of the resource. Returns the exit code for success.
     fn change(&self, state: u8) -> u8 {
-        if self.state.replace(state) != state && !self.observes_dc {
+        if self.state.replace(state) != state && self.parser.is_none() {
             self.set_leader(state == PROMOTED, "the resource was demoted");
         }
         0
     }
 
     fn read_log(&self, event: LogEvent<'_>) {
-        /// States of the controller in which it acts as the DC.
-        const DC: &str = "S_INTEGRATION S_FINALIZE_JOIN S_POLICY_ENGINE S_TRANSITION_ENGINE S_IDLE";
-        let is_dc = match event {
-            _ if !self.observes_dc => return,
-            LogEvent::Closed => false,
-            LogEvent::Line(line) => match line.split_once("State transition ") {
-                // A DC keeps its role during a new election.
-                Some((_, change)) if change.contains("-> S_ELECTION") => return,
-                Some((_, change)) => DC.split(' ').any(|state| change.split(' ').nth(2) == Some(state)),
-                None => return,
-            },
-        };
-        if is_dc != self.runtime.is_leader() {
-            self.set_leader(is_dc, "the controller is no longer the DC");
+        let leads = self.parser.and_then(|parse| match event {
+            LogEvent::Closed => Some(false),
+            LogEvent::Line(line) => parse(line),
+        });
+        if let Some(leads) = leads.filter(|leads| *leads != self.runtime.is_leader()) {
+            self.set_leader(leads, "the host no longer coordinates the cluster");
         }
     }
 
