@@ -7,6 +7,17 @@ use super::model::Model;
 /// Each configuration is compared with at most this number of other configurations.
 const NEIGHBOURS: usize = 256;
 
+// The two sorting functions do not depend on the model, so they are not compiled again for each model.
+#[inline(never)]
+fn sort_by_total<B: BitSet>(frontier: &mut [Config<B>], total: &dyn Fn(&Config<B>) -> u32) {
+    frontier.sort_by_cached_key(total);
+}
+
+#[inline(never)]
+fn sort_into_groups<B: BitSet>(frontier: &mut [Config<B>], updates: B) {
+    frontier.sort_unstable_by_key(|c| (c.state, c.done & updates, c.used, !c.hideable, c.done));
+}
+
 impl<M: Model, B: BitSet> Jit<'_, M, B> {
     /// Returns a valid order of the calls so far.
     pub(super) fn order(&self) -> Vec<u32> {
@@ -40,18 +51,15 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         if self.frontier.len() <= beam {
             return false;
         }
-        let mut frontier = std::mem::take(&mut self.frontier);
-        frontier.sort_by_cached_key(|config| self.pending.total(config.used));
-        frontier.truncate(beam);
-        self.frontier = frontier;
+        sort_by_total(&mut self.frontier, &|config| self.pending.total(config.used));
+        self.frontier.truncate(beam);
         true
     }
 
     /// Drops each configuration that another configuration dominates, see [`Jit::dominates`].
     pub(super) fn drop_dominated(&mut self) {
         let updates = self.open.without(self.read_only).without(self.overwriting);
-        self.frontier
-            .sort_unstable_by_key(|c| (c.state, c.done & updates, c.used, !c.hideable, c.done));
+        sort_into_groups(&mut self.frontier, updates);
         let mut frontier = std::mem::take(&mut self.frontier);
         let (mut kept, mut group) = (0, 0);
         for i in 0..frontier.len() {

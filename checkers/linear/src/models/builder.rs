@@ -271,8 +271,7 @@ impl<E: Encoder + 'static> Build for Partitions<E> {
         }
         let partitions = self.partitions.into_iter().zip(keys);
         let mut history = History::new(partitions.map(|(partial, key)| partial.finish(key)).collect());
-        let by_number: BTreeMap<i64, Box<str>> = self.named.into_iter().map(|(name, number)| (number, name)).collect();
-        (history.names, history.ignored_events) = (by_number.into_values().collect(), self.ignored_events);
+        (history.names, history.ignored_events) = (names_in_order(self.named), self.ignored_events);
         history
     }
 }
@@ -285,4 +284,11 @@ fn pair(value: Value) -> Option<(Value, Value)> {
         }
         _ => None,
     }
+}
+
+/// Returns the names of the clients in the order of their numbers.
+fn names_in_order(numbers: BTreeMap<Box<str>, i64>) -> Vec<Box<str>> {
+    let mut names = Vec::from_iter(numbers);
+    names.sort_unstable_by_key(|(_, number)| *number);
+    names.into_iter().map(|(name, _)| name).collect()
 }
