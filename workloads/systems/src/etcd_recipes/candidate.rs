@@ -15,7 +15,7 @@
 //! **Timers.** If a timer expires during a pause of the process, it fires immediately after the pause, as in Go.
 use super::calls::{self, Held};
 use super::guarded::{Guarded, Keys};
-use super::lease::{CHECK_INTERVAL, Lease};
+use super::lease::{CHECK_INTERVAL, FIRST_CHECK, Lease, SEND_INTERVAL};
 use super::{LostCall, Recipe, Settings, election, lease_key, lock};
 use crate::etcd::server::read_states;
 use crate::etcd_json::{CallError, EtcdClient, RequestEffect, outcome_from_error};
@@ -204,10 +204,9 @@ impl Candidate {
 async fn keep_alive(candidate: &Candidate, lease_id: u64, reporter: &LeaseReporter) -> String {
     let start = Instant::now();
     let now = move || Nanos::from(start.elapsed());
-    let interval = Duration::from(CHECK_INTERVAL);
     let mut lease = Lease::new(now());
     let mut replies = JoinSet::new();
-    let (mut send, mut check) = (Instant::now(), Instant::now() + interval);
+    let (mut send, mut check) = (start, start + Duration::from(FIRST_CHECK));
     loop {
         tokio::select! {
             () = sleep_until(send) => {
@@ -216,13 +215,13 @@ async fn keep_alive(candidate: &Candidate, lease_id: u64, reporter: &LeaseReport
                     let client = candidate.client.clone();
                     replies.spawn_local(async move { (Instant::now(), calls::keep_alive(&client, lease_id).await) });
                 }
-                send = Instant::now() + interval;
+                send = Instant::now() + Duration::from(SEND_INTERVAL);
             }
             () = sleep_until(check) => {
                 if lease.is_late(now()) {
                     return "no keepalive was answered before the deadline".to_string();
                 }
-                check = Instant::now() + interval;
+                check = Instant::now() + Duration::from(CHECK_INTERVAL);
             }
             Some(reply) = replies.join_next() => match reply.expect("a keepalive task does not panic") {
                 (sent, Ok(ttl)) => {

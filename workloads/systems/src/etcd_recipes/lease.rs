@@ -9,13 +9,19 @@
 //!   (`recvKeepAlive`). The server's timer starts earlier than the client's timer, so the lease may expire at the
 //!   server first.
 //! - A reply without a time to live means that the lease has expired, so the client ends its session immediately.
-//! - The client checks the deadline every 500 ms and ends the session if the deadline has passed (`deadlineLoop`). A
-//!   leader may therefore write up to 500 ms after the deadline of its lease. Only fencing tokens protect the storage
+//! - The client checks the deadline once per second and ends the session if the deadline has passed (`deadlineLoop`).
+//!   A leader may therefore write up to 1 s after the deadline of its lease. Only fencing tokens protect the storage
 //!   from writes after the end of a lease.
 use splitbrain_core::Nanos;
 
-/// Interval at which the client checks the state of its lease.
-pub(super) const CHECK_INTERVAL: Nanos = Nanos::millis(500);
+/// Interval at which the client checks whether a keepalive is due.
+pub(super) const SEND_INTERVAL: Nanos = Nanos::millis(500);
+/// Interval at which the client checks the deadline of its lease.
+pub(super) const CHECK_INTERVAL: Nanos = Nanos::secs(1);
+/// Time of the first check of the deadline. The checks are halfway between the keepalives. If both had the same times,
+/// a reply that is a few milliseconds late would delay the end of the session by a whole interval. The rate of hazards
+/// would then depend on the load of the machine.
+pub(super) const FIRST_CHECK: Nanos = Nanos::millis(250);
 /// Time to live that the client assumes before the first keepalive reply (`defaultTTL` in the Go client).
 const INITIAL_TTL: Nanos = Nanos::secs(5);
 
@@ -94,6 +100,20 @@ mod tests {
         lease.answered(Nanos::millis(3900), 3);
         assert_eq!(checks(&lease, &[4001, 4900, 4901, 6900, 6901]), "..ssl");
         assert!(!lease.is_gone());
+    }
+
+    #[test]
+    fn a_slow_reply_does_not_change_the_end_of_the_session() {
+        let end = |sent: Nanos, latency| {
+            let mut lease = Lease::new(Nanos::ZERO);
+            lease.answered(sent + latency, 3);
+            // Each timer fires about 1 ms late.
+            let mut checks = (0..).map(|n| FIRST_CHECK + (CHECK_INTERVAL + Nanos::millis(1)) * n);
+            checks.find(|now| lease.is_late(*now))
+        };
+        for sent in (0..4).map(|n| SEND_INTERVAL * n) {
+            assert_eq!(end(sent, Nanos::millis(1)), end(sent, Nanos::millis(200)));
+        }
     }
 
     #[test]
