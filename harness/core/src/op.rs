@@ -80,6 +80,10 @@ pub enum Op {
 }
 
 impl Op {
+    /// Error of [`Op::Reconfigure`] in a system that can add only a running server. The runner then starts the new
+    /// server, and sends the operation to this server.
+    pub const JOINS_AFTER_START: &str = "the new server must start before it is added";
+
     /// Name of the operation in histories and in the description of a system.
     pub fn name(&self) -> &'static str {
         match self {

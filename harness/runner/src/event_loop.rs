@@ -119,6 +119,7 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
         stonith: stonith::Stonith::default(),
         fence_requests: Default::default(),
         reconfiguration: None,
+        deferred_addition: None,
         index: 0,
         last: Nanos::ZERO,
         failure: None,
@@ -148,6 +149,8 @@ struct Loop<'a> {
     stonith: stonith::Stonith,
     fence_requests: fence_requests::FenceRequests,
     reconfiguration: Option<reconfiguration::PendingStep>,
+    /// Request that adds a server after its start.
+    deferred_addition: Option<splitbrain_core::Op>,
     /// Index of the next event in the history.
     index: u64,
     /// Time of the last event.

@@ -8,22 +8,26 @@
 //! next line of either kind. A controller has no local status API, so the observer only checks that the controller
 //! answers an ApiVersions request.
 //!
+//! For a membership change, the observer sends one line to the start class, which uses the admin client (KIP-853).
+//!
 //! Caveat: the cluster has no brokers and no topics.
 use anyhow::Result;
-use splitbrain_core::{ClusterLayout, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
+use splitbrain_core::{ClusterLayout, Epoch, FaultKind, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::{host_number, installed_process, path_text, with_file};
+use splitbrain_frame::processes::{discard_if_replaced, host_number, installed_process, path_text, with_file};
 use splitbrain_frame::programs::SCRIPT_JAVA;
 use splitbrain_frame::promises::{Timing, raft_promises, recovery};
 use splitbrain_frame::reign_tracker::ReignTracker;
-use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, option_list, options};
+use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, helper, log_pipe, option_list, options};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const PORT: u16 = 9093;
+/// Local port on which the start class accepts membership changes.
+const MEMBERSHIP_PORT: u16 = 9094;
 const CONTROLLER: RequiredProgram = RequiredProgram::fetched("kafka", "3.9.2", "kafka-controller", "kafka-bin");
 const FETCH_TIMEOUT: (&str, Nanos) = ("fetch-timeout", Nanos::secs(2));
 const ELECTION_TIMEOUT: (&str, Nanos) = ("election-timeout", Nanos::secs(1));
@@ -38,6 +42,7 @@ impl ObservedSystem for Kafka {
         belief_source: "each controller's log line 'Completed transition to STATE(epoch=N)'",
         required_programs: &[CONTROLLER, SCRIPT_JAVA],
         ports: Ports::for_peers(&[PORT]),
+        operations: &["observe", "reconfigure"],
         options: option_list! {
             FETCH_TIMEOUT.0 => "time without a successful fetch after which a follower campaigns (default: 2s)",
             ELECTION_TIMEOUT.0 => "time after which a candidate starts a new election (default: 1s)",
@@ -56,7 +61,9 @@ impl ObservedSystem for Kafka {
         options::check_installed(plan, &Self::MANIFEST)?;
         options::milliseconds(plan, FETCH_TIMEOUT)?;
         options::milliseconds(plan, ELECTION_TIMEOUT)?;
-        is_dynamic(plan)?;
+        if !is_dynamic(plan)? && plan.fault_kinds().contains(&FaultKind::Membership) {
+            return Err("a static quorum of kafka cannot change its members: add -o quorum=dynamic".into());
+        }
         options::program(plan, &CONTROLLER).map(drop)
     }
 
@@ -95,23 +102,17 @@ impl ObservedSystem for Kafka {
             format!("controller.quorum.election.timeout.ms={}", time(ELECTION_TIMEOUT)),
         ];
         let file = dir.join("controller.properties");
-        let mut argv = vec![
-            options::command(plan, &CONTROLLER),
-            path_text(&file),
-            format!("--cluster-id={}", uuid(0)),
-        ];
+        let mut argv = vec![options::command(plan, &CONTROLLER), path_text(&file)];
+        argv.push(format!("--cluster-id={}", uuid(0)));
         if is_dynamic(plan) == Ok(true) {
-            settings.push(format!(
-                "controller.quorum.bootstrap.servers={}",
-                list(&|_, address| address)
-            ));
             let voters = list(&|id, address| format!("{id}@{address}:{}", uuid(id)));
             argv.push(format!("--initial-controllers={voters}"));
+            argv = discard_if_replaced(&dir.join("kafka"), argv);
+            settings.push(format!("controller.quorum.bootstrap.servers={}", list(&|_, at| at)));
+            settings.push(format!("splitbrain.membership.port={MEMBERSHIP_PORT}"));
         } else {
-            settings.push(format!(
-                "controller.quorum.voters={}",
-                list(&|id, address| format!("{id}@{address}"))
-            ));
+            let voters = list(&|id, address| format!("{id}@{address}"));
+            settings.push(format!("controller.quorum.voters={voters}"));
         }
         let argv = log_pipe::redirect_output(dir, with_file(&file, &settings, argv));
         vec![installed_process(host, "kafka", argv)]
@@ -191,6 +192,17 @@ impl LogSource for QuorumState {
         match tokio::time::timeout(std::time::Duration::from_secs(1), request).await {
             Ok(Ok(_)) => Ok(self.leader.get()),
             _ => Err(Outcome::Info("the controller did not answer".into())),
+        }
+    }
+
+    async fn execute_op(&self, op: Op) -> Outcome {
+        match op {
+            Op::Reconfigure { server, is_member, .. } => match is_member {
+                false => helper::send_command(MEMBERSHIP_PORT, &format!("remove {server}")).await,
+                true if server == self.host => helper::send_command(MEMBERSHIP_PORT, "join").await,
+                true => Outcome::Fail(Op::JOINS_AFTER_START.into()),
+            },
+            _ => helper::unsupported(op),
         }
     }
 }

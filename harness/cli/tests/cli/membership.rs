@@ -75,7 +75,7 @@ fn impossible_changes_are_refused() {
     for (flags, message) in [
         (
             "--system bully --faults membership",
-            "only raft, etcd, zookeeper, hashicorp-raft do",
+            "only raft, etcd, zookeeper, kafka, hashicorp-raft do",
         ),
         ("--faults membership --nodes 2", "needs 3 hosts"),
         ("--faults membership --targets majority", "must be a single host"),

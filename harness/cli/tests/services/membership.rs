@@ -1,7 +1,7 @@
 //! Tests of membership changes, rolling upgrades and resignations with real servers.
 use crate::common::{Bench, elections, verdict};
-use splitbrain_core::Event;
 use splitbrain_core::action::Reconfiguration;
+use splitbrain_core::{Body, Event, Kind};
 
 #[test]
 fn a_leader_is_replaced_during_a_partition() {
@@ -28,6 +28,32 @@ fn a_leader_is_replaced_during_a_partition() {
         let markers = glob::glob(&format!("{}/*/{marker}", folder.display())).unwrap();
         assert_eq!(markers.count(), usize::from(system != "raft"));
     }
+}
+
+#[test]
+fn a_kafka_controller_is_added_after_its_start() {
+    let bench = Bench::new();
+    let plan = "system = 'kafka'\nenvironment = 'local'\ntime-limit = '5s'\n\
+                script = [{ at = '1s', lasting = '2s', fault = 'membership', target = 'leader' }]";
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    assert!(bench.run("run plan.toml").exits(2).err.contains("-o quorum=dynamic"));
+    bench.run("run plan.toml --seed 7 -o quorum=dynamic").exits(0);
+    let history = bench.history("kafka");
+    let steps = history
+        .events
+        .iter()
+        .filter_map(|event| match (&event.body, event.kind) {
+            (Body::Reconfigure { is_member: false, .. }, Kind::Invoke) => Some("remove"),
+            (Body::Started { incarnation: 2, .. }, _) => Some("start"),
+            (Body::Heal(step), Kind::Ok) if step.ends_fault() => {
+                format!("{:?}", step.proofs).contains("added").then_some("add")
+            }
+            _ => None,
+        });
+    let mut steps = Vec::from_iter(steps);
+    steps.dedup();
+    assert_eq!(steps, ["remove", "start", "add"]);
+    assert!(elections(&history) >= 2);
 }
 
 #[test]

@@ -7,6 +7,8 @@
 //! next request waits for the answer to the previous one, even after the timeout. Otherwise, a paused host could
 //! execute an old request after a newer change. A resignation is requested only once.
 //!
+//! Kafka adds only a server that already runs ([`Op::JOINS_AFTER_START`]). The step `Await` then sends the request.
+//!
 //! Caveat: the loop does not verify later that a removed server is still outside the configuration.
 use super::Loop;
 use crate::run_state::PendingAction;
@@ -59,6 +61,14 @@ impl PendingStep {
         })
     }
 
+    /// Returns `true` if only the affected server can answer the requests.
+    fn asks_own_server(&self) -> bool {
+        let Action::Reconfigure { step, .. } = self.action.fault_step.action else {
+            unreachable!("only this action has a pending step")
+        };
+        !matches!(step, Reconfiguration::Remove(_) | Reconfiguration::Add(_))
+    }
+
     /// A request gets no answer if its host ends.
     pub(super) fn apply_event(&mut self, event: &Event) {
         let has_ended = |name: Name| {
@@ -93,6 +103,7 @@ impl Loop<'_> {
         let Some(step) = self.reconfiguration.as_mut().filter(is_due) else {
             return;
         };
+        step.op = self.deferred_addition.take().unwrap_or(step.op);
         let (view, lane) = (&self.state.view, ClientKind::Reconfiguration);
         // A restarted host does not lead, and campaigns without a request.
         if matches!(step.op, Op::Resign | Op::Campaign) && !view.ready_hosts.contains(&step.server) {
@@ -105,7 +116,7 @@ impl Loop<'_> {
         };
         let mut hosts = Vec::from_iter(self.state.hosts_accepting_operations());
         hosts.retain(|&host| view.can_invoke(host, lane) && !is_paused(host));
-        if !matches!(step.op, Op::Reconfigure { .. }) {
+        if step.asks_own_server() {
             hosts.retain(|host| *host == step.server);
         } else if step.attempts % 2 == 0 && hosts.iter().any(|host| view.leads(*host)) {
             // Some systems accept a change only at their leader.
@@ -136,6 +147,10 @@ impl Loop<'_> {
             (Outcome::Ok(_), Op::Reconfigure { is_member: true, .. }) => Ok(format!("added {}", step.server)),
             (Outcome::Ok(_), Op::Reconfigure { .. }) => Ok(format!("removed {}", step.server)),
             (Outcome::Ok(_), op) => Ok(format!("confirmed the request {}", op.name())),
+            (Outcome::Fail(why), op) if why == Op::JOINS_AFTER_START && !step.asks_own_server() => {
+                self.deferred_addition = Some(op);
+                Ok(why.clone())
+            }
             (_, Op::Resign) => Ok(Proof::NOT_RESIGNED.to_string()),
             (Outcome::Fail(why) | Outcome::Info(why), _) => Err(why.as_str()),
         };
