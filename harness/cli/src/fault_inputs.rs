@@ -1,8 +1,17 @@
-//! Derives the inputs that some faults need from the plan: patterns of log lines, and the plan after an upgrade.
+//! Derives the inputs that some faults need from the plan: triggers, log patterns, and the plan after an upgrade.
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Environment, Plan};
 use splitbrain_live::LogPattern;
+use splitbrain_search::Strategy;
 use splitbrain_systems::{ParticipantKind, System};
+
+/// Returns the strategy that uses the events and the timers of `system`.
+pub fn guided_strategy(plan: &Plan, system: &dyn System) -> Strategy {
+    Strategy::Guided {
+        triggers: system.triggers(plan).into_iter().map(|(trigger, _)| trigger).collect(),
+        server_timeout: system.server_timeout(plan),
+    }
+}
 
 /// Returns the plan with the program of `upgrade-to`, or `None` if the plan has no upgrade.
 ///

@@ -9,7 +9,7 @@ use crate::judge::{self, Outcome};
 use crate::output::{open_in_browser, print, print_json, print_styled};
 use crate::progress::{Progress, ProgressStyle};
 use crate::uploads::Uploads;
-use crate::{interrupts, plan_check, plan_file};
+use crate::{fault_inputs, interrupts, plan_check, plan_file};
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
@@ -21,6 +21,7 @@ use splitbrain_host::isolation::is_machine_root;
 use splitbrain_nemesis::{Nemesis, Platform};
 use splitbrain_runner::run_store::{self, RunDir};
 use splitbrain_runner::{EventLoopInputs, Limits, Recorder, RunOutcome, execute_run};
+use splitbrain_search::Search;
 use splitbrain_systems::System;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hasher};
@@ -54,6 +55,12 @@ pub fn run(args: &RunArgs, single: &SingleRunArgs) -> Result<ExitCode, Failure> 
     let uploads = Uploads::read(&mut plan)?;
     let seed = plan.seed.unwrap_or_else(random_seed);
     plan.seed = Some(seed);
+    if single.targeted {
+        let strategy = fault_inputs::guided_strategy(&plan, system.as_ref());
+        let search = Search::new(&plan, &header(&plan, seed, system.as_ref()), strategy);
+        let Plan { script, faults, .. } = search.map_err(Failure::usage_error)?.propose();
+        (plan.script, plan.faults) = (script, faults);
+    }
     let header = header(&plan, seed, system.as_ref());
     let mut nemesis = Nemesis::new(&plan, seed, &header.hosts).map_err(Failure::usage_error)?;
     if single.dry_run {

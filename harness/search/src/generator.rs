@@ -57,7 +57,9 @@ impl Generator {
     ) -> Result<Generator, String> {
         let all = &header.plan.faults.kinds;
         if all.is_empty() {
-            return Err("a search needs kinds of fault: use for example --faults partition,kill,pause".to_string());
+            return Err(
+                "a targeted schedule needs kinds of fault: use for example --faults partition,kill,pause".to_string(),
+            );
         }
         let without = |holds: &Holds| match holds {
             Holds::Unless(excluded) => Vec::from_iter(all.iter().copied().filter(|kind| !excluded.contains(kind))),

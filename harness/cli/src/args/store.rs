@@ -13,6 +13,10 @@ pub struct SingleRunArgs {
     /// Print the faults that the seed selects, and start no hosts
     #[arg(long, conflicts_with = "repeated")]
     pub dry_run: bool,
+    /// Draw the faults like `search`: they follow events such as votes, and their durations depend on the timers of the
+    /// system
+    #[arg(long, conflicts_with_all = ["repeated", "every", "lasting"])]
+    pub targeted: bool,
     /// Keep the disks of the hosts; without this flag, they are deleted if the exit code is 0
     #[arg(long, conflicts_with = "repeated")]
     pub keep_hosts: bool,

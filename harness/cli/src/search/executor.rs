@@ -80,6 +80,11 @@ impl Runs {
     /// # Errors
     /// Returns an error if a run cannot start, for example because a program is not installed.
     pub fn execute(&self, plans: &[Plan]) -> Result<Vec<FinishedRun>, Failure> {
+        self.execute_with(plans, &mut || {})
+    }
+
+    /// Like [`Runs::execute`]. The calling thread executes `other_work` while the other threads start their runs.
+    pub fn execute_with(&self, plans: &[Plan], other_work: &mut dyn FnMut()) -> Result<Vec<FinishedRun>, Failure> {
         let (next, results) = (
             AtomicUsize::new(0),
             Vec::from_iter(plans.iter().map(|_| OnceLock::new())),
@@ -102,6 +107,7 @@ impl Runs {
                 // If a thread cannot start, the other threads execute its runs.
                 let _ = std::thread::Builder::new().spawn_scoped(scope, work);
             }
+            other_work();
             work();
         });
         results.into_iter().map_while(OnceLock::into_inner).collect()

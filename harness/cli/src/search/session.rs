@@ -4,13 +4,13 @@ use crate::args::RunArgs;
 use crate::args::search::StrategyChoice;
 use crate::exit::Failure;
 use crate::uploads::{self, Uploads};
-use crate::{plan_check, plan_file};
+use crate::{fault_inputs, plan_check, plan_file};
 use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
 use splitbrain_protocols::registry;
 use splitbrain_search::{FindingKind, Search, Strategy};
 use std::time::{Duration, Instant};
 
-/// Maximum number of simulated runs that are proposed before their results are known.
+/// Maximum number of simulated runs in one batch.
 const MAX_BATCH: u64 = 256;
 
 /// Creates and checks the plan. A search has other defaults than a run for the environment and the kinds of fault.
@@ -50,10 +50,7 @@ pub fn check_plan(plan: &mut Plan) -> Result<(), Failure> {
 pub fn start_search(plan: &Plan, choice: StrategyChoice) -> Result<Search, Failure> {
     let system = plan_check::find_system(&plan.system)?;
     let strategy = match choice {
-        StrategyChoice::Guided => Strategy::Guided {
-            triggers: system.triggers(plan).into_iter().map(|(trigger, _)| trigger).collect(),
-            server_timeout: system.server_timeout(plan),
-        },
+        StrategyChoice::Guided => fault_inputs::guided_strategy(plan, system.as_ref()),
         StrategyChoice::Random => Strategy::Random,
     };
     Search::new(plan, &checked_header(plan)?.0, strategy).map_err(Failure::usage_error)
@@ -77,15 +74,20 @@ impl Budget<'_> {
             .time
             .and_then(|time| Instant::now().checked_add(Duration::from(time)));
         let mut is_finished = false;
+        let mut next = Vec::new();
         while !is_finished && search.summary.runs < self.runs {
-            let mut plans = vec![search.propose()];
-            // In the simulator, the size does not depend on `--jobs`, so a seed gives the same search on all machines.
-            let size = match plans[0].environment {
-                Environment::Sim => (search.summary.runs / 8 * 2).clamp(2, MAX_BATCH),
-                _ => runs.jobs as u64,
+            let remaining = self.runs - search.summary.runs;
+            let plans = match next.is_empty() {
+                true => propose_batch(search, runs.jobs, remaining),
+                false => std::mem::take(&mut next),
             };
-            plans.extend((1..size.min(self.runs - search.summary.runs)).map(|_| search.propose()));
-            let results = runs.execute(&plans)?;
+            // A long simulated search proposes its next batch early, so that the other processors do not wait.
+            let is_long = plans.len() as u64 == MAX_BATCH && plans[0].environment == Environment::Sim;
+            let results = runs.execute_with(&plans, &mut || {
+                if is_long && remaining > MAX_BATCH {
+                    next = propose_batch(search, runs.jobs, remaining - MAX_BATCH);
+                }
+            })?;
             is_finished = results.len() < plans.len();
             for (plan, run) in plans.iter().zip(results) {
                 let new = search.learn(plan, &run.observation);
@@ -102,4 +104,16 @@ impl Budget<'_> {
         runs.deadline = None;
         Ok(())
     }
+}
+
+/// Returns from 1 to `limit` plans.
+fn propose_batch(search: &mut Search, jobs: usize, limit: u64) -> Vec<Plan> {
+    let mut plans = vec![search.propose()];
+    // In the simulator, the size does not depend on `--jobs`, so a seed gives the same search on all machines.
+    let size = match plans[0].environment {
+        Environment::Sim => (search.summary.runs / 8 * 2).clamp(2, MAX_BATCH),
+        _ => jobs as u64,
+    };
+    plans.extend((1..size.min(limit)).map(|_| search.propose()));
+    plans
 }

@@ -424,3 +424,25 @@ fn a_search_reports_its_margins() {
     assert!((1..4700).contains(&margin("leaderless")) && margin("epoch-gap") != 0);
     assert!(outcome["simulated_events"].as_u64() > outcome["events"].as_u64());
 }
+
+#[test]
+fn a_targeted_run_has_triggers_and_can_be_replayed() {
+    let bench = Bench::new();
+    let outcome = json(&bench, "run --env sim --targeted --seed 1", 0);
+    let first = bench.history("raft");
+    let is_triggered = |fault: &splitbrain_core::script::ScheduledFault| fault.when.is_some();
+    assert!(first.header.plan.script.iter().any(is_triggered) && first.header.plan.faults.kinds.is_empty());
+    let replay = outcome["replay"].as_str().unwrap().trim_start_matches("splitbrain ");
+    bench.run(replay).exits(0);
+    assert!(bench.history("raft").events == first.events);
+}
+
+#[test]
+fn a_long_search_does_not_depend_on_the_number_of_jobs() {
+    let [one, three] = [1, 3].map(|jobs| {
+        let line = format!("search --time-limit 2s --runs 1700 --no-shrink --seed 1 --jobs {jobs}");
+        json(&Bench::new(), &line, 0)
+    });
+    assert_eq!(one["runs"], 1700);
+    assert_eq!(one["events"].as_u64().unwrap(), three["events"]);
+}
