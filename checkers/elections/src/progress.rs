@@ -1,7 +1,8 @@
 //! Checks that a connected majority of healthy servers elects a leader while faults are active.
 //!
 //! Violation: the same majority existed for the promised time, and no host that can reach it led during this
-//! time. After this time, all healthy hosts that are connected to the majority answered "not leader".
+//! time. After this time, all healthy hosts that are connected to the majority answered "not leader". After a
+//! restart of such a host, the time starts with its first answer, because a starting server cannot vote.
 //!
 //! A partially connected or slow host can disturb the elections of a correct system (Jensen, Howard and Mortier,
 //! "Examining Raft's behaviour during partial network failures", 2021). If such a host exists, the anomaly is a hazard.
@@ -34,6 +35,8 @@ struct Progress {
     majority: Option<Majority>,
     /// Last change of the majority, or last evidence of a leader.
     since: Option<Position>,
+    /// End of the last restart of a host that can lead the majority.
+    last_startup: Option<Position>,
     /// "Not leader" answers to requests that were sent after the promised time.
     late_answers: BTreeMap<Name, Position>,
     /// Whether the current period without a leader is already reported.
@@ -171,15 +174,19 @@ impl Checker for Progress {
             return;
         };
         let belief = state.belief_from_event.as_ref();
+        if state.last_startup([host].into_iter()) == Some((at, host)) && majority.candidates.contains(&host) {
+            (self.last_startup, self.late_answers) = (Some(at), BTreeMap::new());
+        }
         let has_led =
             belief.is_some_and(|belief| belief.claim().is_some()) || matches!(event.body, Body::Deposed { .. });
-        if matches!(event.body, Body::Elected { .. }) || !self.late_answers.is_empty() {
+        if matches!(event.body, Body::Elected { .. }) || (belief.is_some() && !self.late_answers.is_empty()) {
             self.longest = self.longest.max(at.time - since.time);
         }
         if has_led && majority.reachable.contains(&host) {
             (self.since, self.late_answers, self.is_reported) = (Some(at), BTreeMap::new(), false);
         } else if let Some(invoked) = belief.and_then(|belief| belief.invoked_at)
             && let Some(bound) = state.failover_bound()
+            && let since = since.max(self.last_startup.unwrap_or(since))
             && invoked.time > since.time + bound
             && majority.candidates.contains(&host)
             && self.late_answers.insert(host, at).is_none()

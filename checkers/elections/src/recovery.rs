@@ -9,7 +9,8 @@
 //! - The time from the failure of each leader until the next leader is available.
 //! - The percentage of time without an available leader during the faults phase ([`splitbrain_core::availability`]).
 //!
-//! The verdict is unknown if an answer is missing, a fault was not healed, or the run was aborted. There is no
+//! The verdict is unknown if an answer is missing, a fault was not healed, or the run was aborted. It is also
+//! unknown if no leader emerged, but the restart of a host took more than half of the promised time. There is no
 //! violation if any host, even an old leader, claimed to lead within the promised time. The measurements are estimates,
 //! and no verdict depends on them.
 use crate::checker::{Checker, CheckerInfo, Topic};
@@ -187,7 +188,8 @@ fn availability(state: &State) -> Vec<Measurement> {
         let total = end - faults.time;
         if total > Nanos::ZERO && !available.is_empty() {
             let without = leaderless_intervals(&available, faults.time, end);
-            let without: f64 = without.iter().map(|(from, to)| (*to - *from).as_secs_f64()).sum();
+            // The sum of no floating-point numbers would be -0.
+            let without = Nanos(without.iter().map(|(from, to)| (*to - *from).0).sum()).as_secs_f64();
             figures.push(figure("leaderless", 100.0 * without / total.as_secs_f64(), "%"));
         }
     }

@@ -12,7 +12,9 @@ use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::name;
 use splitbrain_core::promise::{self, Holds};
-use splitbrain_core::{Body, Event, Guarantee, Header, HostRole, Kind, Name, Nanos, Promise, Severity, Verdict};
+use splitbrain_core::{
+    Body, Event, Guarantee, Header, HostRole, Kind, Name, Nanos, Promise, Severity, SmallMap, Verdict,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) struct State {
@@ -34,6 +36,8 @@ pub(crate) struct State {
     /// Hosts that the runner no longer restarts, each with the event of this decision.
     pub abandoned: BTreeMap<Name, Position>,
     progress_bound: Option<Nanos>,
+    /// First report of a role by each host after its last restart. `None` until the host reports a role.
+    startups: SmallMap<Name, Option<Position>>,
     attempted: BTreeSet<FaultKind>,
     unhealed: BTreeSet<u32>,
     storage: Option<Name>,
@@ -60,6 +64,7 @@ impl State {
             faults: ActiveFaults::default(),
             abandoned: BTreeMap::new(),
             progress_bound: header.time_bound(Guarantee::Progress),
+            startups: SmallMap::default(),
             attempted: BTreeSet::new(),
             unhealed: BTreeSet::new(),
             storage_starts: 0,
@@ -79,6 +84,11 @@ impl State {
             self.belief_from_event = self.beliefs.apply_event(event);
         } else {
             self.apply_change(event);
+        }
+        if let Some(belief) = &self.belief_from_event
+            && let Some(startup) = self.startups.get_mut(&belief.host)
+        {
+            startup.get_or_insert(belief.recorded_at);
         }
         if self.phase >= Some(RunPhase::Final)
             && let (Some(belief), Some(began)) = (&self.belief_from_event, self.phases.get(&RunPhase::Final))
@@ -123,7 +133,12 @@ impl State {
                 self.attempted.insert(FaultKind::Kill);
             }
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
-            Body::Started { host, .. } => drop(self.abandoned.remove(host)),
+            Body::Started { host, incarnation } => {
+                self.abandoned.remove(host);
+                if *incarnation > 1 {
+                    self.startups.insert(*host, None);
+                }
+            }
             Body::Abandoned { host, .. } => drop(self.abandoned.insert(*host, at)),
             _ => {}
         }
@@ -136,6 +151,14 @@ impl State {
             .iter()
             .filter(|host| host.accepts_operations && !self.abandoned.contains_key(&host.name))
             .map(|host| host.name)
+    }
+
+    /// Returns the end of the latest restart of one of `hosts`, and this host. A restart ends when the host first
+    /// reports its role. On a loaded machine, a JVM can need 30 s for this.
+    pub fn last_startup(&self, hosts: impl Iterator<Item = Name>) -> Option<(Position, Name)> {
+        hosts
+            .filter_map(|host| Some(((*self.startups.get(&host)?)?, host)))
+            .max()
     }
 
     pub fn final_agreement(&self) -> Agreement {
@@ -193,8 +216,13 @@ impl State {
         if let Some(what) = self.recovery_disturbance {
             return Some(format!("{what} after all faults were healed"));
         }
-        let first = self.unhealed.first()?;
-        Some(format!("the history does not show that fault {first} was healed"))
+        if let Some(first) = self.unhealed.first() {
+            return Some(format!("the history does not show that fault {first} was healed"));
+        }
+        let (end, host) = self.last_startup(self.observed_hosts())?;
+        let time = end.time.since(self.phases.get(&RunPhase::Recovery)?.time);
+        // A slow restart leaves too little time for an election.
+        (time * 2 > self.max_recovery_time()?).then(|| format!("the restarted host {host} first answered after {time}"))
     }
 
     /// Returns the reason why the order of the writes is not reliable evidence, or `None` if the order is reliable.

@@ -97,6 +97,18 @@ fn what_does_not_prove_that_there_was_no_leader() {
 }
 
 #[test]
+fn a_slow_restart_does_not_prove_a_failed_recovery() {
+    let text = |first: &str| format!("5 n3 started 2; {first} n3 follows 7; {NOBODY}; 1110..1120 n3 follows 7");
+    for (checker, title) in [
+        ("recovery", "no leader was elected"),
+        ("final-agreement", "no host leads"),
+    ] {
+        unknown(checker, &text("900..910"), "n3 first answered after 900");
+        invalid(checker, &text("400..410"), title);
+    }
+}
+
+#[test]
 fn no_agreement_within_the_bound() {
     let check = |answers: &str, why: &str| {
         let late = format!("10 phase recovery; 1100 phase final; {answers}; 1300 phase end");
@@ -160,6 +172,12 @@ fn a_last_look_that_shows_too_little() {
 
 #[test]
 fn availability_is_measured() {
+    let never = figure(
+        "0 n1 elected 1/1; 1 phase faults; 100 phase heal",
+        "recovery",
+        "leaderless",
+    );
+    assert_eq!(never.unwrap().to_string(), "0");
     let text = "0 phase faults; 10 n1 elected 1/1; 40 n1 deposed 1; 60 n2 elected 2/1; 100 phase heal";
     assert_eq!(figure(text, "recovery", "leaderless"), Some(30.0));
     assert_eq!(figure(text, "recovery", "failovers"), Some(1.0));

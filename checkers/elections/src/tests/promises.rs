@@ -82,6 +82,21 @@ fn connected_majority_elects_a_leader() {
 }
 
 #[test]
+fn the_start_of_a_server_does_not_count_as_time_for_an_election() {
+    let restarted = "1 n1 elected 1/1; 2 phase faults; 10..20 fault 1 kill n1; 30 n3 started 2; \
+                     1100..1101 n2 follows 1; 1200..1201 n3 follows 1";
+    valid("progress", restarted);
+    valid("progress", &format!("{restarted}; 2300..2301 n3 follows 1"));
+    let stuck = format!("{restarted}; 2300..2301 n3 follows 1; 2300..2301 n2 follows 1");
+    invalid("progress", &stuck, "had no leader");
+    invalid(
+        "progress",
+        &format!("{restarted}; 40..41 n3 follows 1"),
+        "had no leader",
+    );
+}
+
+#[test]
 fn frequent_elections_need_a_fault() {
     let churn = "1 phase faults; 100 n1 elected 1/1; 200 n2 elected 2/1; 300 n3 elected 3/1";
     invalid("stability", churn, "3 elections");
