@@ -296,8 +296,12 @@ fn limits(header: &Header) -> Limits {
     let is_reconfigured = needs_requests || header.plan.upgrade_to.is_some();
     Limits {
         dead_man: header.plan.hosts.dead_man,
-        // A system that restarts slowly also needs more time for its first start.
-        setup_timeout: default.setup_timeout.max(recovery),
+        // A system that restarts slowly also needs more time for its first start, in which all servers create
+        // their files at the same time.
+        setup_timeout: match recovery > default.setup_timeout {
+            true => recovery * 2,
+            false => default.setup_timeout,
+        },
         // A membership change can need three elections: for the removal, for the addition, and for the new server.
         heal_timeout: default.heal_timeout + recovery * if is_reconfigured { 3 } else { 0 },
         ..default

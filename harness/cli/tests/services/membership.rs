@@ -1,5 +1,5 @@
 //! Tests of membership changes, rolling upgrades and resignations with real servers.
-use crate::common::{Bench, elections, verdict};
+use crate::common::{Bench, elections, one_large_cluster, verdict};
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::{Body, Event, Kind};
 
@@ -32,6 +32,7 @@ fn a_leader_is_replaced_during_a_partition() {
 
 #[test]
 fn a_kafka_controller_is_added_after_its_start() {
+    let _one = one_large_cluster();
     let bench = Bench::new();
     let plan = "system = 'kafka'\nenvironment = 'local'\ntime-limit = '5s'\n\
                 script = [{ at = '1s', lasting = '2s', fault = 'membership', target = 'leader' }]";

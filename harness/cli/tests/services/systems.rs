@@ -61,6 +61,7 @@ fn raft_libraries_replicate_a_register() {
         "jgroups-raft",
         "sofa-jraft",
     ] {
+        let _one_in_java = matches!(system, "jgroups-raft" | "sofa-jraft").then(one_large_cluster);
         let bench = run_three_faults(system, "--workload register");
         assert_eq!(verdict(&bench.verdicts(system), "linearizable")["validity"], "valid");
     }
