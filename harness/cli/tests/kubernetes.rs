@@ -100,9 +100,32 @@ impl Cluster {
         child
     }
 
+    /// Executes a run with a wrapper around `kubectl`. `arms` are the arms of a shell `case` over the arguments.
+    fn run_with_kubectl_wrapper(&self, bench: &Bench, arms: &str) -> Ran {
+        let (dir, kubectl) = (bench.dir.path().display(), self.path("bin/kubectl"));
+        let wrapper = format!("#!/bin/sh\ncase \"$*\" in {arms}; esac\nexec {kubectl} \"$@\"\n");
+        std::fs::write(format!("{dir}/wrapper"), wrapper).unwrap();
+        sh("install", &[&format!("{dir}/wrapper"), &format!("{dir}/kubectl")]);
+        let mut command = self.run_command(bench, "--nodes 1 --faults none");
+        command.env("PATH", format!("{dir}:{}", std::env::var("PATH").unwrap()));
+        output(command)
+    }
+
+    /// Sends a signal to the component `api` or `controllers`.
+    fn signal(&self, component: &str, signal: &str) {
+        let pid = std::fs::read_to_string(self.path(&format!("{component}.pid"))).unwrap();
+        self.script("in", &["bash", "-c", &format!("kill -{signal} {pid}")]);
+    }
+
     fn await_cleanup(&self) {
+        self.await_deletion("namespaces,jobs,pods");
+    }
+
+    fn await_deletion(&self, kinds: &str) {
         eventually("the cleanup", PATIENCE, || {
-            match self.kubectl("get namespaces,jobs,pods --all-namespaces --selector=splitbrain.run --output=name") {
+            match self.kubectl(&format!(
+                "get {kinds} --all-namespaces --selector=splitbrain.run --output=name"
+            )) {
                 Some(left) if left.is_empty() => Ok(()),
                 left => Err(format!("{left:?}")),
             }
@@ -209,8 +232,12 @@ fn nothing_remains_after_kills(cluster: &Cluster) {
         !healed.contains("Kubernetes") && control.try_wait().unwrap().is_none(),
         "{healed}"
     );
+    // The guard must not depend on the Job controller, which reconnects slowly after a restart of the API server.
+    cluster.signal("controllers", "STOP");
     control.kill().unwrap();
     control.wait().unwrap();
+    cluster.await_deletion("jobs,pods");
+    cluster.signal("controllers", "CONT");
     cluster.await_cleanup();
 
     let delete_pod = || {
@@ -220,8 +247,7 @@ fn nothing_remains_after_kills(cluster: &Cluster) {
                 .unwrap(),
         )
     };
-    let api_server = std::fs::read_to_string(cluster.path("api.pid")).unwrap();
-    let kill_api_server = || cluster.script("in", &["bash", "-c", &format!("kill -KILL {api_server}")]);
+    let kill_api_server = || cluster.signal("api", "KILL");
     for kill in [&delete_pod as &dyn Fn(), &kill_api_server] {
         let bench = Bench::new();
         let control = cluster.start_run(&bench);
@@ -240,16 +266,26 @@ fn an_api_failure_during_the_start_has_exit_code_4(cluster: &Cluster) {
         ("attach --stdin", "failed to start the agent"),
     ] {
         let bench = Bench::new();
-        let (dir, kubectl) = (bench.dir.path().display(), cluster.path("bin/kubectl"));
-        let wrapper = format!("#!/bin/sh\ncase \"$*\" in *'{failing}'*) exit 1; esac\nexec {kubectl} \"$@\"\n");
-        std::fs::write(format!("{dir}/wrapper"), wrapper).unwrap();
-        sh("install", &[&format!("{dir}/wrapper"), &format!("{dir}/kubectl")]);
-        let mut command = cluster.run_command(&bench, "--nodes 1 --faults none");
-        command.env("PATH", format!("{dir}:{}", std::env::var("PATH").unwrap()));
-        let errors = output(command).exits(4).err;
+        let arms = format!("*'{failing}'*) exit 1");
+        let errors = cluster.run_with_kubectl_wrapper(&bench, &arms).exits(4).err;
         assert!(errors.contains(cause), "{errors}");
         cluster.await_cleanup();
     }
+}
+
+/// A disconnected kubelet does not notice a deletion. The test simulates this case by blocking `kubectl delete`.
+fn containers_without_an_agent_exit(cluster: &Cluster) {
+    let (bench, blocked) = (Bench::new(), cluster.path("blocked"));
+    // The upload fails, because it precedes the first deletion.
+    let arms = format!(
+        "*'attach --stdin'*) [ -e {blocked} ] || exit 1;; \
+         *'delete jobs,pods'*) [ -s {blocked} ] || {{ touch {blocked}; exit 1; }}"
+    );
+    cluster.run_with_kubectl_wrapper(&bench, &arms).exits(4);
+    // Kubernetes deletes a Job after its container has exited.
+    cluster.await_deletion("jobs,pods");
+    std::fs::write(blocked, "released").unwrap();
+    cluster.await_cleanup();
 }
 
 fn an_indexed_job_gives_the_same_histories(cluster: &Cluster) {
@@ -312,6 +348,7 @@ fn main() -> std::process::ExitCode {
             "an_indexed_job_gives_the_same_histories",
             an_indexed_job_gives_the_same_histories,
         ),
+        trial("containers_without_an_agent_exit", containers_without_an_agent_exit),
         trial("nothing_remains_after_kills", nothing_remains_after_kills),
     ];
     let arguments = Arguments {

@@ -24,7 +24,7 @@ use crate::labels::{CONTROL, ControlProcess, ControlStatus, RUN};
 use anyhow::{Context, Result, bail, ensure};
 use kubectl::Kubectl;
 use objects::{HOST_LABEL, ManifestBuilder, START_TIMEOUT, pod_state};
-use pod::Pod;
+use pod::{Pod, attach_args};
 use serde_json::{Value, json};
 use splitbrain_core::environment::{Isolation, Kubernetes};
 use splitbrain_core::{Name, Nanos};
@@ -265,14 +265,28 @@ pub fn run_cleanup_guard(args: &[String]) -> i32 {
         return 2;
     };
     clean_up_after_control(GUARD_ATTEMPTS, || {
+        stop_containers(&kubectl, run_id)?;
         force_remove_pods(&kubectl, run_id)?;
         remove_run(&kubectl, run_id)
     })
 }
 
+/// Closes the standard input of each container, so that containers that still wait for the binary exit.
+///
+/// A kubelet that has lost its connection to the API server does not notice that a pod was deleted. `kubectl attach`
+/// still works, because the API server opens a new connection to the kubelet.
+fn stop_containers(kubectl: &Kubectl, run_id: &str) -> Result<()> {
+    let mut pods = kubectl.list("pods", &selector(run_id))?;
+    pods.retain(|pod| pod_state(pod).is_ok());
+    map_concurrently(&pods, |pod| {
+        // The command fails if the container has already exited.
+        let _ = kubectl.run(&attach_args(pod["metadata"]["name"].as_str().unwrap_or_default()), "");
+    });
+    Ok(())
+}
+
 /// Deletes a run's Jobs and pods without waiting for the kubelet and the Job controller. After a restart of the API
-/// server, these components can need more than a minute to connect again. The agents have already exited, because
-/// their connections are closed. A container that still waits for the binary runs until the kubelet is back.
+/// server, these components can need more than a minute to connect again.
 fn force_remove_pods(kubectl: &Kubectl, run_id: &str) -> Result<()> {
     const PATCH: &str = r#"{"metadata":{"$deleteFromPrimitiveList/finalizers":["batch.kubernetes.io/job-tracking"]}}"#;
     let selector = selector(run_id);

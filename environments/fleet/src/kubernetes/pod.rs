@@ -27,19 +27,16 @@ pub(super) struct Pod {
     pub attachment: Mutex<Option<Child>>,
 }
 
+/// Returns the `kubectl` arguments that connect to the standard input and output of the pod's container.
+pub(super) fn attach_args(pod: &str) -> [&str; 7] {
+    ["attach", "--stdin", "--quiet", "--container", CONTAINER, "--", pod]
+}
+
 impl Pod {
     fn attach(&self, program: &Path, log: File) -> Result<UnixStream> {
         let (mut stream, far) = UnixStream::pair()?;
         let mut command = self.cluster.kubectl.command();
-        command.args([
-            "attach",
-            "--stdin",
-            "--quiet",
-            "--container",
-            CONTAINER,
-            "--",
-            &self.name,
-        ]);
+        command.args(attach_args(&self.name));
         command
             .stdin(OwnedFd::from(far.try_clone()?))
             .stdout(OwnedFd::from(far))
