@@ -26,7 +26,7 @@ const END: Duration = Duration::from_secs(5);
 /// A running sandbox. Dropping this value ends all processes of the sandbox and waits for their end.
 pub(crate) struct Sandbox {
     socket: OwnedFd,
-    replies: Mutex<Receiver<Report>>,
+    replies: Mutex<Replies>,
     endings: Mutex<Option<Receiver<ProcessExit>>>,
     receiver: Option<JoinHandle<()>>,
     keeper: Option<JoinHandle<()>>,
@@ -56,7 +56,10 @@ impl Sandbox {
         let receiver = spawn_named("reports", move || receive(&socket, &to_replies, &to_endings))?;
         let sandbox = Sandbox {
             socket: own,
-            replies: Mutex::new(replies),
+            replies: Mutex::new(Replies {
+                receiver: replies,
+                overdue: 0,
+            }),
             endings: Mutex::new(Some(endings)),
             receiver: Some(receiver),
             keeper: Some(keeper),
@@ -82,13 +85,13 @@ impl Sandbox {
     /// Sends a command to the sandbox, and waits for the sandbox's answer.
     pub fn request_report(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Report, String> {
         // An answer does not name its command, so only one command may be sent at a time.
-        let replies = self.replies.lock().expect("no holder panics");
+        let mut replies = self.replies.lock().expect("no holder panics");
         channel::send(&self.socket, order, fds).map_err(|e| format!("failed to send a command to the sandbox: {e}"))?;
-        wait_answer(&replies)
+        replies.next(ANSWER)
     }
 
     fn answer(&self) -> Result<Report, String> {
-        wait_answer(&self.replies.lock().expect("no holder panics"))
+        self.replies.lock().expect("no holder panics").next(ANSWER)
     }
 
     /// Returns a channel that reports unexpected process exits. The channel closes when the sandbox ends. This method
@@ -122,11 +125,27 @@ impl Drop for Sandbox {
     }
 }
 
-fn wait_answer(replies: &Receiver<Report>) -> Result<Report, String> {
-    match replies.recv_timeout(ANSWER) {
-        Ok(report) => Ok(report),
-        Err(RecvTimeoutError::Disconnected) => Err("the sandbox has ended".into()),
-        Err(RecvTimeoutError::Timeout) => Err(format!("the sandbox did not answer within {ANSWER:?}")),
+/// Replies from the sandbox, which arrive in the order of the commands.
+struct Replies {
+    receiver: Receiver<Report>,
+    /// Number of commands that have timed out and still have no reply.
+    overdue: usize,
+}
+
+impl Replies {
+    /// Waits for the reply to the latest command. Discards late replies to earlier commands.
+    fn next(&mut self, timeout: Duration) -> Result<Report, String> {
+        loop {
+            match self.receiver.recv_timeout(timeout) {
+                Ok(_) if self.overdue > 0 => self.overdue -= 1,
+                Ok(report) => return Ok(report),
+                Err(RecvTimeoutError::Disconnected) => return Err("the sandbox has ended".into()),
+                Err(RecvTimeoutError::Timeout) => {
+                    self.overdue += 1;
+                    return Err(format!("the sandbox did not answer within {timeout:?}"));
+                }
+            }
+        }
     }
 }
 
@@ -167,5 +186,20 @@ fn receive(socket: &OwnedFd, replies: &Sender<Report>, endings: &Sender<ProcessE
             })),
             answer => drop(replies.send(answer)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_reply_does_not_answer_the_next_command() {
+        let (sender, receiver) = channel();
+        let mut replies = Replies { receiver, overdue: 0 };
+        assert!(replies.next(Duration::ZERO).is_err());
+        sender.send(Report::Done(Vec::new())).unwrap();
+        sender.send(Report::Failed("second".into())).unwrap();
+        assert!(matches!(replies.next(ANSWER), Ok(Report::Failed(_))));
     }
 }
