@@ -298,27 +298,11 @@ impl Filesystem for Files {
             let writes = flags & libc::O_ACCMODE != libc::O_RDONLY;
             // The file must always be readable, because the volume stores the old bytes of each write.
             let file = OpenOptions::new().read(true).write(writes).open(at(&node.fd))?;
-            Ok((file, node.exempt, writes))
+            Ok((file, node.exempt))
         });
-        let opened = opened.and_then(|(file, exempt, writes)| {
-            if writes && flags & libc::O_TRUNC != 0 {
-                let file = Arc::new(file);
-                self.volume.resize(ino, &file, 0)?;
-                return Ok((Arc::into_inner(file), exempt));
-            }
-            Ok((Some(file), exempt))
-        });
+        // The kernel handles `O_TRUNC` with a separate `setattr` request.
         match opened {
-            Ok((Some(file), exempt)) => reply.opened(self.opened(file, exempt), 0),
-            // The file is opened again, because the volume needs the first descriptor to undo the truncation after a
-            // power cut.
-            Ok((None, exempt)) => match self.node(ino).map(|node| at(&node.fd)) {
-                Ok(path) => match OpenOptions::new().read(true).write(true).open(path) {
-                    Ok(file) => reply.opened(self.opened(file, exempt), 0),
-                    Err(e) => reply.error(number(&e)),
-                },
-                Err(e) => reply.error(number(&e)),
-            },
+            Ok((file, exempt)) => reply.opened(self.opened(file, exempt), 0),
             Err(e) => reply.error(number(&e)),
         }
     }
