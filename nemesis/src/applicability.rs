@@ -1,23 +1,24 @@
-//! Determines which faults and targets are possible on the hosts of a run.
+//! Checks whether a cluster has the hosts that a fault needs.
 //!
 //! Partitions block links between the participants of the election: members, or servers and candidates. Most partitions
-//! do not block links to the storage, so that an old leader can still write to the storage. The partition shape
-//! `leader-from-storage` blocks the links between the leader and the storage.
+//! do not block links to the storage, so that an old leader can still write to the storage. The `leader-from-storage`
+//! partition does cut the leader off from the storage.
 use crate::topology::Topology;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::{HostRole, Name};
 
-/// Hosts and targets that are possible for a kind of fault or for a partition shape.
+/// Describes which hosts a kind of fault needs, and which hosts it can target.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FaultScope {
     pub(crate) kind: FaultKind,
-    /// Shape of the partition, or `None` if the fault is not a partition.
+    /// How the partition splits the network, or `None` if the fault is not a partition.
     pub(crate) shape: Option<Grudge>,
     /// Roles of the hosts that can be selected as targets.
     pub(crate) roles: &'static [HostRole],
-    /// Role of a host that must exist in the run. For example, `leader-from-storage` needs a storage.
+    /// The fault is possible only if the cluster has a host with this role. For example, the `leader-from-storage`
+    /// partition needs a storage host.
     pub(crate) counterpart: Option<HostRole>,
-    /// Description of the necessary hosts, for error messages.
+    /// Text for error messages that says which hosts the fault needs.
     pub(crate) requirement: &'static str,
     /// Minimum number of hosts, not counting the storage.
     pub(crate) min_hosts: usize,
@@ -28,9 +29,9 @@ pub(crate) struct FaultScope {
     /// Roles that the targets of the fault cannot have, each with the reason.
     pub(crate) excluded: &'static [(HostRole, &'static str)],
     /// Whether the fault affects the processes, clocks or disk of a host. A host has at most one exclusive fault at a
-    /// time. For example, the effect of a clock fault on a paused process cannot be verified.
+    /// time. Two such faults could interfere: for example, a clock skew cannot be verified while the process is paused.
     pub(crate) exclusive: bool,
-    /// Whether the target must select exactly one host.
+    /// Whether the fault must target exactly one host.
     pub(crate) has_one_target: bool,
     /// Default targets of random faults.
     pub(crate) targets: &'static [Target],
@@ -39,7 +40,8 @@ pub(crate) struct FaultScope {
 }
 
 impl FaultScope {
-    /// Defines a fault that affects hosts. All hosts except the storage are possible targets.
+    /// Returns the default scope for a fault that affects hosts rather than network links. All hosts except the storage
+    /// are possible targets.
     pub(crate) const fn of_hosts(kind: FaultKind) -> FaultScope {
         use Target::{All, Leader, Majority, Minority, NonLeader, One};
         FaultScope {
@@ -66,7 +68,7 @@ impl FaultScope {
         }
     }
 
-    /// Name of the fault in error messages: the partition shape, or the kind of fault.
+    /// Returns the name of the fault for error messages. For a partition, this is the specific kind, such as `bridge`.
     pub(crate) fn name(&self) -> &'static str {
         self.shape.map_or(self.kind.name(), Grudge::name)
     }

@@ -8,7 +8,8 @@ use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::plan::Faults;
 use splitbrain_core::seed::Rng;
 
-/// List of all possible random faults. For a given kind of fault, the catalog selects a partition shape and a target.
+/// List of all possible random faults. Given a kind of fault, the catalog picks the details, such as the target and how
+/// a partition splits the hosts.
 pub(crate) struct Catalog {
     kinds: Vec<Vec<Entry>>,
     /// Whether the plan specifies the targets of random faults.
@@ -43,7 +44,7 @@ impl Catalog {
         self.kinds.is_empty()
     }
 
-    /// Returns `true` if random faults of `kind` can have `target`.
+    /// Returns `true` if `target` is a possible target for randomly chosen faults of this kind.
     pub(crate) fn allows(&self, kind: FaultKind, target: Target) -> bool {
         self.entries(kind).any(|entry| entry.targets.contains(&target))
     }

@@ -1,4 +1,5 @@
-//! Functions that compute the blocked links for each partition shape. Jepsen calls a set of blocked links a grudge.
+//! Computes which links to block for each type (*shape*) of network partition. Jepsen calls a set of blocked links a
+//! grudge.
 //!
 //! A link connects two hosts in one direction. All partition shapes except `one-way` and `single-link` block both
 //! directions between two hosts. A one-way partition can reveal bugs in a failure detector that checks only incoming
@@ -103,7 +104,8 @@ pub(crate) fn one_way(side: &[Name], rest: &[Name], incoming: bool) -> Cut {
     }
 }
 
-/// Blocks the packets from `other` to `one` if `incoming` is `true`, and otherwise the packets from `one` to `other`.
+/// Blocks one direction between two hosts. The blocked direction is `other -> one` if `incoming` is `true`, and
+/// `one -> other` otherwise.
 pub(crate) fn single_link(one: Name, other: Name, incoming: bool) -> Cut {
     let (src, dst) = if incoming { (other, one) } else { (one, other) };
     let link = Link { src, dst };
@@ -123,7 +125,7 @@ pub(crate) fn order(hosts: &[Name], first: &[Name], rng: &mut Rng) -> Vec<Name> 
     front
 }
 
-/// Returns a random number of hosts that is a minority in a cluster of size `n`. `n` must be at least three.
+/// Picks a random size for a minority in a cluster of `n` hosts. `n` must be at least three.
 pub(crate) fn minority(n: usize, rng: &mut Rng) -> usize {
     rng.random_range(1..=(n - 1) / 2)
 }

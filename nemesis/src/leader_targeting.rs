@@ -18,12 +18,12 @@ pub(crate) struct Claim {
     pub(crate) reign: Reign,
 }
 
-/// Fault with the target `leader` or `non-leader` whose injection is not confirmed yet.
+/// A fault that is being injected and that targets a host by its role (`leader` or `non-leader`).
 struct Watched {
     fault: u32,
     target: Target,
     host: Name,
-    /// Leadership that the target reported, or `None` if the target is `non-leader`.
+    /// Period of leadership that the fault is meant to hit. `None` if the fault targets a non-leader.
     claim: Option<Claim>,
     /// Status that each candidate reported before the fault, as text.
     answers: String,
@@ -35,7 +35,7 @@ struct Watched {
     is_power_cut: bool,
 }
 
-/// Stores which hosts report that they lead, and monitors the targets of new faults.
+/// Tracks which hosts claim to lead. Also detects when the target of a fault changes its role during the injection.
 #[derive(Default)]
 pub(crate) struct LeaderTargeting {
     claims: SmallMap<Name, Claim>,
@@ -46,7 +46,7 @@ pub(crate) struct LeaderTargeting {
 }
 
 impl LeaderTargeting {
-    /// Removes all leadership claims, because they may be outdated.
+    /// Forgets which hosts claim to lead, because that information may be outdated.
     pub(crate) fn reset(&mut self) {
         self.claims.clear();
         self.answers.clear();
@@ -79,7 +79,7 @@ impl LeaderTargeting {
         words.join(", ")
     }
 
-    /// Monitors whether `host` gains or loses the leadership until the injection of `fault` is confirmed.
+    /// Starts watching `host` for a change of its role. The watch ends when the injection of `fault` is confirmed.
     pub(crate) fn watch(&mut self, fault: u32, target: Target, host: Name, claim: Option<Claim>) {
         let answers = self.describe_answers();
         self.watched.push(Watched {
@@ -112,8 +112,8 @@ impl LeaderTargeting {
         }
     }
 
-    /// Updates the leadership claims from `event`. If `event` confirms the injection of a monitored fault, returns an
-    /// `aim` event, which records whether the target still had the intended role.
+    /// Processes `event` to keep track of which hosts claim to lead. Returns an `aim` event if `event` confirms a fault
+    /// that was passed to `watch`. The `aim` event records whether the target still had the intended role.
     pub(crate) fn notify(&mut self, event: &Event) -> Option<Body> {
         self.expected_exits.apply_event(event);
         match (&event.body, event.kind) {
@@ -199,7 +199,7 @@ impl LeaderTargeting {
         self.claimed(host, claim);
     }
 
-    /// Updates the monitored faults after `host` has reported that it leads.
+    /// Handles a report that `host` leads. Marks each watched fault whose target has changed its role as a result.
     fn claimed(&mut self, host: Name, new: Claim) {
         for watched in &mut self.watched {
             let moved = match watched.claim {
@@ -216,8 +216,8 @@ impl LeaderTargeting {
         }
     }
 
-    /// Updates the monitored faults after `host` has lost its leadership. The predicate `which` selects the leadership
-    /// claims that have ended.
+    /// Records that `host` lost its leadership before the watched faults could hit it. The predicate `which` selects
+    /// the leadership claims that have ended.
     fn lost(&mut self, host: Name, which: impl Fn(Claim) -> bool, how: &str) {
         let of_host = self.watched.iter_mut().filter(|watched| watched.host == host);
         for watched in of_host.filter(|watched| !watched.is_power_cut && watched.claim.is_some_and(&which)) {

@@ -1,4 +1,4 @@
-//! Ledger: the list of the open faults. A fault is open until its healing is confirmed.
+//! Tracks the faults that have not been healed yet (*open* faults). A fault is open until its healing is confirmed.
 //!
 //! If two partitions block the same link, the link stays blocked until both partitions are healed.
 //!
@@ -111,18 +111,18 @@ impl Ledger {
         self.open.iter().map(|fault| fault.effect.kind)
     }
 
-    /// Returns `true` if an open fault affects the processes, clocks or disk of `host`.
+    /// Returns `true` if an unhealed fault affects the processes, clocks or disk of `host`.
     pub(crate) fn is_occupied(&self, host: Name) -> bool {
         self.open.iter().any(|fault| fault.effect.affects(host))
     }
 
-    /// Returns `true` if an open fault may prevent `host` from answering requests.
+    /// Returns `true` if an unhealed fault may prevent `host` from answering requests.
     pub(crate) fn is_silenced(&self, host: Name) -> bool {
         let silences = |effect: &OpenEffect| effect.silences && effect.affects(host);
         self.open.iter().any(|fault| silences(&fault.effect))
     }
 
-    /// Returns `true` if an open packet fault affects `link`.
+    /// Returns `true` if an unhealed packet fault affects `link`.
     pub(crate) fn is_shaped(&self, link: Link) -> bool {
         let shapes = |action: &Action| matches!(action, Action::Shape { links, .. } if links.contains(&link));
         self.open.iter().any(|fault| shapes(&fault.effect.injection))

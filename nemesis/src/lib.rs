@@ -6,32 +6,33 @@
 //!
 //! **Mechanism.** The schedule contains the scripted faults of the plan, and random faults that are generated from the
 //! seed. The affected hosts are selected at the time of the injection. For each kind of fault, a module in [`faults`]
-//! creates the [`splitbrain_core::Action`]s that inject and heal the fault. The ledger contains each injected fault
-//! until its healing is confirmed.
+//! creates the [`splitbrain_core::Action`]s that inject and heal the fault. The nemesis tracks each injected fault
+//! until the fault is confirmed to be healed.
 //!
 //! **Leader targeting.** Before a fault that targets the leader, the nemesis asks all candidates whether they lead. The
 //! target is the leader with the highest epoch. If there is no leader, the fault is delayed until a leader is elected.
 //! If no leader is elected before a timeout, the fault is not injected and its result is recorded as *missed*. The
 //! nemesis also records whether the target was still the leader when the fault took effect.
 //!
-//! **Triggers.** A scripted fault can wait for an event, for example for a vote ([`triggers`]). The nemesis injects a
-//! triggered fault without querying the candidates, even if other faults still wait for a leader.
+//! **Triggers.** A scripted fault can wait for an event, for example for a vote ([`triggers`]). When such a fault is
+//! due, the nemesis injects it without first asking who leads. Faults that are still waiting for a leader do not hold
+//! it up.
 //!
-//! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. With the same seed, this script
-//! causes the same queries and actions in the simulator.
+//! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. In the simulator, running this
+//! script with the same seed makes the nemesis behave identically.
 //!
-//! **Overlap.** Several faults can be active at the same time. A host has at most one fault that affects its processes,
-//! clocks or disk. A link has at most one packet fault. The nemesis never injects or heals two partitions at the same
+//! **Overlap.** Several faults can be active at the same time. However, process, clock and disk faults never overlap on
+//! the same host. A link has at most one packet fault. The nemesis never injects or heals two partitions at the same
 //! time, because the environment could execute their actions in the wrong order.
 //!
 //! **Determinism.** The seed determines the kinds of fault and their order. As an exception, a kind of fault is
-//! repeated if it had no effect. The targets also depend on which candidates report that they lead. If a fault waits
-//! for a leader, all later random faults are delayed by the waiting time.
+//! repeated if it had no effect. Which hosts a fault targets depends on both the seed and the current leader. If a
+//! fault waits for a leader, all later random faults are delayed by the waiting time.
 //!
 //! **Caveats.** The caller must check that the environment supports the kinds of fault in the plan
 //! (`injection_support`). The storage is a target only if the plan selects the storage explicitly. The storage is never
-//! killed, because it keeps its state in memory. A paused host, or a host with a disk fault, is never selected as the
-//! leader, because it may be unable to answer.
+//! killed, because it keeps its state in memory. When it looks for the leader, the nemesis skips hosts that are paused
+//! or have a disk fault. These hosts may be unable to answer.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
@@ -66,7 +67,7 @@ use triggers::Triggers;
 /// Timeout of the queries that determine the leader.
 const QUERY_TIMEOUT: Nanos = Nanos::millis(500);
 
-/// Maximum time that a fault waits for a leader. Most elections are shorter than this time.
+/// Maximum time that a fault waits for a leader. This is long enough for most elections.
 const LEADER_TIMEOUT: Nanos = Nanos::secs(10);
 
 /// Maximum time that the heal phase waits for the confirmation of an injection. After this time, the nemesis heals the
@@ -82,19 +83,19 @@ pub struct Nemesis {
     effects: FaultEffects,
     leaders: LeaderTargeting,
     triggers: Triggers,
-    /// Faults that should start now but are not injected yet. Triggered faults and upgrades can be pending together.
-    /// All other faults are prepared one at a time.
+    /// Faults that are due but have not been injected yet. The list can hold several upgrades or event-triggered faults
+    /// at once. All other faults are prepared one at a time.
     pending: Vec<PendingFault>,
     /// Faults for the replay script, each with its [`PlannedFault::position`]. Includes faults that were not injected.
     recorded: Vec<(ScheduledFault, usize)>,
-    /// Maps the ID of each fault with an unconfirmed injection to its index in `recorded`.
+    /// Faults whose injection is not confirmed yet. Maps the fault ID to an index in `recorded`.
     injecting: BTreeMap<u32, usize>,
     /// Start of the faults phase, or `None` in other phases.
     faults_start: Option<Nanos>,
     /// Total time for which the harness itself was stalled in the current phase. The schedule is delayed by this time.
     stalled: Nanos,
     notes: VecDeque<Body>,
-    /// Time before which no fault starts or ends, unless an event changes the state of the nemesis.
+    /// The nemesis has nothing to do until this time, unless a relevant event arrives.
     idle_until: Nanos,
 }
 
@@ -184,7 +185,7 @@ impl Nemesis {
     }
 
     /// Returns the next command for the fault `self.pending[at]`. Removes the fault when its targets are known.
-    /// Returns `Done` if the fault has no effect.
+    /// Returns `Done` if there is nothing to inject.
     fn advance(&mut self, at: usize, now: Nanos) -> NextCommand {
         // The claims of the hosts are incomplete while another fault waits for answers.
         let asking = self.pending.iter().find(|pending| !pending.is_answered(now));
@@ -270,7 +271,7 @@ impl Nemesis {
     }
 
     /// Returns the time from the start of the faults phase to `event`, not counting stalls of the harness. Returns
-    /// `None` in other phases.
+    /// `None` if the run is not in the fault injection phase.
     fn elapsed(&self, event: &Event) -> Option<Nanos> {
         self.faults_start.map(|start| event.time - start - self.stalled)
     }

@@ -16,9 +16,10 @@ use splitbrain_core::seed::Rng;
 use splitbrain_core::{Body, Command, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Fault that should start now but is not injected yet.
+/// A fault that is due but has not been injected yet.
 pub(crate) struct PendingFault {
-    /// The scheduled fault. Its target selects only hosts. A process name in the target is moved to `process`.
+    /// The scheduled fault. If the plan targets a single process, this field keeps only the host part of the target.
+    /// The name of the process is stored separately in `process`.
     planned: PlannedFault,
     /// Name of the process, if the fault affects only one process of its host.
     process: Option<Name>,
@@ -37,14 +38,14 @@ pub(crate) struct PendingFault {
 struct Queries {
     unsent: VecDeque<Name>,
     unanswered: BTreeSet<Name>,
-    /// Maps the client process of each query to the queried host. Timeouts of other client processes are ignored.
+    /// Maps each client that sent a query to the host that it queried. Timeouts of other client processes are ignored.
     processes: BTreeMap<Process, Name>,
     deadline: Nanos,
 }
 
 enum Choice {
-    /// Selected hosts. For the targets `leader` and `non-leader`, the second field contains the host and the leadership
-    /// that it reported.
+    /// Selected hosts. The second field is set only for the targets `leader` and `non-leader`. It holds the selected
+    /// host and, if that host says that it leads, the details of its leadership.
     Targets(Vec<Name>, Option<(Name, Option<Claim>)>),
     /// No host has the selected role, for example because there is no leader.
     NoMatchingHost,
@@ -82,8 +83,8 @@ impl PendingFault {
         self.planned.entry.upgrade && (is_occupied || ledger.is_reconfiguring())
     }
 
-    /// Returns `true` if the candidates must be queried to determine the target. A fault that an event has triggered
-    /// uses the known leadership claims instead, because queries would delay the injection.
+    /// Returns `true` if the candidates must be queried to determine the target. Event-triggered faults skip the
+    /// queries to save time, and rely on what the candidates last reported.
     pub(crate) fn needs_queries(&self) -> bool {
         self.needs_claims() && !self.is_triggered()
     }
@@ -178,9 +179,10 @@ impl PendingFault {
         self.waits_since.map_or(Nanos::ZERO, |since| now - since)
     }
 
-    /// Selects the targets, and returns the command that injects the fault. If no host has the required role, the
-    /// command records the fault as `missed` instead. Returns `None` if all possible targets already have a fault. For
-    /// the targets `one`, `minority` and `majority`, the chosen hosts are stored in `selected` for a replay.
+    /// Selects the targets, and returns the command that injects the fault. If no host matches the target, the returned
+    /// command only records that the fault was `missed`. Returns `None` if every matching host is already affected by
+    /// another fault. The targets `one`, `minority` and `majority` pick hosts at random. These hosts are stored in
+    /// `selected`, so that a replay can pick the same ones.
     pub(crate) fn decide(
         mut self,
         topology: &Topology,

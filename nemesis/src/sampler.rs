@@ -1,4 +1,4 @@
-//! Creates single random faults as script entries, for a search over schedules.
+//! Generates random faults, one at a time. The search for bugs builds its fault schedules from them.
 use crate::catalog::Catalog;
 use crate::faults::{self, Streams};
 use crate::schedule::PlannedFault;
@@ -7,7 +7,7 @@ use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{HostSpec, Nanos, Plan};
 
-/// Generates random faults. It uses only the kinds, partition shapes and targets that a plan allows for random faults.
+/// Generates random faults. The plan determines which faults and targets are allowed.
 pub struct FaultSampler {
     topology: Topology,
     catalog: Catalog,
@@ -16,7 +16,8 @@ pub struct FaultSampler {
 }
 
 impl FaultSampler {
-    /// Creates a sampler. Returns an error if a random fault of `plan` is not possible on `hosts`.
+    /// Creates a sampler. Returns an error if `plan` requests faults that cannot be injected in a cluster of these
+    /// `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
         let topology = Topology::new(hosts);
         Ok(FaultSampler {
@@ -27,8 +28,8 @@ impl FaultSampler {
         })
     }
 
-    /// Returns a fault with a random shape, target and parameters. The caller must set its times. Panics if the plan
-    /// has no random faults of this kind.
+    /// Returns a fault of the given kind with a random target and random parameters. The caller must set the start time
+    /// and the duration of the fault. Panics if the plan has no random faults of this kind.
     pub fn draw(&mut self, kind: FaultKind) -> ScheduledFault {
         let (scope, target) = self.catalog.draw(kind, &[], self.streams.get(Streams::SCHEDULE));
         let mut entry = ScheduledFault::new(kind, Nanos::ZERO, Nanos::ZERO).with_target(target);
@@ -37,7 +38,7 @@ impl FaultSampler {
         entry
     }
 
-    /// Returns `true` if `entry` is possible on the hosts, and the plan allows its target.
+    /// Returns `true` if the given fault can be injected in this cluster and has a target that the plan allows.
     pub fn allows(&mut self, entry: &ScheduledFault) -> bool {
         let is_named = entry.target.is_some_and(|target| self.named_targets.contains(&target));
         (is_named || self.named_targets.is_empty())

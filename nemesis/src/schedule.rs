@@ -1,9 +1,9 @@
 //! Schedule of all faults: the scripted faults of the plan, and random faults.
 //!
 //! Random faults come in rounds. Each round contains each requested kind of fault once, in random order. The first
-//! fault targets the leader. A kind that had no effect is repeated before the next round. Until every kind has had an
-//! effect, the intervals between faults may be shorter. While two or more kinds have had no effect yet, the preferred
-//! targets are one host or a minority.
+//! fault targets the leader. If a fault had no effect, the same kind of fault is tried again before the next round.
+//! Faults may be injected more often than usual until every kind of fault has had an effect. As long as several kinds
+//! of fault have yet to take effect, the schedule prefers to target a single host or a minority.
 use crate::applicability::FaultScope;
 use crate::catalog::Catalog;
 use crate::faults::{self, Fault, Streams};
@@ -18,12 +18,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// Maximum number of additional rounds for kinds of fault that had no effect.
 const MAX_RETRIES: u32 = 8;
-/// Shortest duration that a plan file accepts.
+/// Shortest fault duration that is valid in a plan file.
 const MIN_LASTING: Nanos = Nanos::millis(1);
 
 /// A fault of the schedule, with checked parameters.
 pub(crate) struct PlannedFault {
-    /// The fault as a script entry. The entry contains all parameters, including the random ones.
+    /// The fault in the form in which a plan file would list it. The entry contains all parameters, including the
+    /// random ones.
     pub(crate) entry: ScheduledFault,
     pub(crate) scope: FaultScope,
     pub(crate) target: Target,
@@ -70,7 +71,8 @@ impl PlannedFault {
 pub(crate) struct Schedule {
     script: VecDeque<PlannedFault>,
     random: Option<Random>,
-    /// Latest start of a random fault. Later faults would often still be active at the end of the faults phase.
+    /// Time after which no random fault starts. A fault that started later would often outlast the fault injection
+    /// phase.
     last: Nanos,
 }
 
@@ -82,15 +84,15 @@ struct Random {
     last: Nanos,
     next_at: Nanos,
     kinds: Vec<FaultKind>,
-    /// Remaining kinds of the current round. The last element is the next kind.
+    /// Kinds of fault that have yet to be injected in the current round. The last element is the next kind.
     round: Vec<FaultKind>,
     is_first: bool,
     retries: u32,
 }
 
 impl Schedule {
-    /// Creates the schedule, and the list of the faults that wait for an event. Returns an error if a fault in `plan`
-    /// is not possible on the hosts.
+    /// Creates the schedule. Faults that are triggered by an event have no fixed time, and are returned in a separate
+    /// list. Returns an error if a fault in `plan` is not possible on the hosts.
     pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
         let mut streams = Streams::new(seed);
         let mut script = Vec::with_capacity(plan.script.len());
@@ -141,7 +143,8 @@ impl Schedule {
         scripted.into_iter().chain(self.random_due()).min()
     }
 
-    /// Removes the next fault. `covered` returns the kinds of fault that are active or had an effect.
+    /// Removes the next fault from the schedule and returns it. `covered` returns the kinds of fault that are active or
+    /// had an effect.
     pub(crate) fn pop(&mut self, covered: impl Fn() -> BTreeSet<FaultKind>) -> Option<PlannedFault> {
         let random = self.random_due().unwrap_or(Nanos::MAX);
         if self.script.front().is_some_and(|planned| planned.entry.at <= random) {
@@ -158,7 +161,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the time from the start of the faults phase to the latest possible random fault.
+    /// Returns the time after which no random fault starts. The time is relative to the start of the fault injection
+    /// phase.
     pub(crate) fn last(&self) -> Nanos {
         self.last
     }
@@ -211,7 +215,7 @@ impl Random {
     }
 
     /// Sets the time of the next fault. `missing` is the number of fault kinds that have had no effect yet. The method
-    /// tries to leave time for one fault of each missing kind, plus two retries.
+    /// tries to leave enough time to inject each of these kinds once, plus two retries.
     fn advance_time(&mut self, missing: usize) {
         let gap = spread(self.every, 50, 150, self.streams.get(Streams::SCHEDULE));
         let share = (self.last.since(self.next_at).0 / (missing as u64 + 2)).max(self.every.0.div_ceil(2));
@@ -219,8 +223,8 @@ impl Random {
     }
 }
 
-/// Returns `mean` scaled by a random percentage in `least..=most`. The returned time is at least 1 ns, because a
-/// schedule with intervals of zero would contain an infinite number of faults.
+/// Returns `mean` scaled by a random percentage in `least..=most`. The result is at least 1 ns, so that the schedule
+/// always advances in time.
 fn spread(mean: Nanos, least: u64, most: u64, rng: &mut Rng) -> Nanos {
     let percent = |p: u64| u64::try_from(u128::from(mean.0) * u128::from(p) / 100).unwrap_or(u64::MAX);
     Nanos(rng.random_range(percent(least)..=percent(most)).max(1))
@@ -277,7 +281,7 @@ fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topol
     }
 }
 
-/// Returns an error if `script` contains a key that this kind of fault does not support.
+/// Returns an error if `script` sets a parameter that belongs to a different kind of fault.
 fn check_keys(script: &ScheduledFault) -> Result<(), String> {
     for kind in FaultKind::ALL.into_iter().filter(|kind| *kind != script.fault) {
         if let Some(key) = faults::of_kind(kind).used_key(script) {

@@ -30,7 +30,7 @@ impl Topology {
         self.select(|host| host.role != HostRole::Storage)
     }
 
-    /// Returns the servers and the members.
+    /// Returns the hosts with the role `Server` or `Member`.
     pub(crate) fn replicas(&self) -> Vec<Name> {
         self.select(HostSpec::is_replica)
     }

@@ -1,7 +1,7 @@
-//! Starts faults after events, and finds the hosts of targets such as `old-leader` and `voter`.
+//! Triggers faults in response to events. Also resolves fault targets such as `old-leader` and `voter` to hosts.
 //!
-//! A trigger uses only the events of the history, so it works the same in all environments. On real hosts, the
-//! injection takes some milliseconds after the event.
+//! A trigger uses only the events of the history, so it works the same in all environments. On real hosts, a fault
+//! takes effect a few milliseconds after its trigger.
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_core::fault::Target;
@@ -9,7 +9,8 @@ use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Body, Event, HostRole, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
 
-/// The most recent leader, old leader, voter and so on. Faults with these targets affect these hosts.
+/// Remembers which host most recently had each role, such as leader or voter. For example, a fault with the target
+/// `voter` affects the host that voted last.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RecentRoles {
     leader: Option<Name>,
@@ -43,8 +44,8 @@ impl RecentRoles {
     }
 }
 
-/// Returns the hosts for which `event` satisfies `condition`. If a server or a member is elected as the leader of the
-/// system, the event also counts as `server-elected`.
+/// Returns the hosts for which `event` satisfies `condition`. An `Elected` event also matches the trigger
+/// `server-elected` if the new leader is a server or a member.
 fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topology) -> &'a [Name] {
     match (condition, &event.body) {
         (Condition::Event(Trigger::ServerElected), Body::Elected { host, .. })
@@ -58,13 +59,14 @@ fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topolo
 
 /// Faults that wait for their trigger event, or for the end of a delay after that event.
 pub(crate) struct Triggers {
-    /// Faults in order of their time `at`, each with the number of matching events that it still waits for.
+    /// Faults that have not been triggered yet, sorted by earliest start time. Each is paired with the number of events
+    /// still needed to trigger it.
     waiting: VecDeque<(PlannedFault, u32)>,
-    /// Faults whose event has occurred, each with the time of its injection.
+    /// Faults that have been triggered, each with its scheduled injection time.
     fired: Vec<(PlannedFault, Nanos)>,
     /// Server that holds the session of each candidate.
     sessions: SmallMap<Name, Name>,
-    /// Whether the leading server holds the sessions of all candidates.
+    /// Whether the system keeps all client sessions on the server that currently leads.
     has_one_holder: bool,
     pub(crate) roles: RecentRoles,
 }
@@ -84,8 +86,8 @@ impl Triggers {
         }
     }
 
-    /// Starts the delay of each fault that `event` triggers. `elapsed` is the time since the start of the faults phase,
-    /// or `None` in other phases.
+    /// Schedules the injection of each fault that `event` triggers. `elapsed` is the time since the fault injection
+    /// phase began, or `None` outside that phase.
     pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology) {
         let before = self.roles;
         self.roles.apply_event(event, topology);

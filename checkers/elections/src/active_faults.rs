@@ -11,7 +11,8 @@ pub(crate) struct ActiveFaults {
     injections: SmallMap<u32, Action>,
     /// Hosts whose processes were killed or have crashed.
     dead: BTreeSet<Name>,
-    /// Last event that injected or healed a fault, ended or restarted a process, or reported that the harness stalled.
+    /// Last event that changed the conditions of the run: an injection, a heal, a process exit, a restart or a stall of
+    /// the harness.
     pub last_change: Option<Position>,
     pub leader_faults: BTreeMap<u32, LeaderFault>,
 }
@@ -20,15 +21,15 @@ pub(crate) struct ActiveFaults {
 pub(crate) struct LeaderFault {
     pub description: String,
     pub injected: Position,
-    /// Start of the healing.
+    /// Event at which the nemesis began to heal the fault.
     pub healed: Option<Position>,
-    /// Index in [`Beliefs::reigns`] of the period of leadership that the fault hit.
+    /// The affected period of leadership, as an index into [`Beliefs::reigns`].
     pub reign: usize,
 }
 
 impl ActiveFaults {
-    /// Call this method before `event` is applied to `beliefs`. Afterwards, `beliefs` no longer shows a killed host as
-    /// the leader.
+    /// Call this method before `event` is applied to `beliefs`. The order matters, because a kill event removes the
+    /// killed leader from `beliefs`.
     pub fn apply_event(&mut self, event: &Event, beliefs: &Beliefs, hosts: &[HostSpec]) {
         let at = event.position();
         match (&event.body, event.kind) {
@@ -119,7 +120,7 @@ impl ActiveFaults {
             })
     }
 
-    /// Returns `true` if both links between `a` and `b` are blocked.
+    /// Returns `true` if traffic between `a` and `b` is blocked in both directions.
     pub fn are_separated(&self, a: Name, b: Name) -> bool {
         let is_blocked = |link| self.any(|action| matches!(action, Action::Block { links } if links.contains(&link)));
         links_between(a, b).into_iter().all(is_blocked)

@@ -30,7 +30,7 @@ struct Entry {
     at: Position,
 }
 
-/// Entries with old indexes are kept, because a restarted member may apply them again.
+/// The checker remembers every applied entry, because a restarted member may apply old entries again.
 #[derive(Default)]
 struct AppliedAgreement {
     entries: BTreeMap<u64, Entry>,

@@ -3,18 +3,18 @@ use crate::findings::Findings;
 use crate::state::State;
 use splitbrain_core::{Anomaly, Body, Event, Header, Verdict};
 
-/// Group of frequent events. Each checker subscribes only to the topics that it needs.
+/// Category of events to which a checker can subscribe. Only events that occur often belong to a category.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {
-    /// An event of a status request (`observe`) that contains no status, for example the invocation.
+    /// A status request (`observe`) was invoked, or ended without a result.
     Query,
     /// A host answered a status request (`observe`), and is not the leader.
     Follower,
     /// A host answered a status request (`observe`), and claims to be the leader.
     Leader,
-    /// An event of a `write` operation, or the storage's report that it accepted a write.
+    /// A `write` operation was invoked or completed, or the storage accepted a write.
     Write,
-    /// An event of `get`, `set` or `cas`.
+    /// A register operation (`get`, `set` or `cas`) was invoked or completed.
     Register,
     /// A host has applied a log entry.
     Applied,
@@ -102,7 +102,7 @@ impl Judge {
         }
     }
 
-    /// Creates a judge that passes all events to all checkers.
+    /// Like `new`, but every checker receives every event.
     #[cfg(test)]
     pub(crate) fn without_topics(header: &Header) -> Judge {
         let mut judge = Judge::new(header);

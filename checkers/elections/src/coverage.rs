@@ -3,7 +3,8 @@
 //! The verdict is unknown in these cases:
 //!
 //! - No leader was elected, the run was aborted, or the end of the history is missing.
-//! - A planned kind of fault never took effect, or every fault was planned for a leader but hit another host.
+//! - The plan requests a kind of fault that never took effect.
+//! - All faults were aimed at the leader, but hit another host.
 //! - A fault disabled the leader for longer than the promised failover time, but no election followed.
 //! - A fault failed or has no recorded outcome.
 //! - A helper process exited, or a host violated the candidate protocol.
@@ -45,7 +46,7 @@ struct Coverage {
     missed: u64,
     moved: u64,
     may_end: ExpectedExits,
-    /// For each kind of problem: a description of the first problem, and the number of problems.
+    /// Maps each kind of problem to `(description of its first occurrence, number of occurrences)`.
     problems: BTreeMap<&'static str, (String, u64)>,
 }
 
@@ -123,8 +124,8 @@ impl Coverage {
     }
 }
 
-/// Describes a fault that should have caused an election, but did not. The fault must have disabled the last leader for
-/// longer than the promised failover time.
+/// Describes a fault that should have caused an election, but did not. An election is expected if a fault disabled the
+/// last leader of the run for longer than the promised failover time.
 fn missing_election(state: &State) -> Option<String> {
     let bound = state.failover_bound()?;
     state.faults.leader_faults.values().find_map(|fault| {

@@ -53,9 +53,9 @@ struct Cause {
     invoked: Option<Position>,
 }
 
-/// Writes of one leader that damaged the data of another leader.
+/// A series of writes by which one leader damaged another leader's data.
 struct Series {
-    /// Write of the leader whose data was damaged.
+    /// The other leader's write, whose data was damaged.
     victim: Write,
     first: Write,
     last: Write,
@@ -73,12 +73,12 @@ struct Damage {
     rejected: u64,
     highest: Option<Write>,
     newest: Option<Write>,
-    /// Newest write by a leader other than the writer of `newest`.
+    /// Most recent write that came from a different leader than `newest` did.
     foreign: Option<Write>,
     stale: Damages,
     lost: Damages,
-    /// Maps the value of a stale write to the leader that wrote it, and to the newer leader. The checker uses this map
-    /// to find the acknowledgements of stale writes.
+    /// Key in `stale` of each series of stale writes, indexed by the first value that the series wrote. When a write is
+    /// acknowledged, the checker looks up its value here.
     first_stale: BTreeMap<u64, (Writer, Writer)>,
     /// Maps the value of each pending write to the position of its invocation.
     invoked: BTreeMap<u64, Position>,

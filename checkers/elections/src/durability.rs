@@ -1,12 +1,11 @@
-//! Checks the epochs of a host across its restarts (Ongaro's thesis, section 3.8).
+//! Checks that a host remembers its epoch after a restart (Ongaro's thesis, section 3.8).
 //!
-//! Violations: a restarted host leads in an epoch in which it led before the restart, or reports a lower epoch than
-//! before the restart.
+//! A restart must not lower the epoch of a host. A restarted leader must not lead again in its old epoch.
 //!
-//! A third-party server may print a new term to its log before it has synced the term to disk. For these servers, an
-//! epoch therefore counts as durable only if the server led in this epoch. A cluster with only one server is not
-//! checked, because this server needs no votes and may lead before the sync. A replacement server starts with an empty
-//! disk, so it may report a lower epoch than the old server.
+//! A third-party server may print a new term to its log before it has synced the term to disk. The checker therefore
+//! assumes that such a server has synced only the terms in which it was the leader. Single-server clusters are not
+//! checked. A single server needs no votes, so it may lead before its term is on disk. A replacement server starts with
+//! an empty disk, so it may report a lower epoch than the old server.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -35,7 +34,8 @@ fn applies(header: &Header, guarantee: Guarantee) -> bool {
 
 #[derive(Default)]
 struct ReignPerEpoch {
-    /// Maps `(host, epoch)` to the host's last leadership claim in this epoch, as `(incarnation, event)`.
+    /// For each host and epoch, the last event in which the host said that it was the leader. The `u32` counts the
+    /// starts of the host up to that event.
     claims: BTreeMap<(Name, Epoch), (u32, Position)>,
     findings: Findings,
 }
@@ -79,7 +79,8 @@ impl Checker for ReignPerEpoch {
 
 #[derive(Default)]
 struct DurableEpochs {
-    /// Maps each host to the report of its highest durable epoch, as `(epoch, incarnation, event)`.
+    /// Highest epoch that each host is known to have on disk. Each value also contains the host's start count and the
+    /// event that reported the epoch.
     highest: SmallMap<Name, (Epoch, u32, Position)>,
     findings: Findings,
 }

@@ -8,9 +8,10 @@
 //! Protocol violation: a host answered every request for a job with `fail`, but ran the job. The checker reports this
 //! wrong answer even if the system promises no guarantee.
 //!
-//! If a request for a job got no answer, the job may have run or not. A job that no host has acknowledged is counted,
-//! but is not a violation. An acknowledged run is lost if the storage reported later writes, but not this run. The
-//! verdict is unknown if storage events are missing from the history.
+//! If a request for a job got no answer, the job may have run or not. It is therefore not a violation if an
+//! unacknowledged job never ran. The checker only counts these jobs. An acknowledged job counts as lost if its write is
+//! missing although the storage has reported later writes. The verdict is unknown if storage events are missing from
+//! the history.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};

@@ -1,21 +1,21 @@
 //! Checks for split brain: two hosts believed at the same time that they were the leader. A *reign* is an interval in
 //! which one host believes without interruption that it leads.
 //!
-//! The *definite interval* of a reign lies between the first and the last event that prove this reign
-//! ([`splitbrain_core::belief`]). Violation: the definite intervals of two hosts overlap, so both hosts certainly led
-//! at the same time. All times come from the clock of the control process, which runs the test.
+//! Some events prove that a host is leading ([`splitbrain_core::belief`]). The time from the first to the last such
+//! event of one leadership is its *definite interval*. Violation: the definite intervals of two hosts overlap, so both
+//! hosts certainly led at the same time. All times come from the clock of the control process, which runs the test.
 //!
-//! Hosts write to the storage only while they believe that they lead, so a completed write also proves a reign. Writes
-//! are used as proof only if the system always gives each reign a different token.
+//! A host writes to the storage only while it believes that it leads. A completed write is therefore also proof of
+//! leadership. Writes count as proof only if the system issues a new fencing token for every period of leadership.
 //!
 //! Raft promises one leader per epoch, but two leaders of different epochs may exist at the same time. A lease
-//! guarantees a single leader only while no process is paused. If the system does not promise a single leader, two
-//! concurrent leaders are a hazard and not a violation.
+//! guarantees a single leader only while no process is paused. If the system does not promise a single leader, a split
+//! brain is reported as a *hazard*: harmful, but not a violation.
 //!
 //! An uninterrupted period with more than one leader is reported as one anomaly.
 //!
-//! Caveat: the checker can miss a split brain. After a host has last answered as the leader, the history does not show
-//! how long the host continued to lead.
+//! Caveat: the checker can miss a split brain. The history does not show how long a host kept leading after its last
+//! "leader" answer.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
@@ -42,9 +42,10 @@ struct StaleWrites {
 
 #[derive(Default)]
 struct Exclusion {
-    /// Maps each client to its pending write: the invocation, the host, and the host's incarnation.
+    /// Pending write of each client, as `(invocation, host, incarnation)`. The incarnation increases each time the host
+    /// restarts.
     pending: BTreeMap<u32, (Position, Name, u32)>,
-    /// Maps `(host, incarnation, token)` to the last successful write, as `(invocation, completion)`.
+    /// Invocation and completion of each writer's last successful write. The key is `(host, incarnation, token)`.
     writes: BTreeMap<(Name, u32, Token), (Position, Position)>,
     highest: Token,
     stale: BTreeMap<(Name, Token), StaleWrites>,
@@ -59,7 +60,7 @@ struct Exclusion {
 struct Proven<'a> {
     reign: &'a ReignInterval,
     from: Position,
-    /// Invocation of the last request that the host answered as the leader.
+    /// End of the proven period. This is the invocation of the last request that the host answered as leader.
     to: Position,
     completed: Position,
     by_write: bool,

@@ -1,4 +1,4 @@
-//! Creates the measurements that verdicts contain.
+//! Helpers for the statistics that a checker reports with its verdict, such as percentiles.
 use splitbrain_core::Nanos;
 use splitbrain_core::verdict::Measurement;
 

@@ -1,7 +1,7 @@
 //! Checks that all hosts agree on one leader and its epoch at the end of the run.
 //!
-//! Violation: the promised recovery time has passed, but the hosts give contradictory answers to the final status
-//! requests ([`splitbrain_core::agreement`]).
+//! The runner asks each host for its final status ([`splitbrain_core::agreement`]). Contradictory answers are a
+//! violation if the system's time limit for recovery has passed.
 //!
 //! If the hosts agreed before the final phase but their final answers contradict each other, the verdict is unknown. A
 //! new election may have changed the leader between the final answers. The verdict is unknown if a host did not answer,

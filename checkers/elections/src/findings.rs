@@ -4,24 +4,24 @@ use splitbrain_core::event::Position;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict};
 use std::collections::BTreeSet;
 
-/// A history may contain millions of anomalies, so only the first anomalies are stored.
+/// Anomalies that one checker has found. Only a limited number are stored, because a history may contain millions.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// Anomalies that break a guarantee. If the system does not promise the guarantee, the anomaly is a hazard and not
-    /// a violation.
+    /// Anomalies that break a guarantee, such as "one leader per epoch". They count as violations only if the tested
+    /// system claims to provide that guarantee.
     guarantees: Vec<Anomaly>,
-    /// Violations of the candidate protocol, which are reported even if the system promises no guarantee.
+    /// Violations of the protocol between the candidates and the harness. These count as violations for every system.
     protocol: Vec<Anomaly>,
     total: u64,
-    /// Number of anomalies that [`Findings::take_new_anomalies`] has already processed, as `(guarantees, protocol)`.
+    /// Lengths of the lists `guarantees` and `protocol` at the last call of [`Findings::take_new_anomalies`].
     taken: (usize, usize),
 }
 
-/// Maximum length of `guarantees` and of `protocol`.
+/// Maximum number of anomalies in each list of `Findings`.
 const KEPT: usize = 2 * Verdict::MAX_ANOMALIES;
 
 impl Findings {
-    /// Adds an anomaly for a broken guarantee.
+    /// Records an anomaly that breaks a guarantee, such as "one leader per epoch".
     pub fn add_anomaly(&mut self, anomaly: Anomaly) {
         self.total += 1;
         if self.guarantees.len() < KEPT {
@@ -29,7 +29,7 @@ impl Findings {
         }
     }
 
-    /// Adds a violation of the candidate protocol.
+    /// Records a violation of the protocol between the candidates and the harness.
     pub fn push_protocol_violation(&mut self, anomaly: Anomaly) {
         self.total += 1;
         if self.protocol.len() < KEPT {
@@ -45,8 +45,8 @@ impl Findings {
         self.total == 0
     }
 
-    /// Returns the violations that were found since the last call. An anomaly is omitted if a later fault could still
-    /// cancel the system's promise, because the anomaly would then be only a hazard.
+    /// Returns the violations that were found since the last call. A system may promise a guarantee only in the absence
+    /// of certain faults. If such a fault can still occur, the anomalies for that guarantee are left out.
     pub fn take_new_anomalies(&mut self, state: &State) -> Vec<Anomaly> {
         let (guarantees, protocol) = self.taken;
         self.taken = (self.guarantees.len(), self.protocol.len());
@@ -55,8 +55,8 @@ impl Findings {
         broken.chain(&self.protocol[protocol..]).cloned().collect()
     }
 
-    /// Creates the verdict of the checker. An anomaly is a violation if the system promises the broken guarantee, and a
-    /// hazard otherwise.
+    /// Creates the verdict of the checker. An anomaly gets the severity "violation" if it breaks a guarantee that the
+    /// system promises. All other anomalies get the lower severity "hazard".
     pub fn verdict(&mut self, checker: &str, state: &State, summary: String) -> Verdict {
         let mut all = std::mem::take(&mut self.guarantees);
         for anomaly in &mut all {

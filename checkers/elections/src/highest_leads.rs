@@ -1,9 +1,9 @@
 //! Checks that the host with the highest id leads at the end of the run.
 //!
-//! The Bully algorithm and the ring algorithms promise this result (Coulouris et al., "Distributed Systems", section
-//! 15.3, requirement E1). The id of a host is the number in its name.
+//! The Bully algorithm and the ring algorithms guarantee that the highest id wins (Coulouris et al., "Distributed
+//! Systems", section 15.3, requirement E1). The id of a host is the number in its name.
 //!
-//! Violation: all hosts agree on a leader in the final phase, but one of these hosts has a higher id.
+//! Violation: at the end of the run, the hosts agree on a leader, but one of them has a higher id than that leader.
 use crate::checker::{Checker, CheckerInfo};
 use crate::findings::{Findings, anomaly};
 use crate::state::State;

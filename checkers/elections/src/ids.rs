@@ -1,10 +1,10 @@
-//! Checks the ids that leaders issue: the ids must be unique, and must increase in real time.
+//! Checks that the ids issued by leaders are unique and increase over time.
 //!
 //! Violations: two requests returned the same id, or a request returned a lower id than an earlier request. An id
 //! counts as issued when the operation `next` completes with `ok`.
 //!
-//! Ids may be skipped, for example if an id was stored but never returned to a client. A request must return a higher
-//! id than all requests that completed before its invocation. Concurrent requests may return ids in any order.
+//! Gaps between ids are allowed, because a leader may allocate an id that never reaches a client. A request must return
+//! a higher id than all requests that completed before its invocation. Concurrent requests may return ids in any order.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
@@ -59,7 +59,7 @@ fn pair(guarantee: Guarantee, title: String, a: &Issued, b: &Issued) -> Anomaly 
     )
 }
 
-/// Maps each client to its pending request for an id, as `(invocation, data that the checker stores)`.
+/// Pending id requests, by client. A checker can attach a value of type `T` to each request.
 struct Requests<T>(BTreeMap<u32, (Position, T)>);
 
 impl<T> Default for Requests<T> {
@@ -69,8 +69,8 @@ impl<T> Default for Requests<T> {
 }
 
 impl<T> Requests<T> {
-    /// Processes an event. Stores the argument `known` with each new request for an id. When the request succeeds,
-    /// returns the issued id and the stored value.
+    /// Processes an event. If the event invokes an id request, attaches `known` to that request. If the event completes
+    /// a request successfully, returns the issued id and the value attached to the request.
     fn event(&mut self, event: &Event, known: T) -> Option<(Issued, T)> {
         let (Body::Next { host, id }, Process::Client(client)) = (&event.body, event.process) else {
             return None;

@@ -1,11 +1,13 @@
 //! Checkers for leader election. Each checker reads a history and returns a verdict with evidence.
 //!
-//! A checker reads each event once and in order. The only input of a checker is the history with its header (hosts,
-//! plan, promises). Any history can therefore be judged again on any machine. [`judge`] judges a complete history.
-//! [`Judge`] processes events while they are recorded and reports violations immediately.
+//! A checker reads each event once and in order. The history is the only input of a checker. The header of the history
+//! describes the hosts, the test plan and the system's guarantees. Any history can therefore be judged again on any
+//! machine. [`judge`] judges a complete history. [`Judge`] processes events while they are recorded and reports
+//! violations immediately.
 //!
-//! **Proof.** A verdict is invalid only if the recorded events prove an error of the system. A *hazard* is harmful
-//! behaviour that the system does not promise to prevent. If the evidence is insufficient, the verdict is unknown.
+//! **Proof.** A checker returns the verdict `invalid` only if the recorded events prove that the system misbehaved. A
+//! *hazard* is harmful behaviour that the system does not promise to prevent. If the evidence is insufficient, the
+//! verdict is unknown.
 //!
 //! Checkers rely on three assumptions:
 //! - Candidates report correctly whether they believe that they lead.
@@ -96,7 +98,7 @@ fn is_promised(header: &Header, guarantee: Guarantee) -> bool {
     promises.any(|p| p.guarantee == guarantee && p.holds != Holds::Never)
 }
 
-/// Returns `true` if the header lists `guarantee`, even if the entry says that the guarantee never holds.
+/// Returns `true` if the header mentions `guarantee`, whether or not the system claims to provide it.
 fn is_declared(header: &Header, guarantee: Guarantee) -> bool {
     header.promises.iter().any(|promise| promise.guarantee == guarantee)
 }

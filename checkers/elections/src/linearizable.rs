@@ -28,11 +28,12 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::new(Linearizable::new()),
 };
 
-/// Maximum number of writes in the explanation of a violation. The same limit applies to concurrent operations.
+/// Maximum number of writes in the explanation of a violation. The explanation also lists at most this many concurrent
+/// operations.
 const MAX_LISTED: usize = 4;
 
 /// Limits of the check that runs while the history is recorded. For each completed operation, the search may take up to
-/// `Limits::steps` steps. If the check reaches a limit, it can find violations only at the end of the history.
+/// `Limits::steps` steps. Once a limit is reached, violations are not reported until the history is complete.
 const ONLINE_LIMITS: Limits<'static> = Limits {
     memory: 16 << 20,
     steps: 5_000,
@@ -199,7 +200,8 @@ fn explain(found: &Counterexample, operations: &[Operation], values: &Values) ->
     anomaly(Guarantee::Linearizable, title, story, &marks, &hosts)
 }
 
-/// Describes a violation without details. This is the fallback if the search for a counterexample reached a limit.
+/// Creates a generic "not linearizable" anomaly. This is the fallback if the search for a counterexample reached a
+/// limit.
 fn without_explanation(operations: &[Operation]) -> Anomaly {
     let marks = operations.iter().filter_map(|o| o.completion);
     let marks: Vec<Position> = marks

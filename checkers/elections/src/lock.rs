@@ -4,8 +4,8 @@
 //! judges whether the tokens of the lock increased. The checker in this module counts how many requests for the lock
 //! succeeded, failed, or have an unknown outcome.
 //!
-//! Protocol violation: a host reported that a period of leadership (a *reign*) had ended. Later, the host answered a
-//! request for the lock with the number of this ended reign.
+//! Each grant of the lock starts a numbered period of leadership. Once a host has reported the end of a period, it must
+//! not use that period's number to answer new lock requests. Such an answer is a protocol violation.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::{figure, percentiles};
 use crate::findings::{Findings, anomaly, count};
@@ -24,8 +24,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Lock {
-    /// Maps each client to the invocation of its pending request, together with the host's entry in `ended` at that
-    /// time.
+    /// Pending request of each client. An entry holds the invocation, and a copy of the host's entry in `ended` that
+    /// was made at the invocation.
     pending: BTreeMap<u32, (Position, Option<(Reign, Position)>)>,
     ended: BTreeMap<Name, (Reign, Position)>,
     /// Hosts that hold the lock. The value is `true` if a client has requested the release of the lock.

@@ -1,8 +1,9 @@
 //! Checks that the storage accepts the writes of the final leader.
 //!
 //! If a new leader gets a lower token than its predecessor, a fenced storage rejects all writes of the new leader.
-//! Violation: all hosts agree on one leader at the end of the run, but the storage rejected a write with the current
-//! token of this leader. A rejection counts only if the storage had already received a higher token.
+//! The *final leader* is the leader on which all hosts agree at the end of the run. The checker reports a violation if
+//! the storage rejected the final leader's current token. The checker ignores a rejected write unless the storage had
+//! already seen a higher token.
 //!
 //! After the storage has rejected a token, it rejects all later writes with this token. If the hosts do not agree on a
 //! leader in the final phase, the checker reports no violation.

@@ -4,16 +4,16 @@
 //! names. The value of a converted event depends on the operation:
 //!
 //! - For `read`, the value is the number that was read, or nil if no number was read.
-//! - For `next`, the value is the returned id, or nil if no id was returned.
+//! - For `next` (get a new id), the value is the id, or nil if none was returned.
 //! - For `write` and `insert`, the value is the written number.
-//! - For `fenced`, the value is the stopped host.
+//! - For `fenced`, the value is the host that STONITH stopped.
 //! - For `cas`, the value is the list `[from to]`.
-//! - For `run`, the value is the id of the job.
+//! - For `run` (run a job), the value is the id of the job.
 //! - For `acquire`, the value is the fencing token, or nil if no token was returned.
 //! - For `campaign`, `resign`, `release`, `digest` and `scan`, the value is nil.
 //! - For `observe`, the value is the list `[role epoch token reign leader]`, or nil if the host did not answer.
 //!
-//! Other events, such as faults, keep their process and their name.
+//! For other events, such as faults, the conversion changes neither the event's name nor its process.
 use splitbrain_core::history::{self, ReadError};
 use splitbrain_core::op::{Role, Status};
 use splitbrain_core::{Body, Event, Kind, Name, Process};

@@ -1,10 +1,10 @@
 //! Checks that the epoch of a running process never decreases.
 //!
-//! Violation: a process answered a request with a lower epoch than it had reported before this request.
+//! It is a violation if a process reports an epoch and then answers a later request with a lower epoch.
 //!
-//! Concurrent operations may complete in any order, so the checker does not compare their answers. An `elected` event
-//! may arrive long after the election, so the checker does not compare it with earlier answers. Each incarnation of a
-//! process is checked separately, so a restarted process may report a lower epoch than before the restart.
+//! Concurrent operations may complete in any order, so the checker does not compare their answers. The checker also
+//! does not compare an `elected` event with earlier answers, because the event may have been delayed. After a restart,
+//! a process is allowed to report a lower epoch than before.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -20,7 +20,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct EpochsPerObserver {
-    /// Maps each host to its incarnation and the reported epochs.
+    /// For each host, how many times it has started, and the epochs that it has reported since its last start.
     reported: SmallMap<Name, (u32, Vec<(Position, Epoch)>)>,
     answers: u64,
     findings: Findings,

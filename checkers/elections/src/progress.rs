@@ -1,18 +1,19 @@
 //! Checks that a connected majority of healthy servers elects a leader while faults are active.
 //!
-//! Violation: the same majority existed for the promised failover time, but could reach no leader. After this time, all
-//! healthy hosts that are connected to the majority answered "not leader". If one of these hosts restarts, the timer
-//! starts again when the host first reports its role, because a starting server cannot vote.
+//! It is a violation if such a majority has no leader for longer than the system's maximum failover time. As proof,
+//! every healthy host connected to the majority must still answer "not leader" after that time. If one of these hosts
+//! restarts, the time is counted from its first status report. The reason is that a server cannot vote while it is
+//! starting.
 //!
 //! A partially connected or slow host can disturb the elections of a correct system (Jensen, Howard and Mortier,
-//! "Examining Raft's behaviour during partial network failures", 2021). If such a host exists, a missing leader is only
-//! a hazard and not a violation.
+//! "Examining Raft's behaviour during partial network failures", 2021). If such a host exists, the checker reports a
+//! missing leader as a warning (a *hazard*) instead of a violation.
 //!
 //! The checker also measures the time from each fault that disables the leader to the next election.
 //!
-//! Caveats: the checker resets its timer if a host joins or leaves the majority. The search for a majority is greedy
-//! and may miss a majority. The checker does not apply to the workload `lock`, in which no host leads while the lock is
-//! free.
+//! Caveats: the time without a leader is counted from zero again whenever a host joins or leaves the majority. The
+//! checker looks for a connected majority with a greedy algorithm, which may overlook one. The checker does not apply
+//! to the workload `lock`, in which no host leads while the lock is free.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::{figure, percentiles};
 use crate::findings::{anomaly, count};
@@ -35,15 +36,16 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 #[derive(Default)]
 struct Progress {
     majority: Option<Majority>,
-    /// Last change of the majority, or last evidence of a leader.
+    /// Event from which the time without a leader is counted. It is reset when the majority changes or a leader is
+    /// seen.
     since: Option<Position>,
-    /// Event at which a host in `Majority::candidates` most recently finished a restart.
+    /// The most recent event that shows a host in `Majority::candidates` finishing a restart.
     last_startup: Option<Position>,
-    /// "Not leader" answers to status requests that were sent after the promised failover time had passed.
+    /// Hosts that answered "not leader" to a request sent after the failover deadline, with each answer's position.
     late_answers: BTreeMap<Name, Position>,
     /// Whether the current period without a leader is already reported.
     is_reported: bool,
-    /// Whether a fault or a process has changed since the last search for a majority.
+    /// Whether `majority` must be recomputed, for example because a fault has started or ended.
     is_outdated: bool,
     /// Longest time for which a connected majority had no leader.
     longest: Nanos,

@@ -1,13 +1,14 @@
 //! Measures whether the clients invoke as many operations per second as the plan specifies.
 //!
 //! A client invokes one operation at a time, so the latency of the system limits the rate. This module measures the
-//! time between two invocations of the same client. It ignores intervals with an error, an election or a new fault.
+//! time between two invocations of the same client. A measurement is discarded if an error, an election or a new fault
+//! occurs between the two invocations.
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Process};
 use std::collections::BTreeMap;
 
-/// Minimum number of measured intervals between invocations. The intervals are random, so the mean of fewer intervals
-/// is not reliable.
+/// Number of intervals between invocations that must be measured before a rate is reported. The intervals are random,
+/// so the mean of fewer intervals is not reliable.
 const MIN_INTERVALS: u32 = 100;
 /// The planned rate counts as reached if the measured rate is at least this fraction of the planned rate.
 const REACHED: f64 = 0.8;

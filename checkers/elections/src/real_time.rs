@@ -2,17 +2,16 @@
 //! epochs or tokens.
 //!
 //! Violation: a host began to lead with a lower epoch or token than an earlier leader. Storage events and completed
-//! writes also show which tokens have been used. A host also causes a violation if it uses the epoch or token of
-//! another host.
+//! writes also show which tokens have been used. It is also a violation if two hosts use the same epoch or token.
 //!
 //! A *reign* is one period of leadership of one host. The checker derives the earliest possible start of a reign only
 //! from answered status requests:
-//! - If a host answered a request as the leader, its next reign began after this request was sent.
-//! - If a host answered a request with "not leader", its next reign began after this request was sent.
+//! - If a host answers "leader", the request was sent before any later period of leadership of that host.
+//! - If a host answers "not leader" and later becomes the leader, its leadership began after the request was sent.
 //!
-//! An `elected` event does not show when the reign began, because a Raft candidate may learn late that it won. Raft
-//! therefore does not promise that epochs increase in real time. If a process gave no answer before its first reign,
-//! the checker ignores this reign.
+//! A Raft candidate may learn late that it has won, so an `elected` event does not show when the election took place.
+//! Another host may have won a higher term in the meantime, so Raft does not promise that epochs increase in real time.
+//! If a process becomes the leader before it has answered any request, the checker skips that period of leadership.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -71,22 +70,22 @@ impl Number {
     }
 }
 
-/// Status requests that one process has answered. They show the earliest time at which its next period of leadership
-/// can have begun.
+/// Status requests that one process has answered. The checker uses these requests to find the earliest possible start
+/// of a period of leadership.
 #[derive(Default)]
 struct Incarnation {
     number: u32,
-    /// Newest requests that were answered with "not leader": their invocations and completions.
+    /// Invocation and completion of each recent request that got the answer "not leader".
     idle: VecDeque<(Position, Position)>,
-    /// The two newest periods of leadership. Each entry contains the invocation of the last request that the process
-    /// answered in this period.
+    /// The two newest periods of leadership. Each period is paired with the invocation of the last request answered
+    /// during that period.
     led: Vec<(Reign, Position)>,
     judged: Option<Reign>,
 }
 
 struct RealTime {
     number: Number,
-    /// Each increase of the highest known epoch or token: the event, the new epoch or token, and the host.
+    /// Log of the highest epoch or token seen so far. Each increase adds an entry `(event, new value, host)`.
     in_use: Vec<(Position, u64, Name)>,
     incarnations: BTreeMap<Name, Incarnation>,
     judged: u64,
@@ -187,7 +186,7 @@ impl RealTime {
 }
 
 impl Incarnation {
-    /// Returns the latest event that certainly happened before the leadership in `claim` began.
+    /// Returns a lower bound for the start of a period of leadership: the latest event that certainly came before it.
     fn began_after(&self, belief: &Belief, claim: &Claim) -> Option<Position> {
         let led = self.led.iter().filter(|(reign, _)| *reign < claim.reign);
         let answered_before =

@@ -1,18 +1,20 @@
 //! Checks that a leader emerges after all faults are healed, and measures how long the system had no leader.
 //!
-//! Violation: no leader emerged within the promised time after all faults were healed. A violation is reported only if
-//! every host that accepts status requests was asked after the promised time and answered "not leader".
+//! Violation: no leader emerged within the promised time after all faults were healed. As proof, the checker needs a
+//! "not leader" answer from every host that accepts status requests. These requests must have been sent after the
+//! recovery deadline.
 //!
 //! The checker measures:
 //! - The recovery time: the time from the start of the recovery phase until the final leader reports that it leads. The
 //!   recovery time is zero if the final leader led during the whole recovery phase.
-//! - The time from the failure of each leader until the next leader is available.
-//! - The percentage of time without an available leader during the faults phase ([`splitbrain_core::availability`]).
+//! - The failover times: how long it takes after each leader failure until a new leader is available.
+//! - The downtime: the percentage of the fault injection phase in which no leader was available
+//!   ([`splitbrain_core::availability`]).
 //!
-//! The verdict is unknown if a host did not answer, a fault was not healed, or the run was aborted. It is also unknown
-//! if no leader emerged, but the restart of a host took more than half of the promised time. There is no violation if
-//! any host, even an old leader, claimed to lead within the promised time. The measurements are estimates, and no
-//! verdict depends on them.
+//! The verdict is unknown if a host did not answer, a fault was not healed, or the run was aborted. A slow restart can
+//! also explain a missing leader. If restarting a host took more than half of the time allowed for recovery, a missing
+//! leader gives the verdict `unknown`. There is no violation if any host, even an old leader, claimed to lead within
+//! the promised time. The reported times and percentages are estimates and do not affect the verdict.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::{figure, percentiles};
 use crate::final_agreement::in_epoch;
@@ -34,10 +36,10 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Recovery {
-    /// Maps `(host, epoch)` to the host's first leadership claim for this epoch during the recovery phase.
+    /// For each host and epoch, the first event of the recovery phase in which the host claimed to lead.
     claims: BTreeMap<(Name, Epoch), Position>,
     first_claim: Option<Position>,
-    /// First "not leader" answer of each host. Only requests that were sent after the promised recovery time count.
+    /// Each host's first "not leader" answer to a request that was sent after the recovery deadline.
     idle: BTreeMap<Name, Position>,
 }
 

@@ -1,7 +1,7 @@
 //! Checks that all servers have the same state at the end of the run.
 //!
-//! Violation: two servers reported different hashes for the same revision. Only the first difference is an anomaly,
-//! because it also changes all later hashes. The verdict is unknown if the servers reported no common revision.
+//! Violation: two servers reported different hashes for the same revision. Only the first mismatch is reported, because
+//! all later hashes will differ too. The verdict is unknown if the servers reported no common revision.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -20,7 +20,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 #[derive(Default)]
 struct ReplicaAgreement {
     revisions: ReportedRevisions,
-    /// Maps each revision to its first report, as `(server, hash, event)`.
+    /// The first hash that was reported for each revision, as `(server, hash, event)`.
     first: BTreeMap<u64, (Name, u64, Position)>,
     last_error: Option<String>,
     findings: Findings,

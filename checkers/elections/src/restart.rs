@@ -1,7 +1,7 @@
 //! Reports crashes of the tested system, and checks that a crashed process can be restarted.
 //!
-//! Violation: all faults were healed, but a process crashed after each of several restarts. Every other crash is only a
-//! hazard. All crashes of one host are reported as one anomaly.
+//! It is a violation if a process keeps crashing on restart after all faults have been healed. Any other crash is
+//! reported as a hazard, which is less severe than a violation. All crashes of one host are reported as one anomaly.
 //!
 //! A process may exit while its disk is full or its syncs fail. Such an exit is not an anomaly.
 use crate::checker::{Checker, CheckerInfo, Topic};

@@ -28,7 +28,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 
 #[derive(Default)]
 struct Rows {
-    /// Host, value and completion of each acknowledged insert.
+    /// Acknowledged inserts, as (host, inserted value, position of the acknowledgement).
     acknowledged: Vec<(Name, u64, Position)>,
     pending_scans: BTreeMap<Name, Scan>,
     scans: BTreeMap<Name, Scan>,

@@ -1,9 +1,9 @@
 //! Measures how often the leader and the epoch change while no fault is active.
 //!
-//! Elections are expected directly after a fault is healed. The checker counts these elections separately, until the
-//! promised failover time has passed. At all other times without a fault, frequent changes are an anomaly.
+//! Elections are expected directly after a fault is healed. The checker counts these elections separately if they occur
+//! within the system's time limit for a failover. At all other times without a fault, frequent changes are an anomaly.
 //!
-//! In the workload `lock`, the leader changes on request, so the checker does not apply.
+//! The checker skips the `lock` workload, which changes the leader on purpose.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};

@@ -1,7 +1,7 @@
 //! State that all checkers share, for example the current leaders, the phases and the faults.
 //!
-//! Some systems promise a guarantee only if certain kinds of faults do not occur (`Unless`). When the harness tries to
-//! inject a fault that the promise excludes, the promise no longer holds. A failed injection also cancels the promise,
+//! Some systems promise a guarantee only if certain kinds of faults do not occur (`Unless`). Such a promise is
+//! cancelled as soon as the harness tries to inject one of those faults. A failed injection also cancels the promise,
 //! because the fault may still have had an effect. A process that exits by itself, or that STONITH stops, counts as a
 //! killed process.
 use crate::active_faults::ActiveFaults;
@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct State {
     pub header: Header,
     pub beliefs: Beliefs,
-    /// Whether a host believes that it leads, according to the newest event. `None` if the newest event does not show
-    /// what a host believes.
+    /// Status that a host reported in the newest event, including whether the host believes that it leads. `None` if
+    /// the newest event does not show what a host believes.
     pub belief_from_event: Option<Belief>,
-    /// Newest status that each host returned for a request that was sent in the final phase.
+    /// Newest status of each host. Only status requests sent in the final phase of the run count.
     pub final_answers: LatestStatuses,
     /// Position of the first event of each phase.
     pub phases: BTreeMap<RunPhase, Position>,
@@ -199,7 +199,7 @@ impl State {
         promise::severity(&self.header.promises, guarantee, |kind| self.attempted.contains(&kind))
     }
 
-    /// Returns whether an anomaly that breaks `guarantee` remains a violation, even if more faults follow.
+    /// Returns whether the system must uphold `guarantee` under all faults that can occur in this run.
     pub fn is_certain_violation(&self, guarantee: Guarantee) -> bool {
         let plan = &self.header.plan;
         let planned = |kind| plan.faults.kinds.contains(&kind) || plan.script.iter().any(|s| s.fault == kind);

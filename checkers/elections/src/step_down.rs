@@ -1,12 +1,13 @@
 //! Checks that an old leader steps down within the promised time after the election of its successor.
 //!
-//! The promised time is the time to live of a lease, or the election timeout with check-quorum (Ongaro's thesis,
-//! section 6.2). A successor is a leader with a higher epoch. In a system without epochs, a successor is a current
-//! leader that was elected later. The checker `exclusion` reports shorter overlaps.
+//! In a system with leases, the time limit for stepping down is the lease duration. With check-quorum, the limit is the
+//! election timeout (Ongaro's thesis, section 6.2). A successor is a leader with a higher epoch. In a system without
+//! epochs, a successor is a current leader that was elected later. If two leaders overlap for less than the time limit,
+//! the `exclusion` checker reports the overlap instead.
 //!
-//! A leader can step down only while its process runs and its clock is correct. The checker therefore measures only the
-//! time in which a healthy old leader answers status requests without a long gap. A packet fault also resets the
-//! measurement, because a delayed reply can make a correct leader step down later.
+//! A leader can step down only while its process runs and its clock is correct. The checker therefore counts time only
+//! while the old leader is healthy and keeps answering status requests. Faults such as packet delay reset the count,
+//! because a late reply can make a correct leader step down late.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
@@ -22,8 +23,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::<StepDown>::default(),
 };
 
-/// Maximum time between two status answers of an old leader. A longer gap resets the measurement. The tolerance is also
-/// added to the promised time, because timers can fire late.
+/// Longest gap between two status answers for which an old leader still counts as responsive. A longer gap resets the
+/// measurement. The tolerance is also added to the promised time, because timers can fire late.
 const TOLERANCE: Nanos = Nanos::millis(500);
 
 #[derive(Default)]
@@ -41,8 +42,8 @@ struct Leader {
     claim: Claim,
     elected: Position,
     last_answer: Position,
-    /// Start of the current measurement: the first answer in which this host still claimed to lead although it had a
-    /// successor.
+    /// Position at which this host was first seen claiming to lead after a successor was elected. Cleared when the
+    /// measurement is reset.
     stale_since: Option<Position>,
     is_reported: bool,
 }

@@ -1,11 +1,12 @@
 //! Checks that an old leader does not write after its successor. Also measures how long new leaders wait until STONITH
 //! *releases* them, that is, allows them to write.
 //!
-//! Anomaly: the fencing device confirmed that a host was stopped, but this host wrote after a write of a new leader.
-//! The checker `no-damage` reports the damaged data. This checker names the cause, and needs no fencing tokens.
+//! A host must stop writing once the fencing device reports it as stopped. If this host still writes after the new
+//! leader has written, the checker reports an anomaly. The checker `no-damage` reports the damaged data. The `stonith`
+//! checker reports the cause of the damage. It also works for systems without fencing tokens.
 //!
-//! The verdict is unknown if the final leader was never allowed to write. It is also unknown if the plan specifies a
-//! faulty fencing device, but this device received no request in the faults phase.
+//! The verdict is unknown if the final leader was never allowed to write. The verdict is also unknown if the run was
+//! meant to test a faulty fencing device, but never used the device during the `faults` phase.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
@@ -27,13 +28,14 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 struct Stonith {
     /// Hosts that the fencing device has reported as stopped. A host is removed when it is allowed to write again.
     fenced: BTreeMap<Name, Confirmation>,
-    /// Leader that was most recently allowed to write, and the event that allowed it.
+    /// Latest leader to receive permission to write, and the position of that event in the history.
     released: Option<(Name, Position)>,
     is_device_used: bool,
     stopped: u64,
     failed: u64,
     falsely_confirmed: u64,
-    /// Time at which each leader was allowed to write. The key is an index into `Beliefs::reigns`.
+    /// Time at which each leader was allowed to write. The key is an index into `Beliefs::reigns`, the list of
+    /// leadership periods.
     releases: BTreeMap<usize, Nanos>,
     findings: Findings,
 }

@@ -1,12 +1,12 @@
 //! Checks the storage's fencing tokens and sequence numbers. Also checks that candidates correctly report the outcomes
 //! of their writes.
 //!
-//! Violations of the storage's guarantee (the first two do not concern a storage that ignores tokens):
+//! Tokens are checked only if the storage enforces fencing. The checker reports these storage errors:
 //! - The storage accepted a token that is lower than an earlier token.
 //! - The storage rejected a token, although it had received no higher token.
 //! - The storage assigned a sequence number twice.
 //!
-//! The checker reports violations of the candidate protocol even if the system promises nothing:
+//! These false reports are always violations, whatever the system guarantees:
 //! - A candidate reported that a write failed, but the write is in the storage.
 //! - A candidate reported that a write succeeded, but the write is missing or different in the storage.
 //!
@@ -30,8 +30,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::<StorageOrder>::default(),
 };
 
-/// Returns whether a write failed because its token was stale. If the storage is a database such as etcd
-/// (`Storage::Guarded`), the writer's error is the only record of the rejection.
+/// Returns whether a write failed because its token was stale. A database such as etcd does not report the writes that
+/// it rejects (`Storage::Guarded`). Such a rejection shows up only in the error that the writer receives.
 pub(crate) fn is_stale(event: &Event) -> bool {
     event.error.as_deref() == Some("stale-token")
 }
@@ -49,12 +49,12 @@ struct StorageOrder {
     last_seq: u64,
     highest: Option<Write>,
     gaps: u64,
-    /// Maps sequence numbers to writes that only the storage has reported so far.
+    /// Stored writes whose acknowledgement has not appeared in the history yet, keyed by sequence number.
     stored: BTreeMap<u64, Write>,
-    /// Maps sequence numbers to writes that only the writer has reported so far. The flag is `true` if the write was
-    /// acknowledged before the final phase.
+    /// Acknowledged writes that the storage has not reported yet, keyed by sequence number. The flag is `true` if the
+    /// write was acknowledged before the final phase.
     acknowledged: BTreeMap<u64, (Write, bool)>,
-    /// Writes in the storage that the writer has not reported yet. The key is the written value.
+    /// Stored writes for which the client has not reported an outcome yet. The key is the written value.
     pending: BTreeMap<u64, (u64, Position)>,
     failed: BTreeMap<u64, (Name, Position)>,
     decreases: BTreeSet<(Token, Token)>,

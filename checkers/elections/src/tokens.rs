@@ -4,9 +4,9 @@
 //! lead several times with the same token. For example, Curator's `LeaderLatch` steps down when it loses its
 //! connection, and leads again with the same znode after it has reconnected.
 //!
-//! A correct system derives each token from a value that only one leader can have, such as a term. The token of a write
-//! must belong to the writer's host, but this host may already have lost its leadership. The checker ignores
-//! [`Token::NONE`].
+//! A correct system derives each token from a value that only one leader can have, such as a term. A host may write
+//! only with a token that was issued to it. It may still use that token after losing its leadership. The checker
+//! ignores [`Token::NONE`].
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
@@ -24,7 +24,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::<TokenPerReign>::default(),
 };
 
-/// Identifies one period of leadership of a host, as `(incarnation, reign number)`. `None` if the period is unknown.
+/// Identifies one period of leadership of a host. The first number counts the starts of the host, and the second counts
+/// its election wins. `None` if the period is unknown.
 type HostReign = Option<(u32, Reign)>;
 
 struct Owner {

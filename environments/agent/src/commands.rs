@@ -36,7 +36,7 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Interval in ms at which the agent skews the clocks of new processes during a clock fault.
+/// How often the agent applies an active clock fault to newly started processes, in milliseconds.
 const CLOCK_UPDATE: u8 = 15;
 
 pub(super) struct Request {
@@ -50,7 +50,7 @@ pub(super) struct Worker {
     state: StateDir,
     ledger: UndoLedger,
     executor: Executor,
-    /// Injects the network faults. `None` after the host was healed.
+    /// Injects the network faults. `None` after the agent has undone all its changes to the host.
     network: Option<NetworkFaults>,
     /// Errors that occurred while the agent skewed the clocks of new processes. The agent reports `clock_errors` in its
     /// answer to the next command that changes a clock.
@@ -60,8 +60,8 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Prepares the host for a run. Before this call, the caller must lock the host ([`super::state::Lock`]) and must
-    /// not start other threads.
+    /// Prepares the host for a run. The caller must hold the host's lock ([`super::state::Lock`]). The process must
+    /// still be single-threaded.
     pub fn start(hello: &RunnerHello, state: StateDir, out: MessageSender) -> Result<(Worker, AgentHello), String> {
         let boot_id = heal::boot_id().map_err(|e| format!("failed to read the boot id: {e}"))?;
         let head = Entry::Run {
@@ -115,8 +115,8 @@ impl Worker {
         self.ledger.is_empty()
     }
 
-    /// Carries out requests until an error occurs. The thread that sends a request must then write to the eventfd
-    /// `wake`. The mutex `busy` is locked while a command runs.
+    /// Carries out requests until an error occurs. After sending a request, write to the eventfd `wake` to wake up the
+    /// worker. The mutex `busy` is locked while a command runs.
     pub fn execute_requests(&mut self, requests: &Receiver<Request>, wake: &EventFd, busy: &Mutex<()>) -> io::Error {
         loop {
             if let Err(error) = self.step(requests, wake, busy) {

@@ -3,12 +3,13 @@
 //! This module finds the changes in two ways:
 //!
 //! - The ledger, a file on the host, lists the changes that the agent has made.
-//! - A scan of the host finds Splitbrain's processes by their environment variables, and its network rules by their
-//!   names. Splitbrain's mounts are the FUSE mounts in the agent's state folder.
+//! - The host is scanned for anything that belongs to Splitbrain. Processes are recognised by their environment
+//!   variables. Network rules are recognised by their names. Splitbrain's mounts are the FUSE mounts in the agent's
+//!   state folder.
 //!
 //! If the agent has died, the watchdog heals the host. If the watchdog has died, the agent heals the host. If the agent
 //! and the watchdog have died, the command `splitbrain heal` heals the host. The host is locked while it is healed, so
-//! that no run can start. Changes that cannot be undone stay in the ledger and are reported.
+//! that no run can start. If a change cannot be undone, it is reported and its record is kept.
 //!
 //! Processes are killed first, because a running process could create new files and processes.
 use super::ledger::{self, Entry};
@@ -175,8 +176,8 @@ pub(super) fn user(lock: &Lock) -> String {
     )
 }
 
-/// Kills the agent if the agent or its watchdog was stopped with SIGSTOP, because a stopped process would never unlock
-/// the host. Then resumes the watchdog with SIGCONT, so that the watchdog heals the host.
+/// Kills the agent if SIGSTOP has suspended the agent or its watchdog. A suspended process would keep the host locked
+/// forever. Then resumes the watchdog with SIGCONT, so that the watchdog heals the host.
 fn end_if_stopped(owner: Option<Owner>) {
     let Some(Owner {
         run_id: run,
@@ -221,8 +222,8 @@ pub(super) fn leftovers(state: &StateDir) -> Result<Vec<String>, String> {
     Ok(left)
 }
 
-/// If the machine has rebooted during the run `run_id`, empties the ledger (the file of changes to undo) and returns
-/// `true`. The reboot has undone all changes except the run's files, which the run still needs.
+/// Returns `true` if the machine has rebooted during the run `run_id`. In that case, also clears the list of changes to
+/// undo. The reboot has undone all changes except the run's files, which the run still needs.
 pub(super) fn resume_after_reset(state: &StateDir, run_id: &str) -> Result<bool, String> {
     let boot = boot_id().map_err(|e| format!("failed to read the boot id: {e}"))?;
     match ledger::read(&state.ledger_path())?.first() {
@@ -254,9 +255,9 @@ pub(super) fn boot_id() -> io::Result<String> {
         .to_string())
 }
 
-/// Finds all processes that Splitbrain has started, except the current process and its ancestors. A process is
-/// recognised by its environment variables, or by its pid in the ledger file. The returned list also contains all
-/// descendants of the recognised processes and of the current process.
+/// Finds all processes that Splitbrain has started, except the current process and its ancestors. A process is included
+/// if it has Splitbrain's environment variables, or if the agent has recorded its pid. The returned list also contains
+/// all descendants of the recognised processes and of the current process.
 fn ours(state: &StateDir, entries: &[Entry]) -> io::Result<Vec<Stat>> {
     let boot = boot_id()?;
     let same_boot = entries

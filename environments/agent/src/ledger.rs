@@ -4,7 +4,7 @@
 //! the line for this change to disk. After a crash, the ledger therefore lists every change that must be undone. It is
 //! harmless to undo a change twice, or to undo a change that was never made.
 //!
-//! Only the ledger contains the values that restore a skewed clock. After a reboot, the pids in the ledger are
+//! The values needed to undo a clock skew are stored only in the ledger. After a reboot, the pids in the ledger are
 //! ignored, because they may belong to other processes.
 use super::state::{StateDir, remedy};
 use serde::{Deserialize, Serialize};

@@ -13,8 +13,8 @@
 //!
 //! **Cleanup.** To *heal* a host means to kill all processes of the run and to undo all changes to the host. If the
 //! connection to the runner closes before the host is healed, or if the agent is killed, the watchdog heals the host.
-//! The watchdog also heals the host after SIGTERM, SIGINT or SIGHUP, or if the runner sends no message for
-//! [`splitbrain_host::proto::RunnerHello::heartbeat_timeout`].
+//! The watchdog also heals the host on SIGTERM, SIGINT and SIGHUP. It does the same if the runner is silent for longer
+//! than [`splitbrain_host::proto::RunnerHello::heartbeat_timeout`].
 //!
 //! If the watchdog is killed, the agent heals the host. If the agent and the watchdog are killed at the same time,
 //! the changes to the host remain. Later runs cannot use this host until `splitbrain heal` has undone the changes.
@@ -49,9 +49,9 @@ const FINISH: &str = "finish";
 /// - `heal` undoes all changes that Splitbrain has made to this host. `heal` prints the JSON object
 ///   `{"removed":[..],"left":[..]}`: `removed` lists the changes that were undone, and `left` lists the changes that
 ///   could not be undone. The exit code of `heal` is 0 if all changes were undone.
-/// - `check` lists the changes that `heal` would undo. `check` prints the JSON object `{"left":[..],"in_use_by":null}`:
-///   `left` lists these changes, and `in_use_by` describes the run that uses the host (`null` if no run uses the host).
-///   The exit code of `check` is 0 if no change must be undone and no run uses the host.
+/// - `check` lists the changes that `heal` would undo. It prints the JSON object `{"left":[..],"in_use_by":null}`. The
+///   field `left` lists the changes. The field `in_use_by` describes the run that is using the host, if any. The exit
+///   code of `check` is 0 if no change must be undone and no run uses the host.
 pub fn main(args: &[String]) -> i32 {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["serve"] => watchdog::serve(),

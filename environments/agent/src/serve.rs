@@ -1,11 +1,12 @@
 //! Starts the agent's threads and runs them until the connection to the runner ends.
 //!
 //! The main thread carries out commands one at a time. The reader thread receives the runner's messages, answers
-//! heartbeats, and forwards commands and data to other threads. A third thread heals the host if the watchdog ends.
+//! heartbeats, and forwards commands and data to other threads. A third thread heals the host if the agent's watchdog
+//! process exits.
 //!
-//! **Shutdown.** If all changes are undone when the runner disconnects, the agent notifies its watchdog and exits. If
-//! an error has occurred or a change must still be undone, the agent exits immediately ([`abandon`]). The watchdog then
-//! heals the host.
+//! **Shutdown.** Normally, the host has already been restored when the runner disconnects. The agent then notifies its
+//! watchdog and exits. If an error has occurred or a change must still be undone, the agent exits immediately
+//! ([`abandon`]). The watchdog then heals the host.
 use super::commands::{Request, Worker};
 use super::state::{Lock, Owner, RUN, STATE, StateDir};
 use super::streams::{MessageSender, Streams, abandon};

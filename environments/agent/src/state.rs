@@ -11,7 +11,7 @@
 //!
 //! Each process of a run has two environment variables: the run's id and the path of the agent's folder. Splitbrain
 //! recognises the processes of a run by these variables, even after the agent has ended. Several agents with different
-//! folders can run on one machine. The path then shows which agent has started a process.
+//! folders can run on one machine. The folder path in the environment of a process tells which agent started it.
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 use splitbrain_host::processes::tree::Process;
@@ -94,7 +94,7 @@ pub(super) fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// The run that uses the host, and the pids of its agent and its watchdog.
+/// Identifies the run that is using the host, including the run's agent and watchdog processes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Owner {
     #[serde(rename = "run")]
@@ -125,7 +125,8 @@ impl Lock {
         Ok(Lock { file, path })
     }
 
-    /// Locks the host until this process ends. Returns `false` if another process has locked the host.
+    /// Tries to take the lock that reserves the host. The lock is held until this process ends. Returns `false` if
+    /// another process has locked the host.
     pub fn try_lock(&self) -> io::Result<bool> {
         self.flock(libc::LOCK_EX | libc::LOCK_NB)
     }

@@ -7,7 +7,8 @@
 //! most `STREAM_WINDOW_BYTES` bytes of input per stream. The runner may send more input only after the process has read
 //! the earlier input.
 //!
-//! The agent drops input for an unknown or closed stream. Dropped input counts as read, so the runner may send more.
+//! The agent drops input for an unknown or closed stream. Flow control treats dropped input as if the process had read
+//! it.
 use splitbrain_host::proto::{FromHost, MAX_DATA_BYTES, STREAM_WINDOW_BYTES, send, send_data};
 use splitbrain_host::stderr_note;
 use splitbrain_host::threads::spawn_named;

@@ -113,7 +113,7 @@ struct Watchdog {
     state: StateDir,
     /// The watchdog keeps the host locked until the host is healed, even if the agent has died.
     _lock: Option<Lock>,
-    /// If the agent sends no message for this time, the watchdog heals the host.
+    /// How long the agent may stay silent before the watchdog heals the host.
     patience: Duration,
     armed: bool,
     done: bool,

@@ -1,9 +1,10 @@
 //! Starts the *guard*, a child process that removes a run's containers or pods if its parent is killed. The parent is
 //! the `splitbrain` process that controls the run.
 //!
-//! The guard's standard input is a pipe from the parent. When the parent dies, the pipe closes and the guard cleans up.
+//! The parent keeps a pipe open to the child's standard input. When the parent dies, the pipe closes and the guard
+//! cleans up.
 //!
-//! Caveat: if the guard is also killed, `splitbrain heal` cleans up.
+//! Caveat: if both the parent and the child are killed, the user must run `splitbrain heal` to clean up.
 use anyhow::{Context, Result};
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -45,8 +46,9 @@ impl Drop for CleanupGuard {
     }
 }
 
-/// Waits until standard input closes, which happens when the parent process dies. Then calls `clean_up` until three
-/// calls have succeeded. `attempts` limits the total number of calls. Returns the exit code.
+/// Waits until standard input closes, which happens when the parent process dies. Then repeats `clean_up` until it has
+/// succeeded three times, to catch objects that are created late. `attempts` limits the total number of calls. Returns
+/// the exit code.
 pub(crate) fn clean_up_after_control(attempts: usize, clean_up: impl Fn() -> Result<()>) -> i32 {
     let _ = io::copy(&mut io::stdin(), &mut io::sink());
     // A late request of the control process can create objects after a cleanup, so the cleanup is done three times.

@@ -1,8 +1,9 @@
 //! Defines the labels that identify splitbrain's objects in docker and Kubernetes.
 //!
-//! An object belongs to splitbrain if it has the label [`RUN`]. The label [`CONTROL`] identifies the *control process*:
-//! the `splitbrain` process that created the object. A pid alone is not unique, because several machines can use the
-//! same docker engine. The label therefore also contains the start time, the boot id and the pid namespace.
+//! A docker or Kubernetes object belongs to splitbrain if it has the label [`RUN`]. The label [`CONTROL`] identifies
+//! the *control process*: the `splitbrain` process that created the object. A pid alone is not unique, because several
+//! machines can use the same docker engine. The label therefore also contains the start time, the boot id and the pid
+//! namespace.
 use anyhow::{Context, Result};
 use splitbrain_host::processes::tree::{own_pid_namespace, start_time};
 use std::collections::HashMap;

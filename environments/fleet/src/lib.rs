@@ -5,7 +5,7 @@
 //!
 //! - [`docker`] provides containers of a docker engine.
 //! - [`kubernetes`] provides pods of a Kubernetes cluster.
-//! - [`ssh`] provides machines with an SSH server, and the machines of a Vagrantfile.
+//! - [`ssh`] provides machines that are reachable over SSH, including Vagrant machines.
 #![deny(missing_docs)]
 
 pub mod docker;

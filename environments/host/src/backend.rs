@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
 /// Value of `LaunchRequest::incarnation` for a helper process that checks a host before the run starts. The exit of
-/// this helper is not reported as a crash. Regular incarnations are counted from 1.
+/// this helper is not reported as a crash. All other processes have an incarnation (start count) of at least 1.
 pub const PREFLIGHT_INCARNATION: u32 = 0;
 
 /// File that the backend writes to a host before the host's processes start.

@@ -16,15 +16,16 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-/// Timeout for an action to take effect. If a process waits for a disk, a signal can take effect several seconds later.
+/// Timeout for an action to take effect. A process that is blocked on disk I/O can take several seconds to react to a
+/// signal.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Shorter timeout for self-tests of the harness, which skip the injection of a fault ([`FaultBypass`]).
+/// Shorter timeout for tests in which the harness deliberately does not inject a fault ([`FaultBypass`]).
 const BYPASS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An action on all processes of a host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HostCommand {
-    /// Kill all processes. If the value is not `UnsyncedWrites::Kept`, also simulate a power cut of the disks.
+    /// Kill all processes. With `UnsyncedWrites::Lost` or `UnsyncedWrites::Torn`, also simulate a power cut.
     Kill(UnsyncedWrites),
     /// Stop all processes (SIGSTOP).
     Pause,
@@ -34,7 +35,7 @@ pub enum HostCommand {
     Signal(Name, ProcessSignal),
     /// Set the fault that affects the disk operations of the processes.
     Disk(Disk),
-    /// Skew the clocks of the processes, or the host's own clock.
+    /// Inject clock skew. The target is either the time that the processes see or the host's system clock.
     Clock(Skew, ClockTarget),
     /// Check that an injected fault is still in effect. The action must be a process, clock or disk fault.
     Verify(Action),
@@ -50,8 +51,8 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// Creates an executor without processes. This function blocks SIGCHLD, so it must be called before the process
-    /// starts other threads.
+    /// Creates an executor that has not started any processes yet. This function blocks SIGCHLD, so it must be called
+    /// before the process starts other threads.
     pub fn new(
         scope: ProcessLookup,
         seed: u64,
@@ -177,7 +178,8 @@ impl Executor {
         }
     }
 
-    /// Whether [`Executor::update_clocks`] must be called at least every 20 ms.
+    /// Returns whether a clock skew is active or is still being removed. While this is true, call
+    /// [`Executor::update_clocks`] at least every 20 ms.
     pub fn has_skewed_clocks(&self) -> bool {
         self.clocks.values().any(ClockFaults::needs_update)
     }

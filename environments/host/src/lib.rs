@@ -1,8 +1,7 @@
 //! Controls one Linux machine: processes, network rules, clocks and disks.
 //!
-//! The other environment crates depend on this crate and implement its traits in [`backend`] and [`remote`]. The module
-//! [`proto`] defines the protocol between the runner (the `splitbrain` process that controls the run) and the agent on
-//! a host.
+//! The modules [`backend`] and [`remote`] define traits that the other environment crates implement. The module
+//! [`proto`] defines how the main `splitbrain` process (the *runner*) talks to the agent on each host.
 //!
 //! - [`executor`]: carries out process, clock and disk actions;
 //! - [`processes`]: starts, kills, pauses and resumes processes, and verifies each action;
@@ -11,7 +10,7 @@
 //! - [`clock`]: skews the clocks of single processes or of a whole host;
 //! - [`fuse`]: mounts a disk that injects disk faults;
 //! - [`link_shaper`]: computes how link faults (delay, loss and others) affect a network frame;
-//! - [`subprocess`]: runs this program as a child process, for commands that run many experiments;
+//! - [`subprocess`]: starts `splitbrain` itself as a child process, so that one command can execute many runs;
 //! - [`program_versions`]: reads the installed version of a program.
 //!
 //! Caveat: this crate supports only Linux.

@@ -1,16 +1,16 @@
 //! Simulates how one direction of a link affects a frame.
 //!
-//! A [`LinkShaper`] takes a frame's length and the time, and returns a [`TransmitOutcome`]. The frame is lost, or the
-//! link delivers one or two copies. The same seed and the same calls always give the same results. All parameters have
-//! the same meaning as in Linux's netem (Hemminger, "Network emulation with NetEm", 2005). The faults are applied in
-//! this order:
+//! Given the length of a frame and the current time, a [`LinkShaper`] returns a [`TransmitOutcome`]. The frame is lost,
+//! or the link delivers one or two copies. The same seed and the same calls always give the same results. All
+//! parameters have the same meaning as in Linux's netem (Hemminger, "Network emulation with NetEm", 2005). The faults
+//! are applied in this order:
 //!
 //! - `loss` decides whether the frame is lost. A lost frame does not count towards the rate limit.
 //! - `duplicate` decides whether the link delivers a second copy of the frame. Each copy has its own random delay.
 //! - `rate` limits the number of bytes per second. A frame that would wait longer than [`MAX_QUEUEING_DELAY`] is
 //!   dropped.
-//! - `delay` and `jitter` define the random delay of a frame. The delay has a uniform distribution in `delay - jitter
-//!   ..= delay + jitter` and is never negative. Jitter can change the order of the frames.
+//! - `delay` and `jitter` determine how long a frame is delayed. The delay has a uniform distribution in
+//!   `delay - jitter ..= delay + jitter` and is never negative. Jitter can change the order of the frames.
 //! - `reorder` is the probability that a frame skips the delay. On a link without a delay, reordering has no effect.
 //! - `corrupt` flips one bit of the frame ([`bit_to_flip`]).
 //!
@@ -26,9 +26,9 @@ use splitbrain_core::{Nanos, TrafficShape};
 
 /// Maximum time that a frame waits for earlier frames on a link with a limited rate.
 pub const MAX_QUEUEING_DELAY: Nanos = Nanos::secs(1);
-/// Maximum number of frames that one link delays at a time.
+/// Maximum number of delayed frames that can be queued on one link.
 pub const MAX_QUEUED_FRAMES: u64 = 10_000;
-/// Maximum number of bytes that one link delays at a time.
+/// Maximum total size of the delayed frames queued on one link, in bytes.
 pub const MAX_QUEUED_BYTES: u64 = 16 << 20;
 
 /// State of one direction of a link.
@@ -47,7 +47,7 @@ pub struct FrameDelivery {
     pub delivery_time: Nanos,
     /// Random number that selects the bit to flip, if the copy is corrupted.
     pub bit_flip_seed: Option<u64>,
-    /// Whether the copy skipped the delay.
+    /// Whether this frame bypassed the link's delay to simulate reordering.
     pub skipped_delay: bool,
 }
 
@@ -82,7 +82,8 @@ impl LinkShaper {
         self.shape
     }
 
-    /// Replaces the link faults. Frames that were sent at the old rate do not delay new frames.
+    /// Sets the faults of the link, such as delay and loss, to `shape`. Also resets the rate limiter, so that new
+    /// frames do not wait for earlier ones.
     pub fn set_shape(&mut self, shape: TrafficShape) {
         self.shape = shape;
         self.clear_backlog();

@@ -3,9 +3,9 @@
 //! The *scheduling delay* measures how late a sleeping thread wakes up. The timers of a tested system on the same
 //! machine are late by a similar amount.
 //!
-//! Caveats: the measuring thread mostly sleeps, and Linux prefers such threads. A busy process can therefore wait
-//! longer than the measured delay. [`MachineUsage`] ignores cgroup limits, but CPU throttling by a cgroup shows up as
-//! scheduling delay.
+//! Caveats: Linux schedules the measuring thread ahead of busy threads, because it mostly sleeps. A busy process can
+//! therefore wait longer than the measured delay. [`MachineUsage`] ignores cgroup limits, but CPU throttling by a
+//! cgroup shows up as scheduling delay.
 use crate::threads::spawn_named;
 use splitbrain_core::Nanos;
 use std::sync::Arc;

@@ -6,8 +6,8 @@
 //! output to the file. When the file reaches its limit, the middle of the file is replaced with a line that states the
 //! number of omitted bytes. The file therefore keeps the first output and the latest output.
 //!
-//! The file `logs/HOST-PROCESS.timed` contains the same lines with timestamps. A timestamp is the arrival time of the
-//! line, in seconds since the start of the history. Both files have the same size limit.
+//! The file `logs/HOST-PROCESS.timed` is a copy of the log with a timestamp on each line. A timestamp is the arrival
+//! time of the line, in seconds since the start of the history. Both files have the same size limit.
 //!
 //! Caveats: if the disk is full, output is dropped. If a program buffers its output, the timestamps are late.
 use crate::threads::spawn_named;
@@ -33,7 +33,7 @@ const CHUNK: usize = 64 << 10;
 const MAX_WATCHED_LINE: usize = 4096;
 
 const TIMED_EXTENSION: &str = "timed";
-/// Start of the line that replaces the middle of a long log.
+/// Prefix of the note that marks where output was cut from an oversized log.
 const NOTE_START: &str = "[splitbrain: ";
 
 /// Settings for all logs of a run.
@@ -174,13 +174,13 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the number of bytes that were logged so far, including omitted bytes.
+    /// Returns the total number of bytes logged so far, including those cut to keep the file within its size limit.
     pub fn position(&self) -> u64 {
         self.flushed().raw.total
     }
 
-    /// Returns the last three lines of the log, each cut to 300 characters. `from` is a byte position: earlier output
-    /// is ignored, as are Java and Go stack traces. Returns `None` if there are no lines or the log cannot be read.
+    /// Returns the last three lines of the log, each cut to 300 characters. Output before byte offset `from` is
+    /// ignored. Java and Go stack traces are skipped. Returns `None` if there are no lines or the log cannot be read.
     pub fn tail(&self, from: u64) -> Option<String> {
         let file = &self.flushed().raw;
         tail(&file.path, file.length.saturating_sub(file.total - from))
@@ -203,7 +203,7 @@ struct LogFile {
     config: LogConfig,
     /// Output that is not written yet, because it may be the start of a secret.
     pending: Vec<u8>,
-    /// Start of the current line.
+    /// Bytes of the current line that have arrived so far.
     line: Vec<u8>,
     watcher: Option<Watcher>,
 }
@@ -256,7 +256,7 @@ struct BoundedFile {
     limit: u64,
     /// Size of the file in bytes.
     length: u64,
-    /// Number of logged bytes, including omitted bytes.
+    /// Total number of bytes logged, including those later cut from the file.
     total: u64,
 }
 
@@ -304,8 +304,8 @@ impl BoundedFile {
 }
 
 /// Reads the timestamped logs of a run (`logs/*.timed`), and calls `receive(host, process, time, text)` for each line.
-/// The "bytes omitted" note of a shortened log gets the time of the previous line. Symbolic links and unreadable files
-/// are ignored.
+/// A "bytes omitted" line has no timestamp of its own, so it inherits the time of the previous line. Symbolic links and
+/// unreadable files are ignored.
 pub fn read_timed_lines(run_dir: &Path, hosts: &[Name], mut receive: impl FnMut(Name, &str, Nanos, &str)) {
     let folder = Some(run_dir.join("logs")).filter(|folder| !folder.is_symlink());
     let entries = folder.into_iter().flat_map(fs::read_dir).flatten().flatten();

@@ -1,6 +1,7 @@
 //! Encodes netlink requests, and reads their acknowledgements (netlink(7)).
 //!
-//! A message has a netlink header, a header of its family, and attributes. Numbers use the byte order of the machine.
+//! A message consists of the netlink header, a protocol-specific header and attributes. Numbers use the byte order of
+//! the machine.
 
 /// Size of the netlink header in bytes.
 pub const HEADER_BYTES: usize = 16;

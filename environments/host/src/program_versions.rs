@@ -1,8 +1,8 @@
 //! Finds the installed version of a program on this machine.
 //!
 //! Programs print their version in different formats (`etcd Version: 3.4.23`, `Redis server v=7.0.15 sha=...`,
-//! `nats-server: v2.9.10`). In the output of a program, the version is the first word that has two numbers with a dot
-//! between them.
+//! `nats-server: v2.9.10`). This module picks the first word of the output that looks like a version number, such as
+//! `3.4` or `3.4.23`.
 //!
 //! Caveat: the program runs with the rights of the calling process. If the program does not finish its output within
 //! [`VERSION_TIMEOUT`], the program is killed, and the version is unknown.

@@ -1,13 +1,14 @@
 //! Protocol between the runner and the agent of a remote host.
 //!
 //! The runner and the agent exchange frames over one connection. A frame consists of a length (4 bytes, little-endian),
-//! a kind (1 byte) and a body. The length includes the kind and the body. The body is a JSON message, or a stream
-//! number (4 bytes) and data of this stream. The runner can send several commands without waiting for answers. The
-//! agent carries out commands in order and answers each command with exactly one [`FromHost::Done`].
+//! a kind (1 byte) and a body. The length includes the kind and the body. The body is either a JSON message or a chunk
+//! of a stream. A chunk starts with the number of its stream (4 bytes). The runner can send several commands without
+//! waiting for answers. The agent carries out commands in order and answers each command with exactly one
+//! [`FromHost::Done`].
 //!
-//! **Flow control.** A process with much output must not delay other messages or fill up memory. Therefore, the sender
-//! of a stream starts with a credit of [`STREAM_WINDOW_BYTES`] bytes. When the credit is used up, the sender waits for
-//! more credit from the receiver.
+//! **Flow control.** A process with much output must not delay other messages or fill up memory. The sender of a stream
+//! may therefore send only a limited number of bytes, called its *credit*. The initial credit is
+//! [`STREAM_WINDOW_BYTES`]. When the credit is used up, the sender waits for more credit from the receiver.
 //!
 //! **Heartbeats.** The runner sends a heartbeat at least every second, and the agent answers each heartbeat. If the
 //! agent receives no message within [`RunnerHello::heartbeat_timeout`], the agent heals its host. If the runner
@@ -27,8 +28,8 @@ use std::path::PathBuf;
 
 /// Protocol version. The agent and the runner must have the same version.
 pub const VERSION: u32 = 1;
-/// Maximum time between [`ToHost::Hello`] and its answer. In this time, the agent tests which faults the kernel
-/// supports, which is slow on an emulated machine.
+/// Maximum time between [`ToHost::Hello`] and its answer. Before it answers, the agent tests which faults the kernel
+/// supports. These tests are slow on an emulated machine.
 pub const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(90);
 /// Flow control window: how many bytes the sender of a stream may send before it needs more credit from the receiver.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -203,7 +204,7 @@ impl From<HostCommand> for AgentCommand {
 pub struct FilePart {
     /// Directory into which the agent writes the file.
     pub dir: PathBuf,
-    /// Whether the processes use `dir` as a mounted disk with fault injection ([`crate::fuse`]).
+    /// Whether `dir` is the mount point of a FUSE disk that injects faults ([`crate::fuse`]).
     pub use_fault_disk: bool,
     /// File name in the directory `dir`.
     pub name: String,
@@ -241,7 +242,8 @@ pub struct SpawnRequest {
 /// Selects where the standard streams of a process are connected, like [`Stdio`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SpawnStdio {
-    /// The runner reads from standard output and writes to standard input. Standard error is written to a log.
+    /// The runner communicates with the process through standard input and standard output. Standard error is written
+    /// to a log.
     Protocol,
     /// Standard output and standard error are written to the same log.
     Log,
@@ -282,7 +284,8 @@ pub struct Reply {
     /// Number of packets from each blocked peer that were dropped since the peer was blocked. Used only in the answer
     /// to [`AgentCommand::ReportProbes`].
     pub dropped_packets: BTreeMap<Name, u64>,
-    /// Number of damaged packets since boot. Used only in the answer to [`AgentCommand::ReportProbes`].
+    /// Number of corrupted packets that the host has received since boot. Used only in the answer to
+    /// [`AgentCommand::ReportProbes`].
     pub damaged_packets: u64,
 }
 

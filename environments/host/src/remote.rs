@@ -34,8 +34,8 @@ pub trait Remote: Send + Sync {
         ProcessIsolation::None
     }
 
-    /// Returns whether the machine and its faults can remain after the agent has ended. If so, and the agent is lost,
-    /// the runner starts a new agent to heal the machine.
+    /// Returns whether the machine keeps running after its agent exits, possibly with faults still active. If the agent
+    /// of such a machine is lost, the runner starts a new agent to heal the faults.
     fn outlives_agent(&self) -> bool {
         true
     }

@@ -5,19 +5,19 @@
 //! are not checked.
 use splitbrain_core::{Nanos, TrafficShape};
 
-/// Maximum number of probes (test packets) on one link. This is enough to detect almost certainly a fault that affects
-/// 1 % of the packets.
+/// Maximum number of probes (test packets) on one link. With this many probes, a fault that affects 1 % of the packets
+/// is almost certain to be detected.
 pub const MAX_PROBES: u32 = 2_100;
-/// Minimum number of probes to verify random link faults. With fewer probes, a loss of 50 % could look like a loss of
-/// 100 %.
+/// Minimum number of test packets for verifying a probabilistic fault, such as packet loss. With fewer probes, a loss
+/// of 50 % could look like a loss of 100 %.
 pub const MIN_PROBES: u32 = 20;
-/// Accepted probability that, by chance, no probe shows an active link fault.
+/// Highest acceptable probability that a link fault happens to affect none of the test packets.
 const UNSEEN: f64 = 1e-9;
 /// Minimum payload of a probe, in bytes.
 pub const MIN_PAYLOAD: usize = 16;
 /// Maximum payload of a probe, in bytes.
 pub const MAX_PAYLOAD: usize = 1_400;
-/// Target duration of a rate limit test: the time that the link should need to transmit all test packets.
+/// How long the test of a rate limit should keep the link busy.
 pub const RATE_TEST_DURATION: Nanos = Nanos::millis(20);
 
 /// Effect of a link on a probe (test packet).
@@ -27,7 +27,7 @@ pub enum ProbeEffect {
     Arrival,
     /// The probe is delayed.
     Delay,
-    /// The probe is delayed, because the link has a limited rate and still transmits earlier packets.
+    /// The test packet queues behind earlier packets because of a rate limit.
     Rate,
     /// The probe is lost.
     Loss,

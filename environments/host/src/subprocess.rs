@@ -1,11 +1,13 @@
-//! Runs this program as a child process, for commands that run many experiments.
+//! Runs the current executable as a child process. Commands such as `matrix` use this module to start their runs.
 //!
 //! The child has its own process group, so an interrupt from the terminal reaches only the parent. The parent must
-//! forward the interrupt only once, because a second interrupt stops the healing of the hosts. If the parent is killed,
-//! the kernel sends SIGTERM to the child (`PR_SET_PDEATHSIG`). After SIGTERM, the child heals the hosts and exits.
+//! forward the interrupt only once. A second interrupt would make the child exit before it has healed the hosts. If the
+//! parent is killed, the kernel sends SIGTERM to the child (`PR_SET_PDEATHSIG`). After SIGTERM, the child heals the
+//! hosts and exits.
 //!
-//! The child's standard input is a file that the parent has locked (`flock`). The lock stays until the parent and the
-//! child have ended, so a new run cannot start before the hosts are healed.
+//! The child's standard input is a file that the parent has locked (`flock`). The child thus shares the lock, which is
+//! held until both processes have exited. The lock prevents a new run from starting while the child is still healing
+//! the hosts.
 use crate::processes::tree::pidfd;
 use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -25,7 +27,7 @@ use std::time::{Duration, Instant};
 /// A cancellation flag that is set once and never reset. [`Subprocess::wait`] returns when the flag is set.
 #[derive(Debug)]
 pub struct CancelToken {
-    /// Read end of a pipe. The pipe reports a hang-up after cancellation.
+    /// Read end of a pipe. Polling it returns `POLLHUP` once the token is cancelled.
     reader: PipeReader,
     /// Write end of the pipe. Cancellation closes the write end.
     writer: Mutex<Option<PipeWriter>>,
@@ -82,7 +84,7 @@ pub struct StdioFiles {
     pub err: File,
 }
 
-/// A child process that runs this program. Dropping this value kills the child.
+/// A child process that runs the current executable. Dropping this value kills the child.
 #[derive(Debug)]
 pub struct Subprocess {
     child: Child,
@@ -180,7 +182,8 @@ impl Subprocess {
         self.signal(Signal::SIGINT);
     }
 
-    /// Kills the child and waits for its end. If the child has a local sandbox, the sandbox also ends.
+    /// Kills the child and waits for its end. Any sandbox that the child has created on this machine ends with the
+    /// child.
     pub fn kill(&mut self) -> Result<ExitStatus> {
         if let Some(status) = self.exited {
             return Ok(status);

@@ -1,4 +1,4 @@
-//! Starts threads with blocked signals, and provides a latch to wait for an event.
+//! Helpers for starting threads, and a latch on which threads can wait.
 use nix::sys::signal::{SigSet, Signal};
 use std::io;
 use std::panic::resume_unwind;
@@ -6,8 +6,8 @@ use std::sync::{Condvar, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// Starts a named thread that blocks all signals except signals for its own errors (such as SIGSEGV). Other threads of
-/// the program handle the blocked signals. SIGPIPE is also blocked, so a write to a closed pipe returns an error.
+/// Starts a named thread that blocks all signals except crash signals such as SIGSEGV. Other threads of the program
+/// handle the blocked signals. SIGPIPE is also blocked, so a write to a closed pipe returns an error.
 pub fn spawn_named(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
     let quiet = move || {
         let mut all = SigSet::all();

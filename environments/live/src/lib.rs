@@ -40,8 +40,8 @@ use std::time::{Duration, Instant};
 pub use log_patterns::LogPattern;
 pub(crate) use streams::Lines;
 
-/// Initial budget of events that the hosts may report. Each request adds [`EVENTS_PER_REQUEST`] per host. The budget
-/// limits the size of the history.
+/// Initial limit on the total number of events that the hosts may report. Each request raises the limit by
+/// [`EVENTS_PER_REQUEST`] times the number of hosts. The limit keeps the history from growing without bound.
 const SPARE_EVENTS: u64 = 1_000_000;
 /// Number of events that one request may cause on each host, for example `stored` and `applied`.
 const EVENTS_PER_REQUEST: u64 = 4;
@@ -66,7 +66,7 @@ pub struct LiveWorld {
     delay_meter: SchedulingDelayMeter,
 }
 
-/// Optional settings for upgrades and for faults that a log line triggers.
+/// Optional settings for starting a `LiveWorld`.
 #[derive(Default)]
 pub struct StartOptions {
     /// Patterns for the process logs. Matching lines are reported to the runner as events.
@@ -91,7 +91,7 @@ impl LiveWorld {
         LiveWorld::start_with_options(backend, processes, StartOptions::default())
     }
 
-    /// Like [`LiveWorld::start`], but with settings for upgrades and for faults that a log line triggers.
+    /// Like [`LiveWorld::start`], but with additional options.
     pub fn start_with_options(
         backend: Arc<dyn HostBackend>,
         processes: Vec<ProcessSpec>,

@@ -1,10 +1,10 @@
 //! Reports the log lines that can trigger a fault.
 //!
-//! The output of all processes reaches the control process during the run. The thread of each log compares each line
-//! with the patterns. The time of a match is the time at which the line arrived.
+//! During a run, the output of every process is streamed to the harness. One thread per log matches the incoming lines
+//! against the patterns. The time of a match is the time at which the line arrived.
 //!
-//! Caveats: a program that buffers its output delays the event. Each log reports at most [`MAX_MATCHES`] lines for one
-//! pattern, so that the history stays small.
+//! Caveats: if a program buffers its output, its lines arrive late and trigger the fault late. To keep the history
+//! small, at most [`MAX_MATCHES`] matches are reported per log and pattern.
 use crate::Clock;
 use crate::mailbox::{Item, Mailbox};
 use regex_lite::Regex;
@@ -16,7 +16,7 @@ const MAX_MATCHES: u32 = 1000;
 /// Maximum length, in characters, of a matching log line in the history. Longer lines are cut.
 const MAX_CHARACTERS: usize = 300;
 
-/// Trigger condition of a fault, with a regular expression for the log lines that satisfy the condition.
+/// Regular expression for the log lines that can trigger a fault.
 #[derive(Clone, Debug)]
 pub struct LogPattern {
     condition: Condition,

@@ -1,10 +1,10 @@
 //! Checks the programs and ports of all hosts before a run starts.
 //!
-//! **Problem.** A missing program or a firewall would otherwise appear only as a timeout of the first election.
+//! **Problem.** If a program is missing or a port is blocked, the first election times out with no hint of the cause.
 //!
-//! **Mechanism.** Each host runs `splitbrain preflight` ([`serve`]) with the rights and files of the tested system.
-//! In the first step, this process finds the programs and listens on the ports of the system. In the second step, it
-//! connects to the other hosts. Requests and replies are JSON lines.
+//! **Mechanism.** Each host runs `splitbrain preflight` ([`serve`]). This process has the same permissions and sees the
+//! same files as the tested system. In the first step, the process looks for the required programs and listens on the
+//! required ports. In the second step, it connects to the other hosts. Requests and replies are JSON lines.
 //!
 //! Caveat: if a program's version query times out, the program passes the check with an unknown version.
 use crate::Lines;

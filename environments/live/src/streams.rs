@@ -37,7 +37,7 @@ pub(super) struct StreamId {
     pub secrets: Secrets,
 }
 
-/// Starts a thread that turns a process's standard output into events. At the end, the thread opens the given latch.
+/// Starts a thread that turns a process's standard output into events. The thread signals `done` when it finishes.
 pub(super) fn read_stdout(
     stream: impl Read + Send + 'static,
     id: StreamId,

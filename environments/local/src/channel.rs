@@ -24,8 +24,8 @@ pub(crate) struct Setup {
     pub hosts: Vec<Name>,
     /// Seed of the run, for the random decisions of the switch.
     pub seed: u64,
-    /// Kind of fault that init deliberately does not inject. Tests set this field to check that the verification
-    /// detects a missing fault.
+    /// For tests only: a kind of fault that the init process skips instead of injecting it. Tests set this field to
+    /// check that the verification detects a missing fault.
     #[serde(rename = "sabotage")]
     pub fault_bypass: Option<FaultBypass>,
     /// Time after which an unsynced write counts as written to disk, and so survives a power cut.
@@ -43,7 +43,7 @@ pub(crate) enum SandboxCommand {
     /// Start a process. The descriptors for the standard input, output and error of the process are attached to the
     /// message, in this order.
     Spawn(SpawnSpec),
-    /// Carry out a process, clock or disk action on these hosts.
+    /// Carry out an action that affects the processes, clocks or disks of these hosts.
     Host(Vec<Name>, HostCommand),
     Block(Vec<Link>),
     Unblock(Vec<Link>),

@@ -73,7 +73,7 @@ impl Sandbox {
         }
     }
 
-    /// Sends a command to the sandbox. Returns the observations that show that the command took effect.
+    /// Sends a command to the sandbox. Returns evidence that the command took effect.
     pub fn run_command(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Vec<Proof>, String> {
         match self.request_report(order, fds)? {
             Report::Done(proofs) => Ok(proofs),

@@ -1,9 +1,9 @@
-//! Verifies delay, loss and similar faults of a link with test packets (*probes*). The *traffic shape* of a link
-//! consists of its faults, for example delay, loss and a limited rate.
+//! Uses test packets (*probes*) to verify that the faults of a link have taken effect. The settings for delay, loss,
+//! bandwidth and so on are called the *traffic shape* of the link.
 //!
-//! A rare fault, such as a packet loss of 1 %, needs more probes ([`splitbrain_host::sample_size`]). A fault that needs
-//! too many probes is reported as "not checked". The verification fails if the probes show a fault that was not
-//! requested. Only the lower bound of a delay is checked, because a slow machine can make a delay longer.
+//! The fewer packets a fault affects, the more probes are needed to observe it ([`splitbrain_host::sample_size`]). A
+//! fault that needs too many probes is reported as "not checked". The verification fails if the probes show a fault
+//! that was not requested. Only the lower bound of a delay is checked, because a slow machine can make a delay longer.
 //!
 //! Caveat: the switch's counters also include the traffic of the system under test.
 use super::switch::Counters;
@@ -16,7 +16,8 @@ use std::time::Duration;
 
 /// Size of the Ethernet, IP and UDP headers of a probe, in bytes.
 const HEADERS: usize = 42;
-/// Maximum time to wait for delayed probes. A longer delay is verified with the switch's counter of delayed packets.
+/// Maximum time to wait for delayed probes. If the link delays packets for longer than this, the test relies on the
+/// switch's counter of delayed packets instead.
 const HELD: Duration = Duration::from_millis(250);
 
 /// Test plan for one link: how many probes (test packets) to send, their size, and the faults that they must show.
@@ -27,7 +28,7 @@ pub(super) struct LinkTestPlan {
     rare: Vec<ProbeEffect>,
     /// Number of probes that are needed to observe all requested faults.
     pub probes: u32,
-    /// Minimum number of probes to send, even if fewer probes are sufficient.
+    /// Minimum number of probes to send.
     pub min_probes: u32,
     /// Payload size of each probe in bytes.
     pub payload: usize,
@@ -185,7 +186,7 @@ impl LinkTestPlan {
         self.longest() > HELD && seen.elapsed >= HELD && seen.delayed() > 0
     }
 
-    /// Describes the observations as a proof that the faults took effect.
+    /// Formats the observations as text, for example `probe arrived after 50ms`.
     pub fn describe(&self, seen: &LinkObservations) -> String {
         let mut words = Vec::new();
         match seen.first_arrival_delay {

@@ -1,7 +1,7 @@
 //! Runs the init process of the sandbox.
 //!
-//! Init has one thread and handles one command at a time. If a process exits without a kill command, init reports the
-//! exit between two commands. Init exits when the socket closes or its parent process ends.
+//! Init has one thread and handles one command at a time. If a process exits unexpectedly, init finishes the current
+//! command before it reports the exit. Init exits when the socket closes or its parent process ends.
 use super::channel::{self, LinkTrafficCounters, Report, SandboxCommand, Setup};
 use super::isolation::isolate_init;
 use super::net::{self, Host};
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// Interval in milliseconds at which the switch is checked.
 const SWITCH_CHECK: u16 = 250;
-/// Interval in milliseconds at which init skews the clocks of new processes during a clock fault.
+/// How often an active clock fault is applied to newly started processes, in milliseconds.
 const CLOCK_UPDATE: u16 = 15;
 
 struct Init {
@@ -122,7 +122,7 @@ impl Init {
     }
 
     /// Checks the switch, and logs packet losses that no fault has caused. If the switch has failed, returns an error,
-    /// which ends init. Otherwise, the run would continue with all links down.
+    /// which ends init. Ignoring the failure would let the run continue with all links down.
     fn check_switch(&mut self) -> io::Result<()> {
         let Some(cluster) = &mut self.cluster else {
             return Ok(());

@@ -1,8 +1,9 @@
 //! Isolates the init process of the sandbox.
 //!
-//! Init opens files in folders that the tested processes can change. A symbolic link there could lead init to any file
-//! of the machine, so init also gets a restricted root file system. If root started the run, init also becomes the user
-//! `nobody`. Init keeps its capabilities in the sandbox's user namespace, because it needs them to inject faults.
+//! The init process needs isolation because it opens files in folders that the tested processes can write to. A tested
+//! process could plant a symbolic link to any file on the machine. To keep such files out of reach, init runs with a
+//! restricted root file system. If root started the run, init also becomes the user `nobody`. Init keeps its
+//! capabilities in the sandbox's user namespace, because it needs them to inject faults.
 use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::sys::prctl;

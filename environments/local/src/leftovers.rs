@@ -1,11 +1,11 @@
 //! Finds sandboxes that still run although their control process has died.
 //!
-//! Normally, the kernel ends a sandbox when its control process ends. The last command line argument of a sandbox is
-//! its [`OwnerMark`], which identifies the control process. A sandbox is a *leftover* if its control process no
-//! longer exists.
+//! Normally, the kernel kills a sandbox as soon as the process that started it (the *control process*) exits. The last
+//! command line argument of a sandbox identifies its control process (see [`OwnerMark`]). A sandbox is a *leftover* if
+//! its control process no longer exists.
 //!
-//! Other programs may have similar arguments. Therefore, a process counts as a sandbox only if it runs this program
-//! with exactly two arguments: `sandbox` and the mark.
+//! An unrelated process must never be mistaken for a sandbox. A process therefore counts as a sandbox only if it runs
+//! this program with exactly the arguments `sandbox OWNER_MARK`.
 use super::sandbox::OwnerMark;
 use anyhow::{Context, Result, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -21,7 +21,7 @@ use std::path::Path;
 
 const WORD: &[u8] = b"sandbox";
 
-/// Process of a sandbox whose control process has died.
+/// A sandbox that is still running although the process that started it has died.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
     /// Process id.
@@ -73,7 +73,7 @@ fn runs_our_program(pid: i32, argv0: &[u8]) -> bool {
     }
 }
 
-/// Returns the last part of a path, without the kernel's suffix for deleted files.
+/// Returns the file name in `path`. Strips the suffix ` (deleted)`, which the kernel appends if the file was deleted.
 fn file_name(path: &Path) -> Option<&[u8]> {
     let name = path.file_name()?.as_bytes();
     Some(name.strip_suffix(b" (deleted)").unwrap_or(name))

@@ -2,7 +2,7 @@
 //!
 //! An ordinary user becomes root (uid 0) inside a new user namespace. The root user of the new namespace can create the
 //! interfaces, mounts and namespaces of a local cluster. If root starts a cluster, all user ids stay the same in the
-//! new namespace. With unchanged user ids, programs can change their user, and root can read all directories.
+//! new namespace. Keeping the ids lets programs switch to another user, and lets root read all directories.
 //!
 //! Some Linux distributions restrict user namespaces. [`explain`] lists the settings that allow user namespaces.
 use nix::errno::Errno;

@@ -2,7 +2,8 @@
 //!
 //! A host is a network namespace with the interfaces `lo` and `eth0`. `eth0` is one end of a veth pair, and the other
 //! end belongs to the switch. Addresses are `10.71.0.N` and `02:47:00:00:00:N`, with N starting at 1. Each host has
-//! permanent ARP entries for all other hosts, so a healed link works immediately. IPv6 is disabled.
+//! permanent ARP entries for all other hosts, so that ARP lookups do not delay traffic after a partition heals. IPv6 is
+//! disabled.
 use super::namespaces::explain;
 use super::netlink::{Mac, Netlink};
 use super::switch::{self, Port};
@@ -43,7 +44,7 @@ fn mac(n: usize) -> Mac {
     [2, 0x47, 0, 0, 0, u8::try_from(n + 1).expect("hosts are bounded")]
 }
 
-/// Networks of all hosts, and the switch's ends of all veth pairs.
+/// The network of each host, and the switch ports to which the hosts are connected.
 pub(super) type Network = (BTreeMap<Name, Host>, Vec<(Port, OwnedFd)>);
 
 pub(super) fn build(names: &[Name]) -> Result<Network, String> {

@@ -3,10 +3,10 @@
 //! A probe is a UDP packet between the network namespaces of two hosts. Probes use the same path as the packets of the
 //! system under test. A host can be probed even if none of its processes runs.
 //!
-//! - A link is *blocked* if the switch has dropped frames of this link and no probe has arrived. The switch handles all
-//!   sent frames before it returns its counters, so the counters include all sent probes.
+//! - A link is *blocked* if the switch has dropped frames of this link and no probe has arrived. The switch processes
+//!   all pending frames before it reports its counters, so no probe is missed.
 //! - A link is *open* if a probe has arrived. The probe must not arrive earlier than the link's delay and rate allow.
-//! - Delay, loss and similar faults are verified if the probes show all requested faults and no other fault
+//! - On a link with faults such as delay or loss, the probes must show exactly the requested faults
 //!   ([`super::effects`]).
 //!
 //! Caveat: on a slow machine, probes may arrive too late, and the verification fails.
@@ -35,16 +35,16 @@ pub(super) struct Prober<'a> {
 }
 
 const MAGIC: &[u8; 8] = b"sb-probe";
-/// Time until the first retry of missing probes. This time doubles after each retry.
+/// Initial time to wait for a probe to arrive before sending another one. This time doubles after each retry.
 const FIRST_RETRY: Duration = Duration::from_millis(2);
-/// Maximum number of probes from one host per round.
+/// Maximum number of probes that one host sends in a single batch.
 const ROUND: u32 = 64;
 const LAST_RETRY: Duration = Duration::from_millis(50);
 
 struct Check {
     link: Link,
     expect: ExpectedLinkState,
-    /// Probes and expected observations for an open link.
+    /// Which probes to send if the link is not blocked, and which faults they must show.
     effects: LinkTestPlan,
     seen: LinkObservations,
     began: Option<Instant>,

@@ -1,12 +1,12 @@
 //! Runs the two processes of the sandbox: the *init* process and its parent.
 //!
-//! The control process starts the parent of init. This parent calls [`main`], creates the namespaces and forks. The
-//! child of the parent is init, the first process of the new pid namespace. A process with several threads cannot
+//! The harness starts the sandbox as a child process. This process calls [`main`], creates the namespaces and forks.
+//! The forked child becomes init, the first process of the new pid namespace. A process with several threads cannot
 //! create a user namespace, so [`main`] must be called before other threads start.
 //!
 //! If the control process dies, the kernel kills the parent of init (`PR_SET_PDEATHSIG`), then init, and then all other
 //! processes of the sandbox. The kernel sends no signal if the control process died before the call of `prctl`. The
-//! parent of init therefore checks whether the control process is still its own parent.
+//! sandbox therefore checks after `prctl` that the control process is still alive.
 //!
 //! Caveat: the kernel kills the parent of init when the *thread* that started it ends. The control process therefore
 //! starts the sandbox from a thread that runs as long as the sandbox.
@@ -23,14 +23,14 @@ use std::io;
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::process;
 
-/// Identifies the control process that owns a sandbox. The mark is the sandbox's last command line argument, so other
-/// processes can read the mark in `/proc`.
+/// Identifies the control process that owns a sandbox. This value is passed as the sandbox's last command line
+/// argument, so that other processes can read it from `/proc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OwnerMark {
     /// Pid of the control process.
     pub control_pid: i32,
-    /// Start time of the control process in clock ticks since boot. If the start time differs, another process has
-    /// reused the pid.
+    /// Start time of the control process in clock ticks since boot. It distinguishes the control process from a later
+    /// process with the same pid.
     pub start_time: u64,
     /// Inode of the control process's pid namespace. The pid is only valid in this namespace.
     pub pid_namespace: u64,
@@ -39,7 +39,7 @@ pub(crate) struct OwnerMark {
 const MARK: &str = "splitbrain-sandbox";
 
 impl OwnerMark {
-    /// Creates the mark of the calling process.
+    /// Returns a value that identifies the calling process as the owner of a sandbox.
     pub fn for_current_process() -> io::Result<OwnerMark> {
         let control = i32::try_from(process::id()).expect("a pid fits");
         Ok(OwnerMark {
@@ -49,12 +49,12 @@ impl OwnerMark {
         })
     }
 
-    /// Formats the mark as a command line argument.
+    /// Formats this value as a command line argument.
     pub fn to_arg(&self) -> String {
         format!("{MARK}:{}:{}:{}", self.control_pid, self.start_time, self.pid_namespace)
     }
 
-    /// Parses an argument. Returns `None` if the argument is not a mark.
+    /// Parses an argument. Returns `None` unless `text` has the format that `to_arg` produces.
     pub fn parse(text: &str) -> Option<OwnerMark> {
         let mut parts = text.strip_prefix(MARK)?.strip_prefix(':')?.split(':');
         let mark = OwnerMark {

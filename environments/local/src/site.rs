@@ -45,10 +45,10 @@ pub struct LocalConfig {
     /// Clock that a clock fault changes. [`ClockTarget::Host`] is an error, because all local hosts share the clock of
     /// this machine.
     pub clock: ClockTarget,
-    /// Whether processes use a mounted disk that can inject disk faults ([`splitbrain_host::fuse`]).
+    /// Whether processes keep their data on a FUSE file system that can inject disk faults ([`splitbrain_host::fuse`]).
     pub use_fault_disks: bool,
-    /// Kind of fault that the environment deliberately does not inject. Tests set this field to check that the
-    /// verification detects a missing fault.
+    /// For testing the harness itself: a kind of fault whose injection is silently skipped. Tests set this field to
+    /// check that the verification detects a missing fault.
     pub fault_bypass: Option<FaultBypass>,
     /// Time after which an unsynced write counts as written to disk, and so survives a power cut.
     pub write_back: WriteBack,
@@ -64,7 +64,7 @@ pub struct LocalCluster {
     clock: ClockTarget,
     layered_disks: bool,
     sandbox: Sandbox,
-    /// This field is dropped after `sandbox`, so that the logs contain the last output.
+    /// Must be dropped after `sandbox`, so that output written during the sandbox's shutdown is still logged.
     logs: Logs,
 }
 
@@ -129,8 +129,8 @@ impl LocalCluster {
         })
     }
 
-    /// Returns the traffic counters of all links, sorted by sender and receiver. If an action is running, this method
-    /// waits until the action has ended.
+    /// Returns the traffic counters of all links, sorted by sender and receiver. Blocks while the sandbox is busy with
+    /// another command.
     pub fn read_traffic(&self) -> Result<Vec<LinkTrafficCounters>> {
         let traffic = match self.sandbox.request_report(&SandboxCommand::ReportTraffic, &[]) {
             Ok(Report::Traffic(traffic)) => Ok(traffic),
@@ -176,10 +176,10 @@ impl LocalCluster {
 }
 
 struct Streams {
-    /// Ends of the pipes that the process uses as standard input, output and error.
+    /// File descriptors that become the child's stdin, stdout and stderr.
     theirs: [OwnedFd; 3],
-    /// Ends of the pipes that the control process uses for standard input and standard output. `None` if the process
-    /// does not use the candidate protocol.
+    /// The harness's ends of the child's stdin and stdout pipes. `None` if the child does not exchange messages with
+    /// the harness.
     ours: Option<(File, File)>,
 }
 

@@ -244,8 +244,9 @@ impl SimWorld {
         Ok(format!("open, but its shape loses {MIN_PROBES} of {MIN_PROBES} probes"))
     }
 
-    /// Sets and verifies the packet fault (delay, loss and others) of one link. All links of an action get the same
-    /// fault, so test packets are sent only until one unblocked link is verified. `is_probed` is true after that.
+    /// Sets and verifies the packet fault (delay, loss and others) of one link. An action gives all its links the same
+    /// fault, so it is enough to send test packets over one unblocked link. `is_probed` records whether an unblocked
+    /// link has already been tested.
     fn shape(&mut self, link: Link, shape: TrafficShape, is_probed: &mut bool) -> Result<Cow<'static, str>, String> {
         self.net.set_shape(link, shape);
         let actual = self.net.shape_of(link);

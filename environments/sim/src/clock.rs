@@ -1,7 +1,7 @@
 //! Simulates the clocks of a host, and clock faults.
 //!
 //! Each host has a real-time (wall) clock and a monotonic clock. A clock fault changes one or both clocks of a host
-//! ([`Skew`]). A protocol receives the times of both clocks. While a process runs, its monotonic time never decreases.
+//! ([`Skew`]). The simulated protocol can read both clocks. While a process runs, its monotonic time never decreases.
 //! *True time* is the simulator's own time, which no fault changes. The duration of a timer is measured in true time,
 //! even if the host's clock runs at a wrong rate.
 use splitbrain_core::{ClockOffset, Nanos, Skew, SkewedClocks};
@@ -55,7 +55,7 @@ impl HostClocks {
         Nanos(u64::try_from(time.max(0)).unwrap_or(u64::MAX))
     }
 
-    /// Checks that both clocks show the expected skew. Returns the observed skew as text.
+    /// Checks that the wall clock and the monotonic clock show the expected skew. Returns the observed skew as text.
     pub(crate) fn verify(&self, expected: Skew) -> Result<String, String> {
         let realtime = self.verify_clock(ClockKind::Realtime, expected, self.since)?;
         let monotonic = self.verify_clock(ClockKind::Monotonic, expected, self.since)?;

@@ -21,9 +21,9 @@ pub(crate) struct Host {
     pub(crate) generation: u32,
     /// Process of the host. `None` while no process runs.
     pub(crate) process: Option<Process>,
-    /// Time at which the last event of this host arrives at the runner.
+    /// Time at which this host's most recent event is scheduled to reach the runner.
     pub(crate) last_line_at: Nanos,
-    /// Time at which the last request arrives at this host.
+    /// Time at which the most recent request is scheduled to reach this host.
     pub(crate) last_request_at: Nanos,
     /// Kinds of the last messages that this host has received.
     pub(crate) received: MessagePattern,
@@ -100,7 +100,7 @@ pub(crate) struct Process {
     pub(crate) is_stalled: bool,
     /// Whether the current disk write is waiting for free space.
     pub(crate) has_no_room: bool,
-    /// Latest time that was passed to the protocol.
+    /// Most recent clock reading that the process has seen.
     pub(crate) last_time: Nanos,
     /// Inputs that arrived while the process was paused or was waiting for its disk.
     pub(crate) queue: VecDeque<ProcessInput>,

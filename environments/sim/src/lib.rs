@@ -27,8 +27,8 @@
 //!
 //! **Caveats.** A protocol step takes no simulated time, so hosts are never overloaded. The disk never contains a
 //! partly written record.
-//! The storage server cannot be killed, because it keeps its state in memory. A request to a host without a running
-//! process times out.
+//! The storage server cannot be killed, because it keeps its state in memory. If the process of a host is not running,
+//! requests to that host time out.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
@@ -89,10 +89,10 @@ impl SimConfig {
     }
 }
 
-/// Function that creates the protocol of a host. If the function returns an error, the process exits immediately. The
-/// arguments are:
+/// Function that creates a host's protocol instance each time its process starts. If the function returns an error, the
+/// process exits immediately. The arguments are:
 /// 1. The name of the host.
 /// 2. The records on the host's disk, oldest first.
 /// 3. The incarnation of the process: 1 for the first start, 2 for the first restart.
-/// 4. The sequence number of the membership change that last replaced this server, or 0 if there was none.
+/// 4. 0 for an original server. For a replacement server, the sequence number of the membership change that added it.
 pub type ProtocolFactory = Box<dyn Fn(Name, &[Vec<u8>], u32, u32) -> Result<Box<dyn Protocol>, String>>;

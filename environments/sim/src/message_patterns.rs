@@ -1,7 +1,7 @@
 //! Records the sequences of message kinds that hosts receive. The search for bugs prefers runs with new sequences.
 use splitbrain_core::Nanos;
 
-/// Kinds of the last three messages that a host has received (a 3-gram), with four bits each. Consecutive messages of
+/// Kinds of the last three messages that a host has received. Each kind is stored in four bits. Consecutive messages of
 /// the same kind count as one message.
 pub type MessagePattern = u16;
 
@@ -10,7 +10,7 @@ const PATTERNS: usize = 1 << 12;
 pub(crate) struct MessagePatterns {
     kind_of: fn(&[u8]) -> u8,
     is_known: Vec<bool>,
-    /// Each pattern with the time of its first occurrence.
+    /// All message patterns seen so far, each with the time at which it first occurred.
     pub(crate) found: Vec<(MessagePattern, Nanos)>,
 }
 
@@ -23,7 +23,8 @@ impl MessagePatterns {
         }
     }
 
-    /// Updates a host's `pattern` with a received message. Records the updated pattern if no host has had it before.
+    /// Appends the kind of `message` to `pattern`, which tracks the last three messages of the receiving host. Records
+    /// the updated pattern if no host has had it before.
     pub(crate) fn add(&mut self, pattern: &mut MessagePattern, message: &[u8], now: Nanos) {
         let kind = MessagePattern::from((self.kind_of)(message) % 16);
         if *pattern % 16 != kind {

@@ -1,7 +1,8 @@
-//! Map from host names to values. Each simulated message needs a lookup, so a tree would be too slow.
+//! Map from host names to values. The simulator looks up a host for every message, and a `BTreeMap` would be too slow
+//! for that.
 use splitbrain_core::Name;
 
-/// Number of slots for each entry. With many empty slots, most lookups need one comparison.
+/// Number of hash table slots allocated per stored entry. With many empty slots, most lookups need one comparison.
 const SLOTS_PER_ENTRY: usize = 16;
 
 /// Index of a host in a [`NameMap`], in insertion order and starting at 0.

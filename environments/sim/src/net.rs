@@ -33,18 +33,19 @@ pub(crate) struct Arrival {
 struct LinkState {
     blocked: bool,
     shape: TrafficShape,
-    /// Whether `shape` has an effect.
+    /// Whether the link applies any packet fault, such as delay or loss.
     is_shaped: bool,
     /// Earliest time at which a link with limited bandwidth can send the next packet.
     idle_at: Nanos,
-    /// Arrival time of the last packet in the ordered stream of this link.
+    /// Arrival time of the last packet that was sent with in-order delivery (`Net::stream`).
     last_stream_arrival: Nanos,
 }
 
 /// A link as the ids of its sender and its receiver.
 pub(crate) type LinkId = (HostId, HostId);
 
-/// States of all links. A map with a million links would be too slow, so each sender has a vector.
+/// States of all links. The states are stored in one vector per sender, because a map with a million links would be too
+/// slow.
 struct LinkTable {
     hosts: NameMap<()>,
     senders: Vec<Vec<LinkState>>,
@@ -107,8 +108,8 @@ impl Net {
         send(state, self.latency, bytes, now, &mut self.packets)
     }
 
-    /// Sends a packet of the ordered stream at the time `now`. Returns the arrival time of the packet, or `None` if the
-    /// packet is lost. The packets of a stream arrive in order and without duplicates.
+    /// Sends a packet at the time `now`, as part of a TCP-like stream. Returns the arrival time of the packet, or
+    /// `None` if the packet is lost. The packets of a stream arrive in order and without duplicates.
     pub(crate) fn stream(&mut self, link: LinkId, bytes: usize, now: Nanos) -> Option<Nanos> {
         let state = self.links.get_mut(link);
         match send(state, self.latency, bytes, now, &mut self.packets) {
@@ -140,7 +141,7 @@ impl Net {
         self.latency
     }
 
-    /// Returns the current packet fault of the link: delay, loss and other disturbances.
+    /// Returns the delay, loss and other packet faults that are currently set on `link`.
     pub(crate) fn shape_of(&self, link: Link) -> TrafficShape {
         self.links
             .get(self.links.id(link))

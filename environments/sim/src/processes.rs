@@ -79,7 +79,8 @@ impl SimWorld {
         }
     }
 
-    /// Executes the outputs of a process up to the next disk write.
+    /// Performs the actions that a process has requested, such as sending messages. Stops once a disk write has
+    /// started.
     fn carry_out_outputs(&mut self, id: HostId) {
         while let (name, host) = self.hosts.entry(id)
             && let Some(process) = host.process.as_mut().filter(|process| process.write.is_none())

@@ -3,11 +3,12 @@ use splitbrain_core::Nanos;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-/// Most items are due within this time. These items go into a short sorted list, which is faster than a heap.
+/// An item counts as "due soon" if it is due within this time. Most items are due soon, and are kept in a short sorted
+/// list, which is faster than a heap.
 const SOON: Nanos = Nanos::millis(3);
 const SHORT_LIST: usize = 32;
-/// If the heap has this many items, new items wait in buckets. A heap with a million items would be slow, because it
-/// does not fit in the processor cache.
+/// Heap size at which the queue starts to store new items in `Queue::buckets` instead of the heap. A heap with a
+/// million items would be slow, because it does not fit in the processor cache.
 const SMALL_HEAP: usize = 4096;
 /// Length of the time interval of one bucket, in nanoseconds.
 const BUCKET_LENGTH: u64 = 8192;
@@ -23,9 +24,10 @@ pub(crate) struct Queue<T> {
     /// Keys of items that are due soon, sorted with the earliest key last. Only keys are sorted, because items are too
     /// large to move cheaply.
     list: Vec<Key>,
-    /// Keys that are neither in `list` nor in `buckets`. The top of the heap is earlier than every key in `buckets`.
+    /// Keys that are neither in `list` nor in `buckets`. Invariant: the first item in the heap is due before all items
+    /// in `buckets`.
     heap: BinaryHeap<Reverse<Key>>,
-    /// Time of the last removed item.
+    /// Due time of the item that was popped most recently.
     now: Nanos,
     /// Buckets by their start time. The keys in a bucket are not sorted.
     buckets: BTreeMap<Nanos, Vec<Key>>,
@@ -58,7 +60,8 @@ impl<T> Queue<T> {
         self.items[index].get_or_insert(item);
     }
 
-    /// Inserts a key with the given due time. Returns the index in `items` at which the caller must store the item.
+    /// Reserves a place in the queue for an item that is due at time `at`. Returns the index in `items` at which the
+    /// caller must store the item.
     fn reserve(&mut self, at: Nanos) -> usize {
         let index = self.free.pop().unwrap_or_else(|| {
             assert!(self.items.len() < 1 << INDEX_BITS, "too many events are pending");

@@ -1,15 +1,13 @@
 //! Verifies that a packet fault has the expected effects on a link, such as delay and loss.
 //!
-//! To verify a packet fault, the module sends many test packets (probes) over a copy of the link. If the fault works
-//! correctly, the verification fails with a probability below 10^-9. The module also checks that the link shows no
-//! unexpected effects.
+//! The module clones the simulated link and sends many test packets (probes) over the clone. The probability of a false
+//! alarm is below 10^-9. The module also checks that the link shows no unexpected effects.
 use crate::net::{Arrival, Net, PacketOutcome};
 use splitbrain_core::{Link, Nanos, TrafficShape};
 
 /// Minimum number of test packets (probes) per link.
 pub(crate) const MIN_PROBES: u32 = 64;
-/// Maximum number of test packets (probes) per link. If a link loses 1 % of its packets, this number of probes is
-/// sufficient to observe a loss almost certainly.
+/// Maximum number of test packets (probes) per link. This is enough to reliably detect a packet loss of 1 %.
 const MAX_PROBES: u32 = 2_100;
 /// Number of test packets (probes) that verify a limited bandwidth.
 const RATE_PROBES: u32 = 16;

@@ -25,7 +25,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// Marks as lost each message that would have arrived on `link` at the time `now`.
+    /// Records the loss of all messages that were due to arrive on `link` at the time `now`.
     #[cold]
     pub(crate) fn lose(&mut self, link: LinkId, now: Nanos) {
         let due = self

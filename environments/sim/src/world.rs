@@ -23,7 +23,7 @@ use std::ops::RangeInclusive;
 
 /// Assumed size of a message to or from the storage, in bytes.
 const STORE_MESSAGE_BYTES: usize = 100;
-/// In a large cluster, the proof that a network fault took effect lists at most this many links.
+/// Maximum number of links that are listed as evidence of a network fault in a large cluster.
 const LISTED_LINKS: usize = 20;
 
 pub(crate) enum ScheduledEvent {
@@ -37,7 +37,7 @@ pub(crate) enum ScheduledEvent {
     Timer { host: HostId, incarnation: u32 },
     /// A disk write is complete.
     WriteDone { host: Name, incarnation: u32 },
-    /// A pending power cut stops waiting for a write, because [`splitbrain_core::disk::POWER_CUT_DELAY`] has passed.
+    /// A power cut that was waiting for the next disk write has timed out ([`splitbrain_core::disk::POWER_CUT_DELAY`]).
     PowerCutTimeout { host: Name, incarnation: u32 },
     /// An action that injects or heals a fault takes effect.
     Action { id: u64, action: Box<Action> },
@@ -66,7 +66,8 @@ pub struct SimWorld {
     pub(crate) outputs: Vec<Output>,
     is_fenced: bool,
     pub(crate) ordered_links: bool,
-    /// The proof that a network fault took effect lists at most this many links. Unlisted links are still verified.
+    /// Maximum number of links that are listed as evidence of a network fault. The fault is still verified on all
+    /// affected links.
     pub(crate) listed_links: usize,
     message_patterns: MessagePatterns,
     trace: Option<Trace>,
@@ -120,19 +121,20 @@ impl SimWorld {
         }
     }
 
-    /// Shortens the proofs that network faults took effect: the verified links are counted instead of listed. This
-    /// saves time if the history is not stored.
+    /// Makes the simulator report only the number of links that a network fault affects, instead of listing them. Use
+    /// this method to speed up runs whose history is not stored.
     pub fn use_short_fault_proofs(&mut self) {
         self.listed_links = 0;
     }
 
-    /// Returns the distinct sequences of three message kinds that hosts have received. Each sequence is paired with the
-    /// time of its first occurrence.
+    /// Returns all message patterns seen so far. A pattern is a sequence of three message kinds that one host has
+    /// received. Each sequence is paired with the time of its first occurrence.
     pub fn message_patterns(&self) -> &[(MessagePattern, Nanos)] {
         &self.message_patterns.found
     }
 
-    /// Records the first `max_messages` messages that peers send in `window`. Messages on ordered links are omitted.
+    /// Records the first `max_messages` messages that peers send in `window`. Messages on links that simulate TCP
+    /// (ordered links) are not recorded.
     pub fn trace_messages(&mut self, window: RangeInclusive<Nanos>, max_messages: usize) {
         self.trace = Some(Trace {
             window,
@@ -181,7 +183,7 @@ impl SimWorld {
         self.queue.removed()
     }
 
-    /// Executes a scheduled event. An event for the runner is returned instead.
+    /// Executes a scheduled event. If the event is a report to the runner, returns the report.
     fn handle(&mut self, event: ScheduledEvent) -> Option<WorldEvent> {
         match event {
             ScheduledEvent::Report(event) => return Some(event),

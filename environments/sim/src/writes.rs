@@ -13,11 +13,11 @@ use splitbrain_core::disk::POWER_CUT_DELAY;
 use splitbrain_core::{Disk, FaultBypass, FaultKind, HostRole, Name, Nanos, Proof, UnsyncedWrites, WorldEvent};
 use std::collections::BTreeSet;
 
-/// After a full disk is healed, a waiting process repeats its write within this time, in nanoseconds.
+/// Maximum delay before a process retries its write once the disk is no longer full, in nanoseconds.
 const MAX_RETRY_DELAY: u64 = 50_000_000;
 
 impl SimWorld {
-    /// Sets the disk behaviour of a host and verifies the effect.
+    /// Sets the disk faults of a host, and verifies that they took effect.
     pub(crate) fn set_disk(&mut self, name: Name, disk: Disk) -> Result<String, String> {
         if self.hosts[&name].role == HostRole::Storage {
             return Err("the storage has no disk: it keeps its writes in memory".to_string());
@@ -141,7 +141,8 @@ impl SimWorld {
         }
     }
 
-    /// Ends the process and interrupts its current write, if a power cut was requested for this host.
+    /// Carries out the pending power cut of this host, if there is one. The power cut kills the process and interrupts
+    /// its current write.
     pub(crate) fn cut_power(&mut self, name: Name) {
         let Some(at) = self.power_cuts.iter().position(|cut| cut.waiting.contains(&name)) else {
             return;

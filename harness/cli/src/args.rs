@@ -74,7 +74,7 @@ pub enum Command {
     /// Measure how many simulated runs are needed to catch each planted bug, with the search and with random faults
     #[command(after_help = MUTANTS_HELP)]
     Mutants(search::MutantsArgs),
-    /// Test whether a program implements the candidate protocol
+    /// Test whether your program implements the candidate protocol, the JSON interface to splitbrain
     #[command(after_help = CONFORM_HELP)]
     Conform(ConformArgs),
     /// Run one experiment for each combination of system, faults, workload and seed, and summarize the results in a
@@ -97,9 +97,10 @@ pub enum Command {
     /// Delete old runs that are valid
     ///
     /// The flags --keep and --older-than select the runs that remain. Active runs, shards and the target of the link
-    /// `latest` always remain. A matrix counts as one run, and is valid if all its runs are valid.
+    /// `latest` always remain. The runs of one `matrix` command are treated as a single run, which is valid only if all
+    /// of them are valid.
     Prune(store::PruneArgs),
-    /// Manage the known anomalies that the flag --baseline reads
+    /// Manage the file of known anomalies (see --baseline)
     #[command(subcommand)]
     Baseline(store::BaselineCommand),
     /// List systems, workloads, faults, checkers, models, environments or runs
@@ -116,16 +117,16 @@ pub enum Command {
         /// Shell for which the script is printed
         shell: clap_complete::Shell,
     },
-    /// Print the manual page, or the reference of plan files
+    /// Print the manual page, or the documentation of the plan file format
     Man {
-        /// With the value `plan`, print the reference of plan files in Markdown
+        /// Pass `plan` to print the documentation of the plan file format as Markdown
         #[arg(value_parser = ["plan"])]
         topic: Option<String>,
     },
     /// (internal) Run a protocol node or the storage on a host
     #[command(hide = true)]
     Node { role: String, config: String },
-    /// (internal) Run a system's candidate or observer on a host
+    /// (internal) Run a helper process that takes part in an election or monitors a server
     #[command(hide = true)]
     Helper { kind: String, config: String },
 }
@@ -151,11 +152,12 @@ pub struct RunArgs {
     /// File to upload into the working directory of your program; the flag may be repeated
     #[arg(long = "file", value_name = "FILE", help_heading = "Your own program")]
     pub files: Vec<String>,
-    /// Servers for your program or for a client library: etcd, zookeeper, redis, nats, consul, kubernetes or hazelcast;
-    /// `environments/versions/fetch` installs a version; example: etcd@3.6.16:5
+    /// Servers to start for your program or client library: etcd, zookeeper, redis, nats, consul, kubernetes or
+    /// hazelcast. For example, etcd@3.6.16:5 starts five servers of etcd 3.6.16. Install the version with
+    /// `environments/versions/fetch`
     #[arg(long, value_name = "NAME[@VERSION][:COUNT]", help_heading = "Your own program")]
     pub servers: Option<String>,
-    /// Number of candidates, for systems whose candidates run on separate hosts [default: depends on the system]
+    /// Number of clients that compete for leadership, in systems such as etcd-lock [default: depends on the system]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub candidates: Option<u32>,
     /// Kinds of faults, comma separated: partition, kill, pause, packet, clock, disk, membership, resign; or none
@@ -194,8 +196,8 @@ pub struct RunArgs {
     /// Use a storage that accepts all writes; same as --storage unfenced
     #[arg(long, conflicts_with = "storage")]
     pub unfenced: bool,
-    /// Stop the old leader before a new leader may write; the fencing device is reliable (default), failing, late or
-    /// lying, see `study fencing`
+    /// Stop the old leader before a new leader may write. DEVICE selects how the kill mechanism behaves: reliable
+    /// (default), failing, late or lying (see `study fencing`)
     #[arg(long, value_name = "DEVICE", num_args = 0..=1, default_missing_value = "reliable")]
     pub stonith: Option<FencingDevice>,
     /// Number of write requests that each leader receives per second [default: 20]
@@ -236,8 +238,8 @@ pub struct RunArgs {
     pub stop_on: Option<StopOn>,
     #[command(flatten)]
     pub fail_on: FailOn,
-    /// (internal) Kind of fault that the harness does not inject: block, kill, pause, shape, clock or disk; tests use
-    /// this flag to check that the harness detects faults without effect
+    /// (internal) Only pretend to inject this kind of fault: block, kill, pause, shape, clock or disk. Tests use this
+    /// flag to check that the harness notices the missing fault
     #[arg(long, hide = true)]
     pub sabotage: Option<splitbrain_core::FaultBypass>,
 }
@@ -274,7 +276,7 @@ pub struct ConformArgs {
     /// Time limit for the program to answer a request
     #[arg(long, value_name = "TIME", default_value = "2s")]
     pub patience: Nanos,
-    /// Time limit for the program to become ready; the same limit applies to its election
+    /// Time limit for the program to become ready, and also for it to become leader
     #[arg(long, value_name = "TIME", default_value = "20s")]
     pub election: Nanos,
     /// Print the result as JSON
@@ -328,7 +330,7 @@ pub struct CheckArgs {
     /// Ignore register reads that return nil, as Knossos does; without this flag, nil is the initial value
     #[arg(long, requires = "model")]
     pub ignore_nil_reads: bool,
-    /// Order the events by index, time or line [default: line; indexes and times must then follow the line order]
+    /// Order the events by index, time or line [default: line, but refuse a file with unsorted indexes or times]
     #[arg(long, value_name = "FIELD", requires = "model")]
     pub order_by: Option<OrderBy>,
     /// Time limit for the explanation of a violation; more time can give a smaller set of conflicting operations
@@ -352,7 +354,8 @@ pub struct CheckArgs {
     /// Time limit for each file; if the check takes longer, the verdict is unknown
     #[arg(long, value_name = "TIME", default_value = "60s", requires = "model")]
     pub timeout: Nanos,
-    /// Memory limit in MB; a larger history is refused, and the verdict is unknown if one key needs more memory
+    /// Memory limit in MB. A history that exceeds the limit is refused. If checking one key exceeds the limit, the
+    /// verdict is unknown
     #[arg(long, value_name = "MB", default_value_t = 1024)]
     pub memory: u32,
     /// Print the verdicts as one JSON object
@@ -370,7 +373,7 @@ pub struct ConvertArgs {
     /// Input format: auto, splitbrain, edn, jepsen-log or jsonl
     #[arg(long, default_value = "auto", value_parser = format_choice)]
     pub format: FormatChoice,
-    /// Order the events by index, time or line [default: line; indexes and times must then follow the line order]
+    /// Order the events by index, time or line [default: line, but refuse a file with unsorted indexes or times]
     #[arg(long, value_name = "FIELD")]
     pub order_by: Option<OrderBy>,
     /// Output file [default: standard output]

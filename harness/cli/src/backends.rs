@@ -40,7 +40,7 @@ pub struct Backend {
 pub struct HealScope<'a> {
     /// Plan that lists the remote hosts to clean. `None` if only this machine is cleaned.
     pub plan: Option<&'a Plan>,
-    /// Whether the command also removes the container images that earlier versions have cached.
+    /// Whether to also remove the container images cached by older versions of Splitbrain.
     pub remove_images: bool,
 }
 

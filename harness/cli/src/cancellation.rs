@@ -1,5 +1,4 @@
-//! Ends runs in child processes after an interrupt or a timeout. A run gets time to heal its faults before it is
-//! killed.
+//! Stops test runs after an interrupt or a timeout. A run gets time to heal its faults before it is killed.
 use splitbrain_host::subprocess::{CancelToken, Subprocess, WaitResult};
 use std::io::Write;
 use std::process::ExitStatus;
@@ -15,7 +14,8 @@ pub struct Cancellation {
     heal: CancelToken,
     /// If this token is cancelled, active runs are killed.
     kill: CancelToken,
-    /// Whether `heal` is cancelled. This copy needs no lock, because simulated runs read it after each event.
+    /// Whether the token in the field `heal` has been cancelled. Simulated runs check for cancellation after every
+    /// event, so the check must be lock-free.
     is_stopped: AtomicBool,
 }
 
@@ -67,7 +67,7 @@ impl Cancellation {
         Ok((result == WaitResult::Cancelled).then_some(status))
     }
 
-    /// Waits until a run exits. After `limit` or the second interrupt, the run is killed.
+    /// Waits until a run exits. Kills the run if the timeout `limit` expires or the user presses Ctrl-C twice.
     pub fn wait_or_kill(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<ExitStatus> {
         match run.wait(Some(&self.kill), limit)? {
             WaitResult::Exited(status) => Ok(status),

@@ -1,9 +1,11 @@
 //! Support for nightly runs: the baseline of known anomalies, and summaries in Markdown.
 //!
-//! A baseline changes only the exit code. Verdicts, reports and JUnit files still contain the known anomalies.
+//! Adding an anomaly to the baseline affects only the exit code. Verdicts, reports and JUnit files still contain the
+//! known anomalies.
 //!
-//! Caveat: a known violation can hide an unknown result or a new hazard of the same checker. First, a verdict with
-//! anomalies does not state whether the checker also lacked evidence. Second, a verdict lists at most 20 anomalies.
+//! Caveat: a violation that is listed in the baseline can hide other findings of the same checker. A checker that finds
+//! a violation does not report whether the rest of its check was inconclusive. A new, less severe anomaly can also go
+//! unnoticed, because each checker lists at most 20 anomalies.
 use crate::args::store::{BaselineCommand, CiArgs};
 use crate::exit::Failure;
 use crate::output::print;
@@ -81,7 +83,8 @@ impl CiFiles {
         !self.baseline.anomaly.is_empty()
     }
 
-    /// Returns the result of each checker without the known anomalies. Prints the known anomalies to standard error.
+    /// Returns the result of each checker, ignoring the anomalies that are listed in the baseline. Prints the ignored
+    /// anomalies to standard error.
     pub fn validities_after_baseline(&self, plan: &Plan, verdicts: &[Verdict]) -> Vec<Validity> {
         let result = |verdict: &Verdict| {
             let mut severities = Vec::from_iter(verdict.anomalies.iter().map(|anomaly| anomaly.severity));

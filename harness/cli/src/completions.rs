@@ -11,7 +11,7 @@ use splitbrain_systems::Manifest;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-/// Prints the script for a shell.
+/// Prints the tab completion script for `shell`.
 pub fn print_script(shell: clap_complete::Shell) -> Result<ExitCode, Failure> {
     let systems = Vec::from_iter(splitbrain_systems::all_systems().iter().map(|system| system.manifest()));
     let add_values = |arg: Arg| match values(arg.get_id().as_str(), &systems) {

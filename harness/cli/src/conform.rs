@@ -1,8 +1,8 @@
 //! Implements `splitbrain conform`, which tests whether a program implements the candidate protocol.
 //!
-//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. It
-//! also starts the servers of a plan, or the built-in service in `--servers`. For other servers, the user sets
-//! `SPLITBRAIN_SERVERS`. The result is a table with one row per rule of the protocol.
+//! The program runs as a child process, without faults. The harness provides a storage on the loopback address. It also
+//! starts any servers that are specified in a plan file or with `--servers`. To use servers that are already running,
+//! set `SPLITBRAIN_SERVERS`. The result is a table with one row per rule of the protocol.
 mod checks;
 mod servers;
 mod session;

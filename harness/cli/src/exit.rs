@@ -6,7 +6,7 @@ use splitbrain_runner::run_store::OpenError;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Exit code if a promise was violated.
+/// Exit code if the system under test violated one of its guarantees.
 pub const PROMISE_VIOLATED: u8 = 1;
 /// Exit code for invalid arguments or an invalid plan. No run was started.
 pub const USAGE_ERROR: u8 = 2;
@@ -17,7 +17,8 @@ pub const HARNESS_ERROR: u8 = 4;
 /// Exit code if the run was interrupted and all faults were healed.
 pub const INTERRUPTED: u8 = 130;
 
-/// Pairs of an error text and the advice for the user. These errors occur when the process reaches a resource limit.
+/// Known error messages, each paired with advice for the user. These errors occur when the process reaches a resource
+/// limit.
 const LIMIT_REMEDIES: [(&str, &str); 2] = [
     (
         "(os error 11)",
@@ -38,7 +39,7 @@ pub fn from_validity(validity: Validity) -> u8 {
     }
 }
 
-/// Result that `--fail-on` can select.
+/// Possible value of the `--fail-on` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum FailingResult {
@@ -69,7 +70,7 @@ impl FailOn {
         }
     }
 
-    /// Returns the lowest severity of an anomaly that causes exit code 1.
+    /// Returns how severe an anomaly must be to cause exit code 1.
     pub fn min_severity(&self) -> Severity {
         match self.fail_on.contains(&FailingResult::Hazard) {
             true => Severity::Hazard,
@@ -147,7 +148,7 @@ impl Failure {
     }
 }
 
-/// Prints an error of the command line, or the help text. Returns the exit code.
+/// Prints clap's output, which is either a usage error or the help text. Returns the exit code.
 pub fn print_usage_error(error: &clap::Error) -> ExitCode {
     let _ = error.print();
     if !error.use_stderr() {
@@ -164,7 +165,8 @@ pub fn print_usage_error(error: &clap::Error) -> ExitCode {
     ExitCode::from(USAGE_ERROR)
 }
 
-/// Prints an error as JSON if `--json` is given. The raw arguments are searched, because parsing may have failed.
+/// Prints an error as JSON if `--json` is given. It looks for `--json` directly in the process arguments, because clap
+/// may have failed to parse them.
 fn print_as_json(message: &str, code: u8) {
     if std::env::args_os()
         .take_while(|word| word != "--")

@@ -1,5 +1,5 @@
-//! Some faults need extra inputs: triggers, log patterns, or the settings after an upgrade. This module derives these
-//! inputs from the plan.
+//! Some faults need extra inputs, for example the log pattern that triggers the fault. This module derives these inputs
+//! from the plan.
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Environment, Plan};
 use splitbrain_live::LogPattern;
@@ -14,8 +14,8 @@ pub fn guided_strategy(plan: &Plan, system: &dyn System) -> Strategy {
     }
 }
 
-/// Returns a copy of the plan in which the servers run the program from `upgrade-to`. Returns `None` if the plan has no
-/// upgrade.
+/// Returns a copy of the plan in which the servers run the upgraded binary (`--upgrade-to`). Returns `None` if the plan
+/// has no upgrade.
 ///
 /// # Errors
 /// Returns an error if the servers of the system cannot be upgraded.
@@ -37,7 +37,7 @@ pub fn plan_after_server_upgrade(plan: &Plan, system: &dyn System) -> Result<Opt
     Ok(Some(upgraded))
 }
 
-/// Returns the patterns that detect events in the logs. Only events that the plan's faults depend on are included.
+/// Returns the patterns that detect events in the logs. A pattern is included only if a fault in the plan needs it.
 ///
 /// # Errors
 /// Returns an error if a pattern is invalid, or if a fault depends on an event that the system cannot report.

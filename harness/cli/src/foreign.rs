@@ -27,11 +27,12 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// Histories with fewer operations are checked by a single thread.
+/// Minimum number of operations for which a history is checked in several threads by default.
 const MIN_PARALLEL_CALLS: usize = 20_000;
-/// Histories with fewer operations are checked in a single pass over their keys.
+/// Minimum number of operations for which a history is checked in several passes (see `PASSES`).
 const MIN_CALLS_FOR_PASSES: usize = 1_000;
-/// Maximum number of search steps per key in each pass. The first pass uses only the algorithms with linear run time.
+/// The keys of a history are checked in three passes, with these limits on the search steps per key. The first pass
+/// uses only the algorithms with linear run time.
 const PASSES: [u64; 3] = [0, 2_000, u64::MAX];
 /// Maximum number of operations in a printed list.
 const MAX_LISTED: usize = 20;
@@ -43,8 +44,8 @@ struct Checked {
     partitions: Vec<PartitionVerdict>,
     verdict: Verdict,
     time: Duration,
-    /// Cached explanation of the violation. The search for it has a time limit, so a second search could give a
-    /// different explanation.
+    /// Cached explanation of the violation. Computing it again could give a different result, because the search has a
+    /// time limit.
     explanation: OnceCell<Option<(usize, Explanation)>>,
 }
 
@@ -236,7 +237,8 @@ fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<
     verdicts
 }
 
-/// Searches for a linearization of each key's operations. The search stops when the file has used up `--timeout`.
+/// Searches for a linearization of each key's operations. The search stops when the total time spent on this history
+/// exceeds `--timeout`.
 fn valid_orders(args: &CheckArgs, checked: &Checked) -> Vec<Option<Vec<u32>>> {
     let start = Instant::now();
     let stop = || checked.time + start.elapsed() > args.timeout.into();
@@ -264,7 +266,7 @@ fn explain(args: &CheckArgs, checked: &Checked) -> Option<(usize, Explanation)> 
     ))
 }
 
-/// Implements `report --model`, which uses the defaults of `check`.
+/// Implements `report --model`. The history is checked with the default options of `splitbrain check`.
 pub fn write_model_report(path: &Path, kind: ModelKind, memory: u32, target: &Path) -> Result<(), Failure> {
     let defaults = CheckArgs::augment_args(Command::new("check")).get_matches_from(["check", "FILE"]);
     let defaults = CheckArgs::from_arg_matches(&defaults).expect("the defaults are valid");
@@ -424,7 +426,8 @@ fn to_json(args: &CheckArgs, kind: ModelKind, path: &Path, checked: &Checked) ->
            "milliseconds": checked.time.as_secs_f64() * 1e3, "explanation": explanation, "orders": orders})
 }
 
-/// Returns an error if `path` is a history of another tool, which can be checked only with a model.
+/// Returns an error if `path` is a history from another tool, such as Jepsen. Checking such a history requires
+/// `--model`.
 pub fn reject_foreign_history(path: &Path) -> Result<(), Failure> {
     match Reader::open(path, FormatChoice::Auto, None, u64::MAX) {
         Ok(Reader::Foreign(mut reader, format)) => match reader.next() {
@@ -438,7 +441,8 @@ pub fn reject_foreign_history(path: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Writer for standard output that escapes invisible characters. Each write must consist of complete history events.
+/// Writer for standard output that escapes invisible characters. The caller must not split a history event across two
+/// calls of `write`.
 struct Terminal;
 
 impl Write for Terminal {

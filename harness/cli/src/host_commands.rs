@@ -33,7 +33,7 @@ pub fn run_node(role: &str, config: &str) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Implements `splitbrain helper`, which runs a candidate or an observer.
+/// Implements `splitbrain helper`, which runs a helper process such as an election candidate.
 pub fn run_helper(kind: &str, config: &str) -> Result<ExitCode, Failure> {
     splitbrain_systems::run_helper(kind, config)?;
     Ok(ExitCode::SUCCESS)

@@ -4,10 +4,11 @@
 //! - `plan_file` and `plan_keys` convert the flags to a plan. `plan_check` checks the plan.
 //! - `backends` contains the list of environments. `uploads` copies the user's files to the hosts.
 //! - `run` executes one experiment, and `matrix` executes many experiments.
-//! - `search` searches for schedules with anomalies, shrinks them, and repeats runs.
+//! - `search` finds and shrinks fault schedules that cause anomalies. It also implements `run --repeat`.
 //! - `study` compares the message complexity of protocols, and compares fencing tokens with STONITH.
-//! - `judge` checks stored histories of Splitbrain, and `foreign` checks histories of other tools.
-//! - `store` serves, compares and deletes stored runs. `ci` implements baselines and summaries.
+//! - `judge` checks the histories that Splitbrain recorded. The module `foreign` checks histories from other tools.
+//! - `store` serves, compares and deletes stored runs. `ci` handles files of known anomalies and writes Markdown
+//!   summaries.
 //! - `conform` tests whether a user's program implements the candidate protocol.
 //! - `list` prints information, and `maintenance` implements the commands `doctor` and `heal`.
 //! - `host_commands` implements the commands that only the harness itself uses.

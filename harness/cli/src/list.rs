@@ -123,7 +123,7 @@ fn as_json(kind: ListTopic, args: &ListArgs) -> Result<Value, Failure> {
     })
 }
 
-/// Describes how each environment injects faults. Also lists the partition shapes and the fault targets.
+/// Describes how each environment injects faults. Also lists the kinds of partition and the possible fault targets.
 fn fault_details() -> String {
     let mut head = vec!["environment"];
     head.extend(FaultKind::injected_by_environment().map(FaultKind::name));

@@ -39,7 +39,8 @@ pub fn to_json(value: &impl Serialize) -> String {
     escape_json(&serde_json::to_string_pretty(value).expect("serialization to JSON cannot fail")) + "\n"
 }
 
-/// Returns the width of the output in columns: the environment variable `COLUMNS`, the width of the terminal, or 110.
+/// Returns the width of the terminal in columns, or 110 if the width is unknown. The environment variable `COLUMNS`
+/// overrides this value.
 pub fn terminal_width() -> usize {
     let columns = std::env::var("COLUMNS").ok().and_then(|c| c.parse().ok());
     let of_terminal = || terminal_size::terminal_size().map(|(width, _)| width.0.into());

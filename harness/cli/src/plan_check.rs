@@ -121,7 +121,7 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
 
 /// Returns an error if the plan contains a fault that the environment cannot inject into the system.
 ///
-/// The requirements of remote machines are checked later, when the run connects to the machines.
+/// Whether remote machines support the faults is checked later, after connecting to them.
 fn check_faults(plan: &Plan, system: &dyn System) -> Result<(), String> {
     if plan.fault_kinds().contains(&FaultKind::Resign) && plan.workload == Workload::Lock {
         return Err("the workload lock releases the lock itself: remove the fault resign".to_string());

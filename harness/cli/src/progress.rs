@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-/// In the style `Lines`, the current state is printed if no line was printed for this time.
+/// How long `ProgressStyle::Lines` may stay silent before it prints the current state.
 const LINE_INTERVAL: Nanos = Nanos::secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Progress {
             .collect()
     }
 
-    /// Removes the line from the terminal.
+    /// Erases the progress line from the terminal.
     pub fn clear(&mut self) {
         if self.drawn.is_some() {
             let _ = write!(std::io::stderr(), "\r\x1b[2K");

@@ -30,7 +30,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Error texts that a tested program may print when the sandbox or container denies access to a file.
+/// Fragments of error messages that suggest that a sandboxed program could not access a file.
 const ACCESS_ERRORS: [&str; 8] = [
     "ClassNotFound",
     "No such file",
@@ -41,7 +41,7 @@ const ACCESS_ERRORS: [&str; 8] = [
     "not permitted",
     "Read-only",
 ];
-/// File that contains all faults of a run as a script.
+/// Name of the file that lists all faults of a run, so that they can be replayed.
 pub const SCHEDULE_FILE: &str = "schedule.toml";
 /// Maximum number of faults that `--dry-run` prints.
 const MAX_PLANNED_FAULTS: usize = 10_000;
@@ -154,7 +154,8 @@ fn start(launch: &RunStartInput) -> Result<(Box<dyn World>, Recorder), Failure> 
     Ok((started.world, recorder))
 }
 
-/// Writes `plan.toml`. Comments contain the command that repeats the run, and the versions of the programs.
+/// Writes `plan.toml`. The file starts with a comment that shows how to repeat the run and which program versions were
+/// used.
 fn write_plan(dir: &RunDir, header: &Header) -> Result<(), String> {
     let mut text = plan_file::replay_command(&header.plan, header.seed, Some(&dir.path));
     text.extend(
@@ -167,7 +168,7 @@ fn write_plan(dir: &RunDir, header: &Header) -> Result<(), String> {
     dir.write("plan.toml", &(comment + &plan_file::to_toml(&header.plan)))
 }
 
-/// Writes `schedule.toml`: the plan with the faults of this run instead of random faults.
+/// Writes `schedule.toml`, a plan that replays the faults of this run instead of choosing random ones.
 fn write_schedule(dir: &RunDir, header: &Header, script: Vec<ScheduledFault>) -> Result<(), String> {
     let plan = Plan {
         script,

@@ -1,8 +1,9 @@
 //! Actions with which an environment injects and heals faults, for example "block a link".
 //!
 //! The nemesis translates a fault ("isolate the leader") into actions ("block n1>n2, n2>n1, ..."). Each environment
-//! implements the actions in this module. The environment verifies the effect of every action. A successful action
-//! returns observations that prove its effect ([`Proof`]), for example a dropped test packet.
+//! implements the actions in this module. After executing an action, the environment checks that the action took
+//! effect. A successful action returns observations that prove its effect ([`Proof`]), for example a dropped test
+//! packet.
 //!
 //! If several partitions block the same link, a single `Unblock` action opens the link. Before the nemesis unblocks a
 //! link, it must therefore check that no other partition blocks the link.
@@ -56,7 +57,7 @@ pub struct Skew {
     pub clocks: SkewedClocks,
     /// Offset that is added to the clocks when the skew takes effect, for example `1h` or `-200ms`.
     pub offset: ClockOffset,
-    /// Speed of the clocks in parts per million. A correct clock has the speed 1,000,000.
+    /// Speed of the clocks, in millionths of the normal speed. A correct clock has the speed 1,000,000.
     pub rate_ppm: u32,
     /// Interval at which the clock offset is switched off and on. If the interval is zero, the offset is always on.
     #[serde(with = "time::text")]
@@ -235,7 +236,8 @@ pub enum ProcessSignal {
 /// the membership change, from [`Reconfiguration::Replace`].
 pub const SERVER_GENERATION_ENV_VAR: &str = "SPLITBRAIN_GENERATION";
 
-/// Step of a membership change, an upgrade or a resignation. Membership changes have ids, which increase during a run.
+/// One step in changing the cluster's membership, upgrading a server, or making a leader resign. Membership changes
+/// have ids, which increase during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reconfiguration {
@@ -246,7 +248,7 @@ pub enum Reconfiguration {
     /// The server discards its data at its next start. The field is the id of the membership change that added the
     /// server.
     Replace(u32),
-    /// From its next start on, the server runs the program that the plan names in `upgrade-to`.
+    /// At its next start, the server switches to the program given by the `upgrade-to` setting.
     Upgrade,
     /// The runner waits until the server reports a leader.
     Await,
@@ -290,7 +292,7 @@ pub enum Action {
         /// Hosts whose processes continue.
         hosts: Vec<Name>,
     },
-    /// Sends a signal to one started process and its process group. The other processes of the hosts keep running.
+    /// Sends a signal to the named process and its process group. Other processes on the same host are not affected.
     Signal {
         /// Hosts on which the named process receives the signal.
         hosts: Vec<Name>,
@@ -374,13 +376,13 @@ pub struct Proof {
 }
 
 impl Proof {
-    /// Value of `observed` if the host had no running process.
+    /// Text that is recorded if a fault found no running process on the host.
     pub const NO_PROCESS: &str = "already dead";
-    /// Value of `observed` if the host has not confirmed its resignation.
+    /// Text that is recorded if a host was asked to resign but did not confirm.
     pub const NOT_RESIGNED: &str = "the host has not confirmed the resignation";
-    /// Value of `observed` if a disk fault has not affected any write or sync.
+    /// Text that is recorded if a disk fault has not affected any write or sync.
     pub const DISK_UNUSED: &str = "the disk fault is active, but has affected no write and no sync";
-    /// Value of `observed` if a disk fault has affected a write or a sync.
+    /// Text that is recorded if a disk fault has affected a write or a sync.
     pub const DISK_USED: &str = "the disk fault is active, and has affected a write or a sync";
 
     /// Creates a proof from a host or link and an observation.

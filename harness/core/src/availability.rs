@@ -1,8 +1,8 @@
 //! Determines when a leader was available.
 //!
-//! A *reign* is a period in which a host believes that it leads. A leader is *available* from the first event that
-//! proves its reign, for example an `elected` event. The leader is no longer available when its reign ends, its host is
-//! paused, or another leader is elected. After a pause, the leader is available again if its reign has not ended.
+//! A *reign* is a period in which a host believes that it leads. A leader becomes *available* as soon as an event, such
+//! as `elected`, shows that it leads. A leader becomes unavailable when it stops leading, when it is paused, or when
+//! another leader is elected. After a pause, the leader is available again if it still believes that it leads.
 //!
 //! A *failover* begins when the old leader stops or is paused, and ends when the new leader is available. The duration
 //! of a failover is unknown if the new leader is elected before the old leader stops.
@@ -21,7 +21,7 @@ pub struct Pauses {
 }
 
 impl Pauses {
-    /// If the event starts or ends a pause, the method records the time.
+    /// Records the time of `event` if the event starts or ends a pause.
     pub fn apply_event(&mut self, event: &Event) {
         let at = event.position();
         match &event.body {
@@ -89,7 +89,7 @@ pub struct Failover {
     pub new: Epoch,
 }
 
-/// Returns the intervals in which each leader was available, as one list for each period of leadership in `reigns`.
+/// Returns the intervals in which each leader was available. The result contains one list per element of `reigns`.
 /// `last` is the position of the last event in the history.
 pub fn available_intervals(reigns: &[ReignInterval], pauses: &Pauses, last: Position) -> Vec<Vec<AvailableInterval>> {
     let mut out = Vec::new();

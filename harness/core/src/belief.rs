@@ -12,10 +12,10 @@
 //! the answer to this operation is ignored.
 //!
 //! **Reigns.** A reign is an uninterrupted period in which a candidate believes that it leads. The reigns of a
-//! candidate are numbered from 1. If a host reports the same incarnation and reign number twice, it led without
-//! interruption between these reports. An answer of a leader proves that the leader also led when the operation was
-//! invoked. After the last answer of a leader, it is unknown how long the host still believed that it led. A paused
-//! leader still believes that it leads.
+//! candidate are numbered from 1. If a host reports the same number twice in one incarnation, it led without
+//! interruption between the two reports. If a host answers a request as the leader, its leadership cannot have ended
+//! before the request was sent. After the last answer of a leader, it is unknown how long the host still believed that
+//! it led. A paused leader still believes that it leads.
 use crate::event::{Body, Event, Kind, Position, Process};
 use crate::ids::{Epoch, Reign, Token};
 use crate::name::Name;
@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 /// token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Counts the host's periods of leadership: 1 for the first period.
+    /// Sequence number of this period of leadership on the host, starting at 1.
     pub reign: Reign,
     /// Epoch of the leadership, or [`Epoch::NONE`] if the system has no epochs.
     pub epoch: Epoch,
@@ -77,7 +77,7 @@ impl Belief {
 pub enum ReignEndReason {
     /// The host reported that its leadership ended. The text is the reason.
     Deposed(String),
-    /// The host reported another role, or a new period of leadership.
+    /// The host later reported that it had a different role, or that it had been elected again.
     Superseded,
     /// The processes of the host ended or were restarted.
     Died,

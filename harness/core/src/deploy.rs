@@ -45,7 +45,7 @@ pub struct Deploy {
     /// Program on each server host. `None` if the user provides no server program.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
-    /// Guarantees that the service promises. Each entry replaces the default promise about its guarantee.
+    /// Guarantees that the service promises. Each entry overrides the default for its guarantee.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub promises: BTreeMap<Guarantee, HoldsText>,
 }

@@ -1,4 +1,5 @@
-//! Protocol between an environment and a disk layer. A disk layer is a component that injects disk faults.
+//! File-based protocol through which the harness requests disk faults from a *disk layer*. A disk layer is a component
+//! that injects disk faults.
 //!
 //! Each disk layer controls the disk access of one process. The built-in protocols, such as Raft, contain their own
 //! disk layer. For other processes, the disk layer is a FUSE file system that is mounted over the directory of the
@@ -58,7 +59,8 @@ pub fn disk_layer_file(dir: &Path, name: &str) -> PathBuf {
     dir.join(DISK_LAYER_FOLDER).join(name)
 }
 
-/// Returns the name of a marker file. This file exists if the requested fault has affected the process.
+/// Returns the name of the file that shows that a disk fault has taken effect. The file is created when the fault first
+/// affects a write or sync.
 pub fn fault_effect_marker_file(request_number: u64) -> String {
     format!("effect-{request_number}")
 }
@@ -101,15 +103,15 @@ pub struct DiskResponse {
 
 /// Hosts on which processes may exit because of a disk fault or a membership change.
 ///
-/// A process may exit if its disk is full or if a sync fails. After the disk fault is healed and the processes are
-/// started again, the host is removed from this set.
+/// For example, a server may exit when its disk is full or when `fsync` fails. After the disk fault is healed and the
+/// processes are started again, the host is removed from this set.
 #[derive(Clone, Debug, Default)]
 pub struct ExpectedExits {
     hosts: BTreeMap<u32, BTreeSet<Name>>,
 }
 
 impl ExpectedExits {
-    /// Updates the set of hosts when a disk fault or a membership change is injected or healed.
+    /// Processes the next event of the history, and updates the set of hosts whose processes may exit.
     pub fn apply_event(&mut self, event: &Event) {
         match (&event.body, event.kind) {
             (Body::Fault(step), Kind::Invoke) => {

@@ -8,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Tracks which of the injected faults of a run had an effect.
 #[derive(Clone, Debug, Default)]
 pub struct FaultEffects {
-    /// Faults whose injection showed an effect.
+    /// Faults that appeared to have an effect at the time they were injected.
     injected: BTreeMap<u32, FaultKind>,
     /// For each verified fault: whether at least one verification showed an effect.
     verified: BTreeMap<u32, bool>,
-    /// Hosts whose tested process has crashed. A fault on such a host affects only helper processes.
+    /// Hosts whose tested process has crashed. A fault on such a host does not count as effective, because it can hit
+    /// only the harness's own processes.
     crashed: BTreeSet<Name>,
     /// Faults whose hosts had all crashed before the injection.
     without_target: BTreeSet<u32>,

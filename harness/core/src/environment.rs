@@ -60,13 +60,14 @@ pub struct HostSettings {
     pub dead_man: Nanos,
     /// Clock that a clock fault changes: the clock of the host, or the clock of each process.
     pub clock: ClockTarget,
-    /// Unsynced writes that are older than this age survive a power cut.
+    /// Time after which an unsynced write becomes durable and survives a power cut.
     pub write_back: WriteBack,
     /// Maximum size of the log of one process, in MB (10^6 bytes).
     pub log_limit: u32,
     /// Whether the tested processes are isolated from the machine. Applies to `local`, `docker` and `kubernetes`.
     pub isolation: Isolation,
-    /// Additional files and folders of the machine that isolated processes can use, each as `PATH[:PATH_INSIDE][:rw]`.
+    /// Additional files and folders to make available to isolated processes. Each entry has the form
+    /// `PATH[:PATH_INSIDE][:rw]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
 }
@@ -90,8 +91,8 @@ impl Default for HostSettings {
 pub enum Isolation {
     /// Processes have no Linux capabilities, and can change only their own files.
     On,
-    /// In the environment `local`, processes have the user's permissions. In `docker`, they have the container's
-    /// permissions.
+    /// Processes are not isolated. In the `local` environment, they have the permissions of the user. In `docker`, they
+    /// have the container's permissions.
     Off,
 }
 
@@ -140,10 +141,10 @@ pub enum ClockTarget {
     /// the clock of each process.
     #[default]
     Auto,
-    /// A clock fault changes the clock of each process.
+    /// A clock fault changes the time that each tested process sees, and leaves the host's clock unchanged.
     Process,
-    /// A clock fault changes the clock of the host. The run fails if another host or the control host uses the same
-    /// clock.
+    /// A clock fault changes the clock of the host. The run fails if the host shares its clock with another host or
+    /// with the machine that controls the run.
     Host,
 }
 
@@ -216,7 +217,7 @@ pub struct Ssh {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jump: Option<String>,
     /// Network for the traffic between the hosts, for example `10.0.0.0/24`. Set this option if a host has several
-    /// addresses and the SSH port is forwarded.
+    /// addresses and is reached through a forwarded SSH port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
     /// Folder on the hosts for the splitbrain binary (default: `~/.cache/splitbrain`).

@@ -2,7 +2,7 @@
 //!
 //! Text from hosts can contain control characters and invisible characters. Some invisible characters reverse the
 //! direction of the text ("Trojan Source", Boucher and Anderson 2021). HTML escaping does not remove these characters.
-//! Therefore, [`show_hidden_chars`] replaces hidden characters by visible characters.
+//! [`show_hidden_chars`] therefore replaces them with visible symbols.
 use std::borrow::Cow;
 
 /// Replaces control characters, text-direction characters and zero-width characters by visible text. For example, a

@@ -2,10 +2,10 @@
 //!
 //! The fields `index`, `time`, `process`, `type`, `f` and `value` have the same names as in Jepsen. A client operation
 //! has an `invoke` event and a completion event of type `ok`, `fail` or `info`. Both events of an operation have the
-//! same `process`. If an operation completes with `info`, its process number is never used again. An event that belongs
-//! to no operation, such as `elected`, has the type `info`. A fault has an `invoke` event and a completion event. The
-//! `invoke` event of a fault is synced to disk before the fault is injected. The completion event of a fault contains
-//! proofs of the effect (type `ok`) or the reason for the failure (type `fail`).
+//! same `process`. If an operation completes with `info`, its process number is never used again. Standalone events,
+//! such as `elected`, have the type `info`. A fault has an `invoke` event and a completion event. The `invoke` event of
+//! a fault is synced to disk before the fault is injected. The completion event of a fault contains proofs of the
+//! effect (type `ok`) or the reason for the failure (type `fail`).
 //!
 //! ```text
 //! {"index":4,"time":1200345,"process":2,"type":"invoke","f":"observe","value":{"host":"n1"}}
@@ -190,7 +190,7 @@ impl Event {
         }
     }
 
-    /// If this event reports a successful `Reconfigure` action, returns the host and the step of the action.
+    /// Returns the fields `host` and `step` if this event reports a successful `Reconfigure` action.
     #[inline]
     pub fn reconfiguration(&self) -> Option<(Name, Reconfiguration)> {
         match &self.body {

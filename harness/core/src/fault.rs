@@ -165,8 +165,8 @@ pub enum Target {
     Voter,
     /// The host of the event that has triggered the fault.
     EventHost,
-    /// The server that most recently led the server cluster, for example the Raft leader of etcd. If the system has no
-    /// separate candidates, this server is also the leader under test.
+    /// The server that most recently led the server cluster, for example the Raft leader of etcd. If the run tests the
+    /// election among the servers themselves, this server is the leader under test.
     RaftLeader,
     /// A random server that is not the [`Target::RaftLeader`].
     Follower,
@@ -187,8 +187,8 @@ impl Target {
                                           event-host, raft-leader, follower, server-of-leader, role:ROLE, \
                                           host:NAME, process:NAME@HOST, process:NAME@leader";
 
-    /// Returns the event that a system must report so that this target can be found. For example, `voter` needs vote
-    /// events. Returns `None` if the target works with all systems.
+    /// Returns the kind of event that the nemesis needs in order to resolve this target to a host. For example, `voter`
+    /// needs vote events. Returns `None` if the target works with all systems.
     pub fn needed_event(self) -> Option<Trigger> {
         match self {
             Target::Voter => Some(Trigger::Vote),
@@ -198,8 +198,8 @@ impl Target {
         }
     }
 
-    /// Splits this target into a target for hosts and an optional process name. For example, `process:patroni@n1`
-    /// becomes `host:n1` and `patroni`.
+    /// Splits this target into its host part and its optional process name. For example, `process:patroni@n1` becomes
+    /// `host:n1` and `patroni`.
     pub fn split_process_name(self) -> (Target, Option<Name>) {
         match self {
             Target::Process(process, host) => (host.map_or(Target::Leader, Target::Host), Some(process)),
@@ -280,7 +280,7 @@ impl<'de> Deserialize<'de> for Target {
 /// Kind of fault whose injection is skipped. Tests use this setting to check that an environment detects faults that
 /// have no effect.
 ///
-/// The value of the flag `--sabotage` is the name of an action, for example `block` or `kill`.
+/// The flag `--sabotage` sets this value. The flag takes the name of the action to skip, for example `block` or `kill`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultBypass(pub FaultKind);
 

@@ -63,8 +63,8 @@ pub enum Command {
 pub enum NextCommand {
     /// The runner executes this command and then calls the generator again immediately.
     Execute(Command),
-    /// The generator has no command now. The runner calls the generator again after the next event, and at the latest
-    /// at this time.
+    /// The generator has no command now. The runner calls the generator again at the given time, or earlier if an event
+    /// occurs.
     Wait(Nanos),
     /// The generator has no more commands.
     Done,
@@ -79,7 +79,7 @@ pub struct RunView {
     pub phase_start: Nanos,
     /// All hosts of the run.
     pub hosts: Vec<HostSpec>,
-    /// Host and client of each pending operation.
+    /// Clients that have a pending operation, as `(host, kind of client)`.
     pub busy_clients: SmallSet<(Name, ClientKind)>,
     /// Hosts whose processes have reported that they can accept operations (`ready`).
     pub ready_hosts: SmallSet<Name>,
@@ -90,13 +90,14 @@ pub struct RunView {
 }
 
 impl RunView {
-    /// Returns `true` if `host` is ready and one of its clients, selected by `lane`, has no pending operation.
+    /// Returns `true` if `host` is ready and the given client has no pending operation on that host.
     #[inline]
     pub fn can_invoke(&self, host: Name, lane: ClientKind) -> bool {
         self.ready_hosts.contains(&host) && !self.busy_clients.contains(&(host, lane))
     }
 
-    /// Returns `true` if `host` is ready, believes that it leads, and does not wait for STONITH.
+    /// Returns `true` if `host` is ready and believes that it leads. A new leader does not count while it waits for the
+    /// old leader to be stopped (STONITH).
     #[inline]
     pub fn leads(&self, host: Name) -> bool {
         self.beliefs.leads(host) && self.ready_hosts.contains(&host) && !self.waiting_leaders.contains(&host)

@@ -263,7 +263,7 @@ impl Header {
         Ok(header)
     }
 
-    /// Returns the time bound that the system states for `guarantee`, even if the guarantee is not promised.
+    /// Returns the system's time limit for `guarantee`, even if the guarantee does not apply to this run.
     pub fn time_bound(&self, guarantee: crate::Guarantee) -> Option<crate::Nanos> {
         self.promises
             .iter()
@@ -271,8 +271,8 @@ impl Header {
             .time_bound
     }
 
-    /// Returns the election timeout, the session timeout or the time to live of a lease. If the promises specify no
-    /// timeout, returns half of the mean fault duration as an estimate.
+    /// Returns the timeout that the system uses to detect a failed leader, such as its election timeout or lease TTL.
+    /// If the system declares no timeout, half of the mean fault duration is used as an estimate.
     pub fn failure_timeout(&self) -> crate::Nanos {
         let declared = self.promises.iter().find_map(|promise| promise.failure_timeout);
         let timeout = declared.or(self.time_bound(crate::Guarantee::StepDown));
@@ -280,8 +280,8 @@ impl Header {
         timeout.unwrap_or(estimate).max(crate::Nanos::millis(1))
     }
 
-    /// Returns the longest acceptable delay of the OS scheduler, which is a quarter of the failure timeout. With longer
-    /// delays, a correct system could miss its promised time bounds.
+    /// Returns the longest acceptable OS scheduling delay. The limit is a quarter of the system's failure detection
+    /// timeout. With longer delays, a correct system could miss its promised time bounds.
     pub fn max_scheduling_delay(&self) -> crate::Nanos {
         crate::Nanos(self.failure_timeout().0 / 4)
     }

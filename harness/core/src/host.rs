@@ -35,7 +35,8 @@ pub struct HostSpec {
 }
 
 impl HostSpec {
-    /// Returns `true` if the host is a server or a member. These hosts form quorums and store replicated state.
+    /// Returns `true` if the host has the role `Server` or `Member`. These hosts form quorums and store replicated
+    /// state.
     pub fn is_replica(&self) -> bool {
         matches!(self.role, HostRole::Member | HostRole::Server)
     }

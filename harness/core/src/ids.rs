@@ -1,4 +1,4 @@
-//! Types for the numbers that identify a period of leadership: epoch, fencing token and reign number.
+//! Numbers that identify a period of leadership, such as epochs and fencing tokens.
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -12,8 +12,8 @@ macro_rules! number {
 }
 
 number! {
-    /// Number that identifies a leadership, for example a Raft term, a Paxos ballot, or the create revision of an etcd
-    /// election key.
+    /// Number that identifies a leadership, for example a Raft term or a Paxos ballot. Elections built on etcd use the
+    /// revision at which the leader's key was created.
     Epoch
 }
 number! {
@@ -21,9 +21,9 @@ number! {
     Token
 }
 number! {
-    /// Sequence number of a reign. A *reign* is an uninterrupted period in which a candidate believes that it leads.
-    /// The numbers start again at 1 when the candidate restarts. A reign is therefore identified by three values: the
-    /// host, the incarnation of the process, and this number.
+    /// Counter that increases each time a candidate becomes leader. A *reign* is an uninterrupted period in which a
+    /// candidate believes that it leads. The numbers start again at 1 when the candidate restarts. A reign is therefore
+    /// identified by three values: the host, the incarnation of the process, and this number.
     Reign
 }
 

@@ -2,17 +2,18 @@
 //!
 //! This crate contains the types and formats that several crates of Splitbrain share:
 //!
-//! - [`time`], [`name`] and [`ids`] define times, host names, and the numbers that identify a leadership (epoch,
-//!   token, reign).
+//! - [`time`] defines times, and [`name`] defines host names. [`ids`] defines identifiers such as epochs and fencing
+//!   tokens.
 //! - [`op`] defines the operations on candidates, and their outcomes (`ok`, `fail`, `info`).
 //! - [`wire`] defines the candidate protocol, which consists of JSON lines on standard input and output.
-//! - [`action`] defines the actions that inject and heal faults, and the proofs of their effects.
+//! - [`action`] defines the actions that inject and heal faults. It also defines the evidence that an action has
+//!   worked.
 //! - [`disk`] defines the protocol between an environment and a component that injects disk faults.
 //! - [`event`] and [`history`] define the recorded events, which are stored as JSON Lines.
 //! - [`belief`] determines the current leader. [`agreement`] determines whether all hosts agree on the leader.
 //!   [`availability`] determines when a leader was available.
-//! - [`plan`], [`environment`], [`system`] and [`promise`] describe the experiment, its hosts, their processes, and
-//!   the guarantees of the system.
+//! - [`plan`] describes the experiment, and [`environment`] describes its hosts. [`system`] describes the processes of
+//!   the tested system. [`promise`] describes what the system guarantees.
 //! - [`script`] describes the individually scheduled faults of a plan, and the events that can trigger a fault.
 //! - [`verdict`] defines the results of checkers, with their evidence.
 //! - [`world`] and [`generator`] define how the runner calls the environment, the workload and the nemesis.

@@ -1,7 +1,8 @@
 //! Links between hosts, and sets of links.
 //!
-//! A partition of 1,000 hosts blocks up to 500,000 links, and several events list the blocked links. To save space in
-//! memory and in the history, the links between many hosts are stored as a matrix with one bit per link.
+//! Sets of links can be large: partitioning 1,000 hosts blocks up to 500,000 links. Each such set appears in several
+//! events. To save space in memory and in the history, the links between many hosts are stored as a matrix with one bit
+//! per link.
 use crate::host::LARGE_CLUSTER_THRESHOLD;
 use crate::name::Name;
 use serde::{Deserialize, Serialize};

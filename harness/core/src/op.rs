@@ -80,7 +80,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// Error text with which [`Op::Reconfigure`] fails if a server must be running before it can be added. The runner
+    /// Error that [`Op::Reconfigure`] returns if the system can only add servers that are already running. The runner
     /// then starts the new server, and sends the operation again, this time to the new server.
     pub const START_BEFORE_JOIN_ERROR: &str = "the new server must start before it is added";
 

@@ -48,7 +48,7 @@ pub struct Plan {
     /// Number of servers or members (0: default of the system).
     #[serde(default)]
     pub nodes: u32,
-    /// Number of candidates on separate hosts (0: default of the system).
+    /// Number of candidates that each run on their own host. 0 selects the system's default.
     #[serde(default)]
     pub candidates: u32,
     /// Type of operations that the run invokes.
@@ -164,14 +164,14 @@ impl Plan {
         script
     }
 
-    /// Returns all targets in the plan, of both random and scripted faults.
+    /// Returns the targets of the plan's random faults and scripted faults.
     pub fn fault_targets(&self) -> impl Iterator<Item = Target> {
         let scripted = self.script.iter().filter_map(|fault| fault.target);
         self.faults.targets.iter().copied().chain(scripted)
     }
 
-    /// Returns the events on which the plan's faults depend. A fault can use an event as its trigger, or to find its
-    /// target. For example, the target `voter` needs `vote` events.
+    /// Lists the events that trigger the plan's faults. The list also includes the events that are needed to choose a
+    /// fault's target host. For example, the target `voter` needs `vote` events.
     pub fn trigger_conditions(&self) -> BTreeSet<Condition> {
         let of_targets = self.fault_targets().filter_map(Target::needed_event);
         let scripted = self.script.iter().filter_map(|fault| fault.when.clone());

@@ -1,4 +1,5 @@
-//! Promises of a system. A promise is a guarantee with its assumptions and its source.
+//! Promises of a system. A *promise* states what a system guarantees, under which assumptions, and where this is
+//! documented.
 //!
 //! A broken guarantee is a *violation* if the system promised the guarantee, and otherwise a *hazard*. For example,
 //! Raft promises that each epoch has at most one leader. However, Raft allows two hosts in different epochs to believe
@@ -142,8 +143,8 @@ impl Promise {
         }
     }
 
-    /// Declares that the system does not promise a stable leader. This applies to systems that detect failures with
-    /// timeouts, because a timeout can also replace a leader that is only slow.
+    /// Declares that the system does not promise a stable leader. Use this for systems that detect failures with
+    /// timeouts. Such systems can mistake a slow leader for a dead one.
     pub fn for_stability() -> Promise {
         let source = "a timeout cannot distinguish a slow leader from a dead leader (Chandra and Toueg, 1996)";
         Promise::new(Guarantee::Stability, Holds::Never, source)

@@ -14,7 +14,7 @@
 //! lasting = "50ms"
 //! ```
 //!
-//! Each run also writes its random faults in this form (`schedule.toml`).
+//! Each run saves its randomly chosen faults to `schedule.toml` as `[[script]]` entries.
 use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWrites};
 use crate::event::{Body, Event, Kind};
 use crate::fault::{FaultKind, Grudge, Target};
@@ -31,8 +31,8 @@ pub use crate::trigger::{Condition, Trigger};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct ScheduledFault {
-    /// Time from the start of the faults phase to the injection. If `when` is set, the fault instead starts to wait for
-    /// its event at this time.
+    /// Time from the start of the faults phase to the injection. If the fault has a trigger (`when`), `at` is instead
+    /// the time at which the trigger is enabled.
     #[serde(with = "time::text", default)]
     pub at: Nanos,
     /// Event that starts the fault.
@@ -52,17 +52,18 @@ pub struct ScheduledFault {
     pub lasting: Nanos,
     /// Kind of the fault.
     pub fault: FaultKind,
-    /// Shape of a partition. The default shape is `isolate-one`.
+    /// How a partition splits the hosts. The default shape is `isolate-one`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<Grudge>,
-    /// Target of the fault. The default target is `one`, except for partition shapes that need a different target.
+    /// Target of the fault. The default is `one` (a single host), but some kinds of partition have a different default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
-    /// Hosts to use for the target `one`, `minority` or `majority`. If the list is empty, the hosts are random.
+    /// Hosts that the fault affects when `target` is `one`, `minority` or `majority`. If the list is empty, the hosts
+    /// are random.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Name>,
-    /// Applies to the target `leader` while no host leads. If `true`, the fault affects a random host. If `false`, the
-    /// fault waits for a leader.
+    /// Decides what happens if the fault targets the leader but there is no leader. If `true`, the fault affects a
+    /// random host. If `false`, the fault waits for a leader.
     #[serde(default, skip_serializing_if = "is_default")]
     pub or_any_host: bool,
     /// Seed of the fault's random choices, such as the sides of a partition. The choices also depend on the seed of the
@@ -95,7 +96,7 @@ pub struct ScheduledFault {
 pub struct Injection {
     /// Id of the fault in the history.
     pub id: u32,
-    /// Time from the start of the faults phase to the confirmation of the injection.
+    /// Time at which the injection was confirmed, measured from the start of the faults phase.
     #[serde(with = "time::text")]
     pub at: Nanos,
     /// Hosts that the fault affected.
@@ -179,7 +180,7 @@ impl fmt::Display for ScheduledFault {
 }
 
 impl Condition {
-    /// If `event` satisfies this condition, returns the hosts of the event. Otherwise, returns an empty slice.
+    /// If `event` satisfies this condition, returns the hosts involved in the event. Otherwise, returns an empty slice.
     pub fn matching_hosts<'a>(&self, event: &'a Event) -> &'a [Name] {
         match (&event.body, Trigger::of_event(event)) {
             (Body::Logged { host, when, .. }, _) if when == self => std::slice::from_ref(host),
@@ -190,7 +191,7 @@ impl Condition {
 }
 
 impl Trigger {
-    /// Returns the trigger that matches `event`, together with the hosts of the event.
+    /// Returns the trigger that `event` fires, and the hosts involved in the event.
     pub fn of_event(event: &Event) -> Option<(Trigger, &[Name])> {
         let (trigger, host) = match &event.body {
             Body::Elected { host, .. } => (Trigger::Elected, host),

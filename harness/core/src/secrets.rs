@@ -69,7 +69,7 @@ impl Secrets {
         Secrets(values)
     }
 
-    /// Masks all secrets in a complete text.
+    /// Returns a copy of `text` with all secrets masked.
     pub fn mask(&self, text: &str) -> String {
         self.0
             .iter()

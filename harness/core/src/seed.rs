@@ -1,8 +1,8 @@
 //! Creates independent random number generators from one seed.
 //!
-//! A run has a single seed, which is always printed. Each component has its own random number generator with a label,
-//! for example `"nemesis"`, `"net"` or `"n3"`. A change in one component does not affect the random numbers of other
-//! components.
+//! A run has a single seed, which is always printed. Each component has its own random number generator. The generator
+//! is derived from the seed and a label, such as `"nemesis"`, `"net"` or `"n3"`. A change in one component does not
+//! affect the random numbers of other components.
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
 
@@ -23,7 +23,7 @@ pub fn rng_for_label(seed: u64, label: &str) -> Rng {
     ChaCha8Rng::from_seed(key)
 }
 
-/// Derives a seed with at most 10 digits from a seed and a label.
+/// Derives a new seed from `seed` and `label`. The new seed has at most 10 digits.
 pub fn derive_seed(seed: u64, label: &str) -> u64 {
     rand_chacha::rand_core::Rng::next_u32(&mut rng_for_label(seed, label)).into()
 }

@@ -1,10 +1,10 @@
-//! Ordered map and set for a few elements, for example one for each host.
+//! Ordered map and set types for small collections, such as a map with one entry per host.
 //!
 //! A search executes millions of simulated events, and each event needs several lookups. A sorted vector is faster than
 //! a `BTreeMap` for this purpose. Caveat: the time of an insertion or a removal grows with the number of elements. Do
-//! not use these types for keys that can be numerous in a history, such as client ids.
+//! not use these types for collections that can grow large, such as the set of all client ids.
 
-/// Up to this size, a linear search is faster than a binary search.
+/// Maximum number of entries for which a linear search is faster than a binary search.
 const LINEAR_SEARCH: usize = 16;
 
 /// Map whose entries are sorted by their keys.

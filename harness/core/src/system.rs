@@ -60,7 +60,8 @@ pub struct ProcessSpec {
     pub argv: Vec<String>,
     /// Environment variables of the process. The harness also sets a few standard variables, for example `HOME`.
     pub env: Vec<(String, String)>,
-    /// Purpose of the standard streams. At most one process per host uses [`Stdio::Protocol`].
+    /// How the harness uses the standard input and output of the process. At most one process per host uses
+    /// [`Stdio::Protocol`].
     pub stdio: Stdio,
     /// Whether the process belongs to the tested system. If a process outside the tested system exits, the run fails.
     pub is_under_test: bool,

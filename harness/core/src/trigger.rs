@@ -49,7 +49,7 @@ named_enum! {
         Vote = "vote",
         /// The lease or session of a host was renewed.
         Renewed = "renewed",
-        /// The storage accepted a write of a host.
+        /// The storage accepted a write from a host.
         Stored = "stored",
         /// A paused host was resumed.
         Resumed = "resumed",
@@ -57,10 +57,11 @@ named_enum! {
         Restarted = "restarted",
         /// A network partition that affected a host was healed.
         Reconnected = "reconnected",
-        /// The servers elected a leader, for example the Raft leader of etcd in the system `etcd-election`.
+        /// The servers elected a leader among themselves. For example, the etcd servers elected a Raft leader.
         ServerElected = "server-elected",
         /// A server took over the session or lease of a candidate. The harness detects this event in the log of the
-        /// server or of the candidate. In the candidate's log, the line must end with the server's name.
+        /// server or of the candidate. If the candidate logs the event, the log line must end with the name of the
+        /// server.
         SessionMoved = "session-moved",
     }
 }

@@ -17,14 +17,15 @@ pub enum Validity {
     ValidWithHazards,
     /// The history contains too little evidence, or the checker reached its time or memory limit.
     Unknown,
-    /// A promise was broken.
+    /// The system violated a guarantee that it claims to provide.
     Invalid,
 }
 
 /// A violation or hazard that a checker found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Anomaly {
-    /// Severity of the anomaly. A broken promise is a violation, and other anomalies are hazards.
+    /// Severity of the anomaly. An anomaly is a *violation* if the system promises to prevent it, and a *hazard*
+    /// otherwise.
     pub severity: Severity,
     /// Guarantee that did not hold.
     pub guarantee: Guarantee,
@@ -44,7 +45,7 @@ pub struct Anomaly {
     pub to: Nanos,
 }
 
-/// Measurement of a checker, for example the median duration of a failover.
+/// A value that a checker has measured, for example the median duration of a failover.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Measurement {
     /// Name of the measurement, such as `failover p50`.

@@ -199,7 +199,7 @@ impl CandidateLine {
         CandidateLine::parse_masked(line, &Secrets::default())
     }
 
-    /// Like [`CandidateLine::parse`], but masks `secrets` in reasons and errors.
+    /// Like [`CandidateLine::parse`], but masks `secrets` in free-form text such as error messages.
     pub fn parse_masked(line: &[u8], secrets: &Secrets) -> Result<CandidateLine, InvalidLine> {
         let bounded = |text: &str| secrets.mask(text).chars().take(MAX_TEXT).collect::<String>();
         let garbage = |why: String| InvalidLine {
@@ -256,7 +256,7 @@ impl CandidateLine {
         }
     }
 
-    /// Formats one line without its newline.
+    /// Serializes this line as JSON, without a trailing newline.
     pub fn to_json(&self) -> String {
         let json = match self {
             CandidateLine::Event(event) => serde_json::to_string(event),

@@ -17,8 +17,8 @@ use crate::time::Nanos;
 use crate::{Epoch, Reign, Token};
 use serde::{Deserialize, Serialize};
 
-/// An event that a candidate, member or storage sends without a request. In the candidate protocol, the key `"event"`
-/// contains the name of the variant.
+/// An event that a candidate, member or storage sends without a request. In JSON, the key `"event"` contains the name
+/// of the variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum UnsolicitedEvent {
@@ -65,10 +65,11 @@ pub enum UnsolicitedEvent {
     },
     /// A server reported that the lease or session of the candidate no longer exists.
     Expired {
-        /// Milliseconds since the candidate sent the last acknowledged renewal, measured by the candidate.
+        /// Milliseconds since the candidate sent its last successful renewal request. The candidate measures this time
+        /// with its own clock.
         age_ms: u64,
     },
-    /// The candidate was elected, but its election key (in ZooKeeper, its znode) did not exist.
+    /// The candidate believed that it had won an election, although its etcd key or ZooKeeper znode no longer existed.
     KeyMissing {
         /// Epoch of the leadership.
         epoch: Epoch,
@@ -82,9 +83,9 @@ pub enum UnsolicitedEvent {
         /// Hash of the state.
         digest: u64,
     },
-    /// One batch of the table rows on this host's server, reported during a `scan` operation.
+    /// A batch of rows that a `scan` operation has read from the database on this host.
     Rows {
-        /// Values of the rows.
+        /// The value stored in each row.
         values: Vec<u64>,
     },
     /// The cluster manager of the tested system asks the runner to stop a host (STONITH).
@@ -100,8 +101,8 @@ pub enum UnsolicitedEvent {
         token: Token,
         /// Value that was written.
         value: u64,
-        /// Highest sequence number that the writer had received before it sent the write. If `base` is lower than
-        /// `seq - 1`, the writer has overwritten a value that it had not read.
+        /// Sequence number (`seq`) of the latest write that the writer knew about when it sent this write. If `base` is
+        /// lower than `seq - 1`, the writer has overwritten a value that it had not read.
         base: u64,
         /// Host that sent the write.
         by: Name,
@@ -140,7 +141,7 @@ pub enum WorldEvent {
     Logged {
         /// Host of the process.
         host: Name,
-        /// Condition that the line satisfies.
+        /// Trigger condition that the log line matched.
         when: crate::trigger::Condition,
         /// First characters of the log line.
         line: String,

@@ -1,20 +1,21 @@
 //! Numbers the anomalies of a run, and finds the faults that may have caused them.
 //!
-//! A fault is *related* to an anomaly if the fault was active during the anomaly, or ended at most three failure
-//! timeouts earlier. The fault can be on any host. For example, the restart of a voter can cause two other hosts to
-//! lead in the same epoch.
+//! A fault is *related* to an anomaly if the fault was active during the anomaly or shortly before it. "Shortly" means
+//! within three times the system's election timeout or lease time. The fault can be on any host. For example, the
+//! restart of a voter can cause two other hosts to lead in the same epoch.
 //!
 //! Caveat: a related fault is not a proven cause. `splitbrain shrink` tests which faults are necessary.
 use crate::text::{format_time, truncate_text};
 use crate::timeline::{FaultSpan, Timeline};
 use splitbrain_core::{Anomaly, Header, Nanos, Verdict};
 
-/// Maximum time from the end of a related fault to the anomaly, if the system declares no failure timeout.
+/// How far before an anomaly to look for related faults. This default applies if the system declares no election
+/// timeout or lease time.
 const DEFAULT_LOOKBACK: Nanos = Nanos::secs(5);
 
 /// Anomaly with the sequence number under which the report lists it.
 pub struct NumberedAnomaly<'a> {
-    /// Number of the anomaly, counted from 1. Violations have lower numbers than hazards.
+    /// Number of the anomaly, counted from 1. More severe anomalies have lower numbers.
     pub anomaly_number: usize,
     /// Name of the checker that found the anomaly.
     pub checker: &'a str,
@@ -39,8 +40,8 @@ pub fn number_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
 }
 
 /// Returns the faults that were active during `anomaly` or shortly before it. Faults on the hosts of the anomaly come
-/// first, followed by the other faults. Each group is sorted by distance from the start of the anomaly. If no fault is
-/// recent enough, returns the last fault before the anomaly.
+/// first, followed by the other faults. Within each group, the faults closest in time to the start of the anomaly come
+/// first. If no fault is recent enough, returns the last fault before the anomaly.
 pub fn related_faults<'a>(header: &Header, timeline: &'a Timeline, anomaly: &Anomaly) -> Vec<&'a FaultSpan> {
     let timeout = header.promises.iter().find_map(|promise| promise.failure_timeout);
     let since = anomaly.from - timeout.map_or(DEFAULT_LOOKBACK, |timeout| timeout * 3);
@@ -75,7 +76,8 @@ pub fn describe_faults(faults: &[&FaultSpan], timeline: &Timeline, max: usize) -
     shown.iter().map(describe).chain(omitted).collect()
 }
 
-/// Shortens the explanation of an anomaly to at most two sentences: the first and the last one that mention an event.
+/// Returns at most two sentences from the explanation of an anomaly. Of the sentences that mention an event, it picks
+/// the first and the last.
 pub fn short_explanation(anomaly: &Anomaly) -> impl Iterator<Item = &String> {
     let mut sentences = anomaly.explanation.iter().filter(|sentence| sentence.contains('#'));
     sentences.next().into_iter().chain(sentences.next_back())

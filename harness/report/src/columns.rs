@@ -4,8 +4,8 @@
 //! contains a table with one column per field, for example the start time. Each column is a list of integers. A column
 //! first stores the lowest byte of each integer, then the second byte of each integer, and so on. The high bytes are
 //! mostly zero and compress well. The table is compressed by zlib, encoded in base64, and put into a `<script>` element
-//! that browsers do not execute. The time unit is at least 1 µs, and longer for long runs, so that each time fits in 32
-//! bits (see [`CompressedTables::time_unit_nanos`]).
+//! that browsers do not execute. Times are stored in microseconds. Long runs use a coarser unit, so that each time
+//! still fits in 32 bits (see [`CompressedTables::time_unit_nanos`]).
 use crate::timeline::{Completion, Timeline};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -82,9 +82,9 @@ fn completion_code(ended: Completion) -> u64 {
 ///
 /// - time of the write: 4 bytes, as the difference to the previous row
 /// - sequence number: 4 bytes; 0 if the storage rejected the write
-/// - colour number of the writer's period of leadership: 4 bytes; 0 if the period is unknown
+/// - colour number of the leader that wrote: 4 bytes; 0 if its period of leadership is unknown
 /// - fencing token: 8 bytes
-/// - index of the writer's host in [`Timeline::host_timelines`]: 2 bytes
+/// - host that wrote: 2 bytes, as an index into [`Timeline::host_timelines`]
 fn stores(timeline: &Timeline, unit: u64) -> (usize, String) {
     let rows = timeline.detail.sample_up_to(MAX_WRITES, &timeline.storage_writes);
     let rank =

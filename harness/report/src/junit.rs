@@ -1,8 +1,8 @@
 //! Creates the JUnit report of a run. The report has one test suite, with one test case per checker.
 //!
 //! A violation is a `failure`. An unknown verdict is an `error` rather than `skipped`, because many CI services show
-//! skipped tests as passed. A hazard is a `failure` only if the user requests it. The output of each test case starts
-//! with its verdict.
+//! skipped tests as passed. A hazard (an anomaly that the system never promised to prevent) is a `failure` only with
+//! `--fail-on hazard`. The output of each test case starts with its verdict.
 //!
 //! The file conforms to the schemas of Jenkins (`junit-10.xsd`) and Maven Surefire. Surefire requires a single
 //! `testsuite` as the root element.

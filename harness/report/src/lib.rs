@@ -12,10 +12,10 @@
 //! - [`study`] creates the tables and pages of `splitbrain study`.
 //! - [`timeline`] computes the time intervals that the drawings show, for example the duration of each fault.
 //!
-//! Text from hosts can contain HTML code or control characters. The library maud escapes this text in the page. The
-//! page's script never inserts text as HTML. [`text::show_hidden_chars`] replaces hidden characters by visible
-//! characters. If JavaScript is disabled, the page shows everything except the interactive timeline and the searchable
-//! table of events.
+//! Text from hosts can contain HTML code or control characters. The HTML template library, `maud`, escapes all such
+//! text. The page's script never inserts text as HTML. [`text::show_hidden_chars`] replaces hidden characters by
+//! visible characters. If JavaScript is disabled, the page shows everything except the interactive timeline and the
+//! searchable table of events.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
@@ -76,7 +76,7 @@ pub struct Attachments {
 }
 
 impl Attachments {
-    /// Creates attachments without log lines and commands.
+    /// Creates empty attachments for `run`.
     pub fn new(run: &Run) -> Attachments {
         let (logs, next_steps) = (Logs::new(run), Vec::new());
         Attachments { logs, next_steps }

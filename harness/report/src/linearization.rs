@@ -4,7 +4,8 @@
 //! marks the linearization point of an operation (Herlihy and Wing, 1990). A click on an operation highlights the
 //! linearization up to this operation. The highlighting uses links and CSS, so the page needs no script.
 //!
-//! Caveat: the drawing contains only the conflicting operations and those near the end of the linearization.
+//! Caveat: the drawing omits most operations of a long history. It focuses on the end of the linearization and on the
+//! conflicting operations.
 use crate::page_head::{PAGE_STYLE, head};
 use crate::text::{plural, show_hidden_chars, truncate_text};
 use crate::verdict_text::{validity_css_class, validity_name, validity_symbol};
@@ -19,7 +20,7 @@ const STEP: usize = 24;
 const ROW: usize = 38;
 const MARGIN: usize = 90;
 const CHARACTER: usize = 7;
-/// The bar of an operation is widened to fit its label, up to this number of characters.
+/// Maximum number of label characters for which the drawing of an operation reserves space.
 const MAX_LABEL: usize = 30;
 
 /// Explains why an operation does not extend the longest linearizable prefix. `is_possible` is `true` if the operation
@@ -98,7 +99,7 @@ impl Layout {
         self.positions.range(..=line).next_back().map_or(MARGIN, |(_, x)| *x)
     }
 
-    /// Returns the left edge, the right edge and the top edge of an operation.
+    /// Returns the left, right and top edges of the rectangle that represents an operation.
     fn bar(&self, number: u32) -> (usize, usize, usize) {
         let call = &self.calls[&number];
         let row = self

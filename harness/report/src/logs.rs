@@ -4,8 +4,8 @@
 //! important ones, followed by lines near the start or the end of a fault. Each [`Priority`] has its own size limit.
 //! Omitted lines are counted.
 //!
-//! Caveat: the log level of a line is guessed from keywords. Lines about the election are also recognised by keywords,
-//! unless the system specifies its own search strings.
+//! Caveat: the log level of a line is guessed from keywords. Keywords such as `leader` also identify the lines about
+//! elections. A system can replace the election keywords with its own.
 use crate::Run;
 use crate::text::truncate_text;
 use serde_json::Value;
@@ -111,7 +111,8 @@ pub struct Logs {
     pub(crate) lines: Vec<LogLine>,
     /// Number of all lines, including the omitted ones.
     pub(crate) total: u64,
-    /// Histogram of the log lines over time, for each log level. Omitted lines are included.
+    /// Histogram of the log lines over time, for each log level. The histogram also counts the lines that the report
+    /// omits.
     pub(crate) density: [Vec<u32>; 3],
     pub(crate) times: ImportantTimes,
     end: Nanos,
@@ -125,7 +126,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    /// Creates an empty selection for the logs of `run`.
+    /// Creates an empty collection of log lines for `run`.
     pub fn new(run: &Run) -> Logs {
         let candidates = run.header.hosts.iter().filter(|host| host.role == HostRole::Candidate);
         Logs {

@@ -1,4 +1,4 @@
-//! Draws messages as a space-time diagram (Lamport, 1978): each host is a vertical line, and each message an arrow.
+//! Draws messages as a space-time diagram (Lamport, 1978). Hosts are vertical lines, and messages are arrows.
 //!
 //! Time runs downwards. Each send, receive and state change takes one row, regardless of the time between them.
 use crate::Run;
@@ -31,8 +31,8 @@ pub struct Message {
 }
 
 impl Message {
-    /// Returns the arrival time for the drawing. This time is at least 1 ns after the send time, so that a message
-    /// without delay also arrives in a later row.
+    /// Returns the arrival time to use in the diagram. It is at least 1 ns after the send time, so that the arrow
+    /// always points downwards.
     fn arrival(&self) -> Option<Nanos> {
         self.arrived.map(|time| time.max(self.sent + Nanos(1)))
     }

@@ -4,8 +4,7 @@
 //! Therefore, text from a host cannot run scripts or open connections, even if the text is not escaped correctly. The
 //! policy also forbids inline `style` attributes, so colours are CSS classes.
 //!
-//! Only the timeline and the explorer (a searchable table of events) need the script. All other parts of the page are
-//! text and SVG.
+//! Only the timeline and the searchable event table need JavaScript. All other parts of the page are text and SVG.
 //!
 //! The size of the page is limited. If a history is too long, drawings and tables show a sample. If the page is still
 //! too large, it contains only the verdict.

@@ -16,8 +16,8 @@ pub fn content_security_policy(style: &str, script: Option<&str>, form_action: &
     format!("default-src 'none'; style-src {style};{scripts} img-src data:; base-uri 'none'; form-action {form_action}")
 }
 
-/// Creates the `<head>` element of a page without forms. The content security policy allows only the given style sheet
-/// and script.
+/// Creates the `<head>` element for a page that contains no forms. The content security policy allows only the given
+/// style sheet and script.
 pub(crate) fn head(title: &str, style: &str, script: Option<&str>) -> Markup {
     head_with_csp(title, style, &content_security_policy(style, script, "'none'"))
 }

@@ -8,7 +8,7 @@ use splitbrain_core::{Environment, Verdict};
 
 const STYLE: &str = concat!(include_str!("../assets/page.css"), include_str!("../assets/study.css"));
 
-/// Number of messages per election at several cluster sizes, for one protocol and one start condition.
+/// Messages per election at several cluster sizes, for one protocol in one scenario.
 pub struct MessageCountSeries {
     /// Name of the protocol.
     pub system: &'static str,
@@ -126,14 +126,14 @@ fn plot(series: &MessageCountSeries, sizes: &[u32], decades: u32) -> Markup {
 pub struct MutantRuns {
     /// Protocol and name of the mutant.
     pub name: String,
-    /// Number of runs for each guided search.
+    /// How many runs each guided search needed to find the bug.
     pub search: Vec<Result<u64, u64>>,
-    /// Number of runs for each search with random faults.
+    /// How many runs each random search needed to find the bug.
     pub random: Vec<Result<u64, u64>>,
 }
 
-/// Creates the page that compares the guided search with random faults. The mutants are sorted by the number of runs
-/// that random faults needed, highest first.
+/// Creates the page that compares the guided search with random faults. The page starts with the bugs that were hardest
+/// to find with random faults.
 pub fn mutants_page(mut mutants: Vec<MutantRuns>, summary: &str) -> String {
     let runs = |result: &Result<u64, u64>| result.unwrap_or_else(|budget| budget);
     let all = mutants
@@ -210,7 +210,7 @@ pub fn fencing_table(runs: &[FencingRun]) -> Vec<Vec<String>> {
     std::iter::once(header.collect()).chain(runs.iter().map(row)).collect()
 }
 
-/// Creates the page of the study `fencing`. `command` repeats the study.
+/// Creates the page of the study `fencing`. `command` is the command line that reproduces the results.
 pub fn fencing_page(runs: &[FencingRun], command: &str) -> String {
     let content = html! {
         p.sentence { "All runs have the same plan and seed. They differ only in the protection of the storage." }
@@ -226,7 +226,8 @@ pub fn fencing_page(runs: &[FencingRun], command: &str) -> String {
     page("Fencing tokens and STONITH", content)
 }
 
-/// Creates an HTML table with `rows[0]` as its header. For each data row, `link` returns the URL of the first cell.
+/// Creates an HTML table with `rows[0]` as its header. The first cell of data row `i` links to the URL `link(i)`, if
+/// any.
 fn table(rows: &[Vec<String>], link: impl Fn(usize) -> Option<String>) -> Markup {
     html! {
         section { div.scroll tabindex="0" { table {

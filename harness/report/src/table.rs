@@ -7,7 +7,7 @@ use tabled::settings::object::{Columns, Rows};
 use tabled::settings::peaker::Priority;
 use tabled::settings::{Alignment, Color, Remove, Style, Width};
 
-/// Minimum width in characters at which the table includes the columns `violations` and `hazards`.
+/// Tables narrower than this many characters omit the two columns of anomaly counts.
 const WIDE: usize = 100;
 
 /// Creates a table with one row per checker. The table is at most `width` characters wide. If `color` is true, the

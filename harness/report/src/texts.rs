@@ -1,8 +1,8 @@
 //! Compresses the text for the *explorer*, the report's searchable table of events, operations and log lines.
 //!
-//! The table of operations ([`crate::columns`]) contains only numbers. This module adds one row of text for each
-//! operation, other event and log line. If the rows do not fit in the page, the rows with the lowest [`Priority`] are
-//! omitted.
+//! The table of operations ([`crate::columns`]) contains only numbers. This module adds the text, with one row per
+//! operation, standalone event or log line. If the report would become too large, the rows with the lowest [`Priority`]
+//! are omitted.
 use crate::Run;
 use crate::columns::Planes;
 use crate::logs::{Logs, Priority};
@@ -91,7 +91,8 @@ impl CompressedTextTable {
     }
 }
 
-/// Returns one row for each operation and each other event. Also returns whether rows were omitted.
+/// Converts the events of a run to table rows. The invocation and the completion of an operation share one row. The
+/// returned flag is `true` if rows were omitted to save space.
 fn event_rows(run: &Run, logs: &Logs) -> (Vec<Row>, bool) {
     let anomalies = run.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
     let mut evidence = Vec::from_iter(anomalies.flat_map(|anomaly| anomaly.evidence.iter().copied()));
@@ -185,11 +186,12 @@ fn write_fields(key: &str, value: &Value, text: &mut String) {
 /// Compresses `rows` into the columns listed below. In an optional column, a value `n` is stored as `n + 1`, and a
 /// missing value is stored as 0.
 ///
-/// - time: 4 bytes, as the difference to the previous row
-/// - event index, and its difference to the index of the invocation: 4 bytes each, optional
-/// - index of the host in [`Timeline::host_timelines`]: 2 bytes, optional
-/// - index in [`CompressedTextTable::names`]: 1 byte
-/// - type of an event, or log level and `is_about_election` flag of a log line: 1 byte
+/// - The time since the previous row (4 bytes).
+/// - The index of the event in the history (4 bytes, optional).
+/// - The number of events since the operation was invoked (4 bytes, optional).
+/// - The index of the host in [`Timeline::host_timelines`] (2 bytes, optional).
+/// - The index of the row's name in [`CompressedTextTable::names`] (1 byte).
+/// - The type of the event (1 byte). For a log line, this byte holds the log level and the flag `is_about_election`.
 ///
 /// The text of all rows is stored after the columns. The text of each row ends with a space and a newline.
 fn pack(rows: &[&Row], timeline: &Timeline, time_unit: u64) -> CompressedTextTable {

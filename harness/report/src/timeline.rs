@@ -1,5 +1,5 @@
-//! Converts the events of a run to a timeline. The timeline contains time intervals for reigns, host states, faults
-//! and operations. A *reign* is an interval in which one candidate believes that it leads.
+//! Converts the events of a run to a timeline. The timeline represents leaderships, host states, faults and operations
+//! as time intervals. A *reign* is an interval in which one candidate believes that it leads.
 //!
 //! A history contains only points in time, but the drawings of the report show intervals.
 //!
@@ -101,7 +101,7 @@ pub struct PhaseSpan {
     pub to: Nanos,
 }
 
-/// Data of a run that the drawings of the report show.
+/// The events of a run, converted to time intervals for the report's charts.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
     /// Time of the last event.
@@ -116,8 +116,8 @@ pub struct Timeline {
     pub available_intervals: Vec<Vec<AvailableInterval>>,
     /// All epochs that had a leader, in ascending order. The list is empty for systems without epochs.
     pub epochs: Vec<Epoch>,
-    /// Maps each fencing token to a colour number ([`ReignSpan::leadership_rank`]). A token has the same colour as the
-    /// period of leadership in which it was used.
+    /// Maps each fencing token to the number that selects its colour in the report ([`ReignSpan::leadership_rank`]). A
+    /// token has the same colour as the period of leadership in which it was used.
     pub token_ranks: BTreeMap<Token, usize>,
     /// All faults of the run, ordered by id.
     pub faults: Vec<FaultSpan>,
@@ -151,9 +151,8 @@ impl Timeline {
         fold.finish()
     }
 
-    /// Finds the period of leadership to which a write belongs, and returns the period's colour number
-    /// ([`ReignSpan::leadership_rank`]). The lookup uses the fencing token, or the time if the write has no token.
-    /// Returns `None` if no period is found.
+    /// Returns the colour number of the leader that made a write ([`ReignSpan::leadership_rank`]). The lookup
+    /// uses the fencing token, or the time if the write has no token. Returns `None` if no period is found.
     pub fn leadership_rank_of_write(&self, row: &StorageWrite) -> Option<usize> {
         if row.token != Token::NONE {
             return self.token_ranks.get(&row.token).copied();

@@ -1,14 +1,14 @@
 //! The event loop of a run.
 //!
 //! The loop runs in one thread. In each iteration, the loop calls the generators, executes their commands, and waits
-//! for the next event. The loop passes the event to the generators and then records it. A command is recorded before it
+//! for the next event. Each event is first passed to the generators and then recorded. A command is recorded before it
 //! is executed. A run has these phases:
 //!
 //! - *setup*: hosts start and become ready, and a first leader is elected.
 //! - *faults*: the loop invokes operations and injects faults until the time limit of the plan.
 //! - *heal*: the nemesis heals all faults.
 //! - *recovery*: the loop waits until all hosts agree on one leader, or until the promised recovery time has passed.
-//! - *final*: the loop observes all hosts again, and waits until the storage has reported all acknowledged writes.
+//! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.
 //! - *end*: the history is complete.
 //!
 //! A run fails if a helper process exits, if a host is lost, or if the effect of a fault cannot be verified. If a run
@@ -18,7 +18,7 @@
 //! If a process of the tested system crashes after the setup phase, the loop restarts it, and the run continues.
 //!
 //! If the control process was suspended for some time, the loop records a `stalled` event and extends the current
-//! phase. A remote host heals its own faults if it has no contact with the control process for the *dead-man time*. A
+//! phase. A remote host heals its own faults if the control process is silent for longer than `Limits::dead_man`. A
 //! stall that is longer than this time therefore fails the run.
 //!
 //! Caveat: the time of an event is the time at which the runner received the event. An operation may therefore have
@@ -52,8 +52,8 @@ pub struct Limits {
     pub heal_timeout: Nanos,
     /// Maximum duration of the recovery phase. The system promises that a leader is elected within this time.
     pub recovery_timeout: Nanos,
-    /// Maximum time for which the control process may be suspended. A longer suspension fails the run, because remote
-    /// hosts heal their own faults after this time.
+    /// Maximum time for which the harness itself may be suspended during a run. A longer suspension fails the run,
+    /// because remote hosts heal their own faults after this time.
     pub dead_man: Nanos,
 }
 
@@ -246,8 +246,8 @@ impl Loop<'_> {
         self.state.view.phase.expect("the loop begins by entering a phase")
     }
 
-    /// Executes all current commands of the workload and the nemesis. Returns the time at which this function must be
-    /// called again, or `None` if workload and nemesis have finished.
+    /// Executes commands from the workload and the nemesis until neither has a command ready. Returns the time at which
+    /// this function must be called again, or `None` if workload and nemesis have finished.
     fn run_generators(&mut self, now: Nanos) -> Option<Nanos> {
         loop {
             let nemesis = match self.input.nemesis.next(now, &self.state.view) {

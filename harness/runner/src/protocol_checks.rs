@@ -1,17 +1,18 @@
-//! Checks that the protocol lines of a candidate do not contradict each other.
+//! Checks that a candidate's messages to the runner do not contradict each other.
 //!
 //! If a candidate wrongly believes that it is the leader, the run continues, because the checkers find this error
-//! later. If a candidate contradicts its own earlier lines, its answers are not reliable, and the run fails. The
-//! following rules apply until the process is restarted:
+//! later. If a candidate contradicts its own earlier messages, the run fails, because the candidate's answers cannot be
+//! trusted. The following rules apply until the process is restarted:
 //!
 //! - The candidate sends `ready` only once.
-//! - The reign numbers of `elected` events increase. A *reign* is one period of leadership of the candidate.
-//! - After a reign has ended, the candidate no longer reports that it leads in this reign. A reign ends at its
-//!   `deposed` event, or at the start of a later reign.
-//! - A `deposed` event contains the number of a reign that has already started.
+//! - Each `elected` event has a higher number in its `reign` field than the previous one. A *reign* is one period of
+//!   leadership of the candidate.
+//! - The candidate never answers as the leader for a period of leadership that has ended. A period ends when the
+//!   candidate sends `deposed` or is elected again.
+//! - A `deposed` event refers to a period of leadership that has already started.
 //!
-//! The most frequent error is a response that claims leadership in a reign that has already ended. For example, a
-//! leader prepares its response to `observe`, then steps down and sends `deposed`, and only then sends the response.
+//! The most common mistake is to answer as the leader after stepping down. For example, a leader prepares its response
+//! to `observe`, then steps down and sends `deposed`, and only then sends the response.
 //!
 //! The run also fails if a candidate does not answer after all faults are healed.
 use splitbrain_core::op::{Answer, Role, Status};
@@ -28,11 +29,11 @@ pub(crate) struct ProtocolChecks(SmallMap<Name, HostState>);
 #[derive(Default)]
 struct HostState {
     ready: bool,
-    /// Highest `reign` (sequence number of a leadership) that the candidate has sent in any line.
+    /// Latest period of leadership that the candidate has mentioned in any message.
     highest: Reign,
-    /// Highest `reign` (sequence number of a leadership) that the candidate has sent in an `elected` event.
+    /// Latest period of leadership that the candidate has announced with an `elected` event.
     elected: Reign,
-    /// Sequence number of the candidate's latest leadership that has ended.
+    /// Most recently ended period of leadership.
     ended: Reign,
     /// Time at which the host last responded to an operation.
     last_answer: Nanos,
@@ -96,7 +97,8 @@ impl ProtocolChecks {
         self.0.get_or_insert(host, Default::default).timeouts += 1;
     }
 
-    /// Returns an error message if a host has not answered in the current phase, although it is ready.
+    /// Returns an error message if a host is unresponsive. A host is unresponsive if it has sent `ready`, but keeps
+    /// timing out and has answered nothing in the current phase.
     pub fn find_unresponsive(&self, view: &RunView) -> Option<String> {
         let unresponsive = |state: &HostState| state.last_answer < view.phase_start && state.timeouts >= MAX_TIMEOUTS;
         let (host, state) = self

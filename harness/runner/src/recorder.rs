@@ -202,7 +202,7 @@ impl Drop for Recorder {
     }
 }
 
-/// Creates an empty buffer. The function writes to each byte, so that later writes cause no page faults.
+/// Creates an empty buffer. Its memory is touched in advance to avoid page faults later.
 fn buffer() -> Vec<u8> {
     let mut buffer = vec![1; BUFFER];
     buffer.clear();
@@ -244,7 +244,7 @@ impl Disk {
     }
 
     /// Syncs the file. Old parts of the file are then removed from the page cache, so that the tested system can use
-    /// this memory. The kernel can reuse the removed pages, which makes later writes four times as fast.
+    /// this memory. Later writes also become four times as fast, because the kernel can reuse the freed pages.
     fn sync(&mut self) -> std::io::Result<()> {
         (self.sync)(&self.file)?;
         self.unsynced = false;
@@ -307,9 +307,9 @@ fn write_until_closed(shared: &(Mutex<Shared>, Condvar), disk: &mut Disk, path: 
 }
 
 struct Cycle {
-    /// Whether all recorded lines are written and synced in this cycle.
+    /// Whether this iteration of the write loop syncs all recorded lines to disk.
     syncs: bool,
-    /// Number of lines that were recorded before the start of the cycle.
+    /// Number of lines recorded before this iteration of the write loop.
     recorded: u64,
     closing: bool,
 }
@@ -317,7 +317,7 @@ struct Cycle {
 /// Moves the full buffers to `taken`. If there is nothing to write, the function first waits. `due` is the deadline for
 /// this wait.
 ///
-/// If the cycle ends with a sync, the function also moves the current buffer, and replaces it by `replacement`.
+/// If a sync is due, the partly filled buffer is taken too, and `replacement` becomes the current buffer.
 fn take(
     (lock, changed): &(Mutex<Shared>, Condvar),
     due: Instant,

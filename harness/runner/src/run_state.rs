@@ -1,4 +1,4 @@
-//! State of a run: pending operations, pending fault actions, client processes, and the data that generators read.
+//! Tracks the state of a run, such as its clients and its pending operations and fault actions.
 //!
 //! Each client of each host has a process number and invokes one operation at a time. If an operation completes with
 //! `info`, the client receives a new process number, because the old operation can still take effect. Jepsen uses the
@@ -46,7 +46,8 @@ pub(crate) struct RunState {
     pub view: RunView,
     pub operations: SmallMap<u64, PendingOperation>,
     pub actions: SmallMap<u64, PendingAction>,
-    /// Newest status that each host has reported in the current phase. Nothing is stored during the faults phase.
+    /// Newest status that each host has reported in the current phase. Statuses are not recorded in the phase that
+    /// injects faults.
     phase_answers: LatestStatuses,
     /// Last error of an `observe` operation on each host.
     observe_errors: BTreeMap<Name, String>,
@@ -232,7 +233,7 @@ impl RunState {
             .collect()
     }
 
-    /// Returns the hosts that accept operations but are not ready yet.
+    /// Returns the hosts that are not ready yet. Hosts that never accept operations are ignored.
     pub fn hosts_not_ready(&self) -> BTreeSet<Name> {
         self.hosts_accepting_operations()
             .filter(|h| !self.view.ready_hosts.contains(h))
@@ -328,7 +329,7 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
     )
 }
 
-/// Creates the event body for an event that `host` has sent.
+/// Converts an event that `host` has reported to the body of a history event.
 pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
     match what {
         UnsolicitedEvent::Ready => Body::Ready { host },

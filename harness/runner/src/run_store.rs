@@ -18,8 +18,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Uncompressed size in bytes at which a zstd frame ends. Lines are never split, so the last line of a frame can exceed
-/// this size.
+/// Uncompressed size in bytes at which a zstd frame ends. A frame can be larger than this, because lines are never
+/// split.
 pub const MAX_FRAME_BYTES: usize = 64 << 10;
 /// File name of the history during the run.
 pub const HISTORY_FILE: &str = "history.jsonl";
@@ -85,8 +85,8 @@ impl RunDir {
         self.update_link(&self.path.with_file_name("latest"))
     }
 
-    /// Atomically points the symbolic link at the path `link` to this run. The link and the run's folder must have the
-    /// same parent folder.
+    /// Atomically makes `link` a symbolic link to this run's folder. The link and the run's folder must have the same
+    /// parent folder.
     pub fn update_link(&self, link: &Path) -> Result<(), String> {
         // Shards on different machines can have the same process id, but not the same folder.
         let draft = self.file_path(".link.draft");
@@ -154,7 +154,7 @@ impl RunDir {
     }
 }
 
-/// Returns the folders that do not exist among `path` and its ancestors. The deepest folder is first.
+/// Returns the folders that `mkdir -p` would have to create for `path`. The deepest folder is first.
 pub fn missing_ancestors(path: &Path) -> Vec<PathBuf> {
     let missing = path.ancestors().take_while(|folder| !folder.exists());
     missing.map(Path::to_path_buf).collect()

@@ -1,5 +1,6 @@
-//! Stores the fault schedules that have increased the coverage of a search, like the corpus of a fuzzer. The unit of
-//! coverage is a *feature*: the hash of a cluster state, a message order, or a distance from a violation.
+//! Stores the fault schedules that have increased the coverage of a search, like the corpus of a fuzzer. The coverage
+//! increases when a run reaches a new cluster state, a new sequence of messages, or a new near miss. The hash of each
+//! of these is called a *feature*.
 use crate::observation::{Moment, Observation};
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
@@ -11,8 +12,8 @@ const MAX_ENTRIES: usize = 128;
 const MAX_MOMENTS: usize = 16;
 /// Coverage hashes are stored modulo this number, so that the memory use is bounded.
 const FEATURE_SLOTS: u64 = 1 << 18;
-/// Reward for reaching a new margin (distance from a violation). A new cluster state has the reward 1, because new
-/// states are much more frequent.
+/// Points that a schedule earns for each new near miss (a situation close to a violation). A new cluster state earns
+/// only 1 point, because new states are much more common.
 const MARGIN_WEIGHT: usize = 50;
 
 /// Fault schedules that a search mutates, together with the coverage of all runs so far. The size is bounded.
@@ -31,16 +32,17 @@ pub(crate) struct Entry {
     pub(crate) script: Vec<ScheduledFault>,
     /// Moments at which the run of this schedule increased the coverage.
     pub(crate) moments: Vec<Moment>,
-    /// Score for the coverage that this schedule added: 1 per new state, and `MARGIN_WEIGHT` per new margin.
+    /// Score for the coverage that this schedule added. Each new state earns 1 point, and each new near miss earns
+    /// `MARGIN_WEIGHT` points.
     reward: u32,
     /// Number of times that this entry was selected for a mutation.
     uses: u32,
 }
 
 impl Entry {
-    /// Returns the weight of this entry for random selection. Long schedules reach more states, so the reward is
-    /// divided by the number of faults. Without this division, the search would prefer ever longer and slower
-    /// schedules.
+    /// Returns the weight of this entry for random selection. The weight is divided by the number of faults, because
+    /// long schedules naturally reach more states. Without this division, the search would prefer ever longer and
+    /// slower schedules.
     fn weight(&self) -> u64 {
         let faults = self.script.len() as u64 + 1;
         1 + u64::from(self.reward) * 1_000_000 / (u64::from(self.uses) + 1) / faults
@@ -53,7 +55,7 @@ impl Corpus {
         self.entries.len()
     }
 
-    /// Returns the number of different cluster states and message orders that the runs have reached.
+    /// Returns how many distinct cluster states and message sequences the runs have covered.
     pub fn reached_state_count(&self) -> usize {
         self.states.len()
     }

@@ -2,11 +2,11 @@
 //!
 //! A schedule is a sequence of *patterns*, which are small groups of faults (module `patterns`). Each pattern prefers
 //! certain fault kinds and targets. If the plan does not allow them, the pattern uses a random kind or target. In some
-//! systems, such as `etcd-election`, the servers elect their own leader. One third of the patterns then target the
-//! election of the servers.
+//! systems, such as `etcd-election`, the servers elect their own leader. In these systems, one third of the patterns
+//! attack the servers' election instead of the clients' election.
 //!
-//! Some promises do not apply to runs with certain kinds of fault. To test these promises, most schedules select one
-//! promise and omit the fault kinds that it excludes. This is a form of swarm testing (Groce et al., ISSTA 2012).
+//! A system may give a guarantee only in the absence of certain kinds of fault. Most schedules therefore pick one
+//! guarantee and avoid the faults that would void it. This is a form of swarm testing (Groce et al., ISSTA 2012).
 use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -33,17 +33,18 @@ pub(crate) struct Generator {
     /// Kinds of fault that the current schedule may contain.
     pub(crate) kinds: Vec<FaultKind>,
     pub(crate) sampler: FaultSampler,
-    /// Possible values of `kinds`.
+    /// Sets of fault kinds. Each new schedule is limited to one of these sets.
     kind_sets: Vec<Vec<FaultKind>>,
     pub(crate) replicas: Vec<Name>,
-    /// Timeouts for the election among the servers. `None` if the system has no separate election of a server leader.
+    /// Timeouts with which the backing servers, such as etcd, elect their own leader. `None` if the system has no
+    /// separate election of a server leader.
     server_timers: Option<Timers>,
-    /// Whether the leaders write to a storage on a real host.
+    /// Whether the run has a storage server and is not simulated.
     pub(crate) has_real_storage: bool,
-    /// Whether the current fault pattern targets the election among the servers, rather than among the candidates.
+    /// Whether the faults being generated target the backing servers, such as etcd, rather than their clients.
     pub(crate) targets_servers: bool,
-    /// Entries of `kind_sets` that the current round has not used yet. Each round uses every entry once, so that even a
-    /// short search tries all entries.
+    /// Entries of `kind_sets` that are still waiting for their turn. No entry is repeated until all have been used, so
+    /// that even a short search tries every entry.
     unused_kind_sets: Vec<Vec<FaultKind>>,
     unused_patterns: Vec<Pattern>,
     patterns: &'static [Pattern],
@@ -131,8 +132,8 @@ impl Generator {
         self.sanitize(script)
     }
 
-    /// Replaces the last faults with an outage of the leader. The old leader then returns in the heal phase, and the
-    /// checkers of the final state can test whether it rejoins correctly.
+    /// Rewrites the end of the schedule so that the final fault stops or isolates the leader. The old leader comes back
+    /// when all faults are healed. The checkers can then test whether it rejoins correctly.
     fn end_with_outage(&mut self) {
         let mut lasting = self.timers.between(3.0, 5.0, &mut self.rng);
         if self.rng.random_ratio(1, 3) && self.timers.failover * 4 < self.time_limit {
@@ -147,7 +148,7 @@ impl Generator {
         }
     }
 
-    /// Sorts a script, and removes the faults that are impossible or not allowed.
+    /// Sorts the faults by time, and removes those that are too late or not allowed.
     pub(crate) fn sanitize(&mut self, mut script: Vec<ScheduledFault>) -> Vec<ScheduledFault> {
         script.retain(|fault| fault.at < self.time_limit && self.sampler.allows(fault));
         script.sort_by_key(|fault| fault.at);

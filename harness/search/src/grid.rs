@@ -3,19 +3,21 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::FaultKind;
 use std::collections::BTreeMap;
 
-/// State of the election at one moment. The first variant that applies is used.
+/// State of the election at one moment. If several variants match, the one declared first takes precedence.
+///
+/// An event counts as recent if its age is less than 30% of the election timeout or lease duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ElectionPhase {
-    /// A host voted recently (within 30% of the failure timeout), and no host was elected after that vote.
+    /// A host voted recently, and no host was elected after that vote.
     Voting,
-    /// A host was elected recently (within 30% of the failure timeout).
+    /// A host was elected recently.
     JustElected,
-    /// A host stopped leading recently (within 30% of the failure timeout), or two hosts believe that they lead.
+    /// A host stopped leading recently, or two hosts believe that they lead.
     SteppingDown,
     /// No host leads.
     Campaigning,
-    /// The leader has just renewed its lease (within 3% of the failure timeout).
+    /// The leader has just renewed its lease: less than 3% of the lease duration has passed.
     Renewing,
     /// One host leads.
     Idle,

@@ -6,13 +6,14 @@
 //!
 //! **Mechanism.** A *schedule* is a plan that has only scripted faults. [`Search`] proposes schedules. A new schedule
 //! consists of fault patterns, which are timed relative to the system's timeouts (module `generator`). An [`Observer`]
-//! extracts cluster states and *margins* from the history of each run. A margin measures how close the run came to a
-//! violation. A schedule that reaches new states or margins is added to the [`Corpus`]. The search mutates the
-//! schedules in the corpus to create more schedules. Mallory (Meng et al., CCS 2023) guides its faults in a similar
-//! way. [`shrink`] simplifies a schedule as long as the anomaly still occurs.
+//! reads the history of each run, and records the cluster's states and safety *margins*. A margin measures how close
+//! the run came to a violation. A schedule is added to the [`Corpus`] if its run produces a cluster state or a safety
+//! margin not seen before. The search mutates the schedules in the corpus to create more schedules. Mallory (Meng et
+//! al., CCS 2023) guides its faults in a similar way. [`shrink`] simplifies a schedule as long as the anomaly still
+//! occurs.
 //!
-//! **Caveats.** This crate executes no runs. The caller executes them, in the simulator or on real hosts. On real
-//! hosts, the search does not see the messages between the hosts.
+//! **Caveats.** This crate only plans and evaluates runs. The caller executes them, in the simulator or on real hosts.
+//! On real hosts, the search does not see the messages between the hosts.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 

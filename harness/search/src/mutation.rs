@@ -1,5 +1,5 @@
-//! Mutates a fault schedule. Each mutation is applied near a selected *moment*: a time at which the run of the schedule
-//! increased the coverage of the search.
+//! Mutates a fault schedule. Like a fuzzer, the search notes the times at which a run reached new coverage. Each
+//! mutation changes the schedule near one of these times, called a `Moment`.
 use crate::generator::{Generator, MAX_FAULTS};
 use crate::observation::Moment;
 use crate::timers::scale;
@@ -35,11 +35,12 @@ pub(crate) enum Mutation {
     Add,
     Drop,
     Retarget,
-    /// Moves a fault to the selected `Moment`. If possible, the event at that moment becomes the fault's trigger.
+    /// Moves a fault to a time at which the run reached new coverage. If possible, the fault is triggered by the event
+    /// that occurred at that time.
     Snap,
-    /// Replaces the faults after the selected `Moment` with faults from another schedule.
+    /// Joins the beginning of this schedule to the end of another schedule.
     Splice,
-    /// Keeps only the faults near the selected `Moment`, and repeats them periodically.
+    /// Keeps only the faults in a short time window, and repeats them periodically.
     Repeat,
 }
 
@@ -51,7 +52,8 @@ impl Mutation {
 }
 
 impl Generator {
-    /// Applies one mutation to a script that is sorted by time. `Mutation::Splice` takes its new faults from `other`.
+    /// Applies one mutation to the fault schedule `script`. The schedule must be sorted by time. `other` is the second
+    /// schedule for `Mutation::Splice`, which joins two schedules.
     pub(crate) fn mutate(
         &mut self,
         mutation: Mutation,

@@ -1,8 +1,8 @@
 //! Reduces the history of a run to the data that guides a search.
 //!
-//! The search measures its coverage in *features*. A feature is the hash of one of three things: a cluster state, a
-//! sequence of message kinds, or the approximate size of a margin (distance from a violation). The state of a host
-//! contains its role and its faults. It also records how far the host lags in epoch and applied index. The cluster
+//! The search measures its coverage in *features*. Each cluster state, each sequence of message kinds, and each near
+//! miss of a violation is a feature. Features are stored as hashes. The state of a host contains its role and its
+//! faults. The state also includes how far the host's epoch and applied index lag behind the other hosts. The cluster
 //! state is the multiset of all host states, so the names of the hosts do not matter.
 use crate::grid::{CoverageGrid, ElectionPhase};
 use crate::timers::{Timers, scale};
@@ -49,7 +49,7 @@ pub struct Finding {
     pub to: Nanos,
 }
 
-/// Distance of a run from a violation. A smaller value is closer to the violation.
+/// A measure of how close a run came to a violation. A smaller value is closer to the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Margin {
@@ -58,21 +58,21 @@ pub enum Margin {
     /// Milliseconds from the step-down of a leader to the election of another host. The value is negative if the two
     /// leaderships overlap.
     ReignGap,
-    /// Promised maximum time for a step-down, minus the duration of the slowest step-down, in milliseconds.
+    /// Milliseconds by which the slowest step-down stayed below the system's time limit.
     StepDown,
-    /// Promised maximum time without a leader, minus the longest measured time, in milliseconds. Only time with a
-    /// connected majority is measured.
+    /// Milliseconds by which the longest period without a leader stayed below the system's time limit. Time counts only
+    /// while a majority of the hosts can communicate.
     Leaderless,
     /// Difference between the epoch of a new leader and the highest epoch of an earlier leader.
     EpochGap,
-    /// Difference between a rejected token and the highest token.
+    /// How far a rejected fencing token was below the highest token.
     TokenGap,
     /// Number of additional votes that the runner-up of an election would have needed for a majority.
     MissingVotes,
 }
 
 impl Margin {
-    /// Describes a value of this margin.
+    /// Describes a measured value in words, for example "5 ms between the writes of two leaders".
     pub fn describe(self, value: i64) -> String {
         match self {
             Margin::WriteGap => format!("{value} ms between the writes of two leaders"),
@@ -90,13 +90,15 @@ impl Margin {
     }
 }
 
-/// Margins that equal a promised time bound minus a measured time. The string is the name of the checker's measurement.
+/// Variants of `Margin` that compare a measured time with a time limit. The last element of each tuple is the name
+/// under which the checker reports the measured time.
 const BOUNDED_TIMES: [(Margin, Guarantee, &str); 2] = [
     (Margin::StepDown, Guarantee::StepDown, "longest step-down"),
     (Margin::Leaderless, Guarantee::Progress, "longest time without a leader"),
 ];
 
-/// Point in a run, given by its time and an optional trigger event. A mutation can move a fault to this point.
+/// A point in time during a run. It may be tied to an event, such as an election. A mutation can move a fault to this
+/// point.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Moment {
     /// Time since the start of the faults phase.
@@ -119,13 +121,13 @@ pub struct Observation {
     pub events: u64,
     /// Number of events that the simulator has executed, or 0 on real hosts.
     pub simulated_events: u64,
-    /// Closest distance of the run from a violation, for each kind of `Margin`.
+    /// How close the run came to a violation. The map contains the smallest measured value of each `Margin`.
     pub margins: BTreeMap<Margin, i64>,
     /// Number of injected faults in each election phase.
     pub grid: CoverageGrid,
-    /// Hash of each cluster state and message order in the run, with the moment of its first occurrence.
+    /// When each cluster state and each message sequence first occurred in the run. The keys are hashes.
     pub(crate) states: BTreeMap<u64, Moment>,
-    /// Hash of each approximate margin (distance from a violation), with the moment of its first occurrence.
+    /// When each near miss first occurred in the run. Each key is the hash of a `Margin` and its approximate value.
     pub(crate) near_misses: BTreeMap<u64, Moment>,
     /// Ids of the faults that targeted a single host while this host was a leader.
     pub(crate) leader_faults: BTreeSet<u32>,
@@ -156,7 +158,7 @@ impl Observation {
 
 #[derive(Clone, Copy, Default)]
 struct HostState {
-    /// `None` if the processes are dead, or have not reported a role yet.
+    /// Last role that the host reported. `None` if the host is down or has not reported a role yet.
     role: Option<Role>,
     epoch: u64,
     applied: u64,
@@ -244,8 +246,8 @@ impl<'a> Observer<'a> {
         }
     }
 
-    /// Adds message orders from the simulator to the coverage. Each entry of `patterns` identifies a sequence of
-    /// message kinds, and contains the time at which this sequence first occurred.
+    /// Records which sequences of messages occurred in a simulated run. Each entry of `patterns` contains the id of a
+    /// sequence and the time of its first occurrence.
     pub fn add_message_patterns(&mut self, patterns: &[(u16, Nanos)]) {
         for (pattern, time) in patterns {
             let (at, trigger) = (*time - self.faults_start.unwrap_or(*time), None);

@@ -1,4 +1,5 @@
-//! Patterns of faults. A pattern is a few overlapping faults that target one part of an election.
+//! Patterns of faults. A pattern combines a few overlapping faults to provoke a specific situation, such as a split
+//! vote.
 //!
 //! No pattern is specific to a system. All times are multiples of the system's election timeout or lease time.
 use crate::generator::{Generator, OUTAGES, Pattern};
@@ -76,8 +77,8 @@ impl Generator {
         self.script.push(fault);
     }
 
-    /// Delays the packets of `target`. `most` is the maximum delay, as a multiple of the failure timeout. Sometimes,
-    /// packets are also lost or duplicated.
+    /// Delays the packets of `target`. `most` is the maximum delay, as a multiple of the system's election timeout or
+    /// lease time. Sometimes, packets are also lost or duplicated.
     fn slow_links(&mut self, target: Target, most: f64, at: Nanos, lasting: Nanos) {
         if !self.kinds.contains(&Packet) {
             return;
@@ -128,8 +129,8 @@ impl Generator {
         start + lasting
     }
 
-    /// Each new leader fails in the same way after its election, as in figure 3.7 of the Raft thesis. Some leaders fail
-    /// immediately, and the others fail after about one network round trip.
+    /// Injects the same kind of fault into several newly elected leaders in a row, as in figure 3.7 of the Raft thesis.
+    /// Some leaders fail immediately, and the others fail after about one network round trip.
     fn repeated_failover(&mut self, at: Nanos) -> Nanos {
         let kind = self.draw(OUTAGES, &[], at, Nanos::ZERO).fault;
         let (mut end, rounds) = (at, self.rng.random_range(2..=4));
@@ -166,8 +167,8 @@ impl Generator {
         start + lasting
     }
 
-    /// All messages are so slow that elections fail. The fault ends after a few round trips, so that old replies arrive
-    /// during the next election.
+    /// All messages are so slow that elections fail. After a few round trips, the network becomes fast again. Replies
+    /// that are still in flight then arrive during the next election.
     fn slow_elections(&mut self, at: Nanos) -> Nanos {
         if !self.kinds.contains(&Packet) {
             return self.reconfiguration(at);
@@ -178,7 +179,7 @@ impl Generator {
         at + lasting + self.between(1.1, 2.5)
     }
 
-    /// The leader is isolated for several timeouts.
+    /// Isolates the leader for several times the election timeout or lease time.
     fn isolated_leader(&mut self, at: Nanos) -> Nanos {
         let lasting = self.between(4.0, 9.0);
         let mut fault = self.draw(&[Partition], &[], at, lasting);
@@ -223,8 +224,8 @@ impl Generator {
         at + lasting + self.between(1.1, 2.5)
     }
 
-    /// Links are slow, so that several candidates compete in the same epoch. Voters fail for a short time after their
-    /// votes.
+    /// Links are slow, so that several candidates compete in the same epoch. A host that has just voted suffers a brief
+    /// outage.
     fn contested_election(&mut self, at: Nanos) -> Nanos {
         let end = at + self.between(4.0, 10.0);
         self.slow_links(Target::All, 0.5, at, end - at);
@@ -256,8 +257,8 @@ impl Generator {
     }
 
     /// A write of the leader is delayed until another host leads (Kleppmann, "How to do distributed locking"). This
-    /// pattern is skipped in the simulator. Other patterns delay packets by up to [`MAX_DELAY`], which is already
-    /// longer than the simulated timeouts.
+    /// pattern is skipped in the simulator. The simulator does not need this pattern, because ordinary packet delays
+    /// (up to [`MAX_DELAY`]) already exceed its timeouts.
     fn late_write(&mut self, at: Nanos) -> Nanos {
         if !self.has_real_storage || self.targets_servers || !self.kinds.contains(&Packet) {
             return at;
@@ -297,8 +298,8 @@ impl Generator {
         end
     }
 
-    /// Servers restart in one of three ways. At least a majority restarts at once, or the servers restart one by one,
-    /// or all servers stop at once and start one by one.
+    /// Servers restart in one of three ways. In the first variant, at least a majority restarts at once. The second
+    /// variant is a rolling restart. In the third variant, all servers stop together and then start one by one.
     fn cluster_restart(&mut self, at: Nanos) -> Nanos {
         let step = if self.rng.random_bool(0.5) {
             self.short()
@@ -323,7 +324,8 @@ impl Generator {
         at + step * hosts.len() as u64 + self.between(1.1, 2.5)
     }
 
-    /// Followers miss some writes. The leader fails when these followers recover.
+    /// Makes some followers unavailable, so that they miss writes. As soon as these followers are back, a second fault
+    /// hits the leader.
     fn catch_up(&mut self, at: Nanos) -> Nanos {
         let (absence, lasting) = (self.timers.expired(&mut self.rng), self.between(1.1, 2.5));
         let fault = self.draw(OUTAGES, &[Target::NonLeader, Target::Minority], at, absence);

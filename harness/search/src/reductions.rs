@@ -1,4 +1,5 @@
-//! Creates smaller variants of a schedule. Each list starts with the variants that are most likely to keep the anomaly.
+//! Creates smaller variants of a schedule. The variants that are most likely to reproduce the anomaly are returned
+//! first.
 use crate::observation::{Finding, Observation};
 use crate::timers::{Timers, scale};
 use rand::RngExt;
@@ -12,22 +13,24 @@ use std::num::NonZeroU32;
 /// Shortest time limit of a plan.
 const MIN_TIME_LIMIT: Nanos = Nanos::secs(1);
 
-/// A run with the anomaly.
+/// A run that shows an anomaly and whose fault schedule is being shrunk.
 pub(crate) struct Case {
     /// Plan of the run. Its script contains the faults that the run recorded.
     pub(crate) plan: Plan,
     pub(crate) finding: Finding,
     pub(crate) observation: Observation,
     pub(crate) timers: Timers,
-    /// Time before the first fault, in which the first leader can write.
+    /// Delay before the first fault. It gives the first leader time to write.
     pub(crate) lead_time: Nanos,
-    /// Number of servers or members.
+    /// Number of nodes in the cluster.
     pub(crate) nodes: u32,
-    /// Each of the kinds `Partition` and `Pause` that occurred in the original run.
+    /// Fault kinds that the shrinker may use to disable a leader. `Partition` and `Pause` are each included if the
+    /// original run used them.
     pub(crate) outages: Vec<FaultKind>,
 }
 
-/// Returns the size of a plan. Each step of shrinking must reduce the size, which guarantees that shrinking ends.
+/// Returns a sort key that is smaller for simpler plans, such as plans with fewer faults. Each step of shrinking must
+/// reduce this key, which guarantees that shrinking ends.
 pub(crate) fn size(plan: &Plan) -> impl Ord + use<> {
     let sum = |of: fn(&ScheduledFault) -> u64| plan.script.iter().map(of).fold(0, u64::saturating_add);
     (
@@ -45,8 +48,8 @@ fn start(fault: &ScheduledFault) -> Nanos {
     fault.injected.as_ref().map_or(fault.at, |injected| injected.at)
 }
 
-/// Returns a copy of the fault that does not wait for an event. The copy uses the recorded time of the injection. If
-/// the target was `event-host` or `voter`, the copy also uses the recorded host.
+/// Returns a copy of `fault` that starts at a fixed time instead of waiting for a trigger. The copy uses the recorded
+/// time of the injection. If the trigger determined the target host, the copy names that host explicitly.
 fn fixed(fault: &ScheduledFault) -> ScheduledFault {
     let Some(injected) = fault.injected.as_ref().filter(|_| fault.when.is_some()) else {
         return fault.clone();
@@ -60,8 +63,8 @@ fn fixed(fault: &ScheduledFault) -> ScheduledFault {
 }
 
 impl Case {
-    /// Returns the faults that were injected before the end of the anomaly. Faults that ended shortly before the
-    /// anomaly, or that affected its hosts, are first.
+    /// Returns the faults that were injected before the end of the anomaly. The most likely causes come first. A fault
+    /// is a likely cause if it ended just before the anomaly or affected the same hosts.
     fn suspects(&self) -> Vec<ScheduledFault> {
         let mut faults = self.plan.script.clone();
         faults.retain(|fault| fault.injected.is_some() && start(fault) <= self.finding.to);
@@ -75,8 +78,8 @@ impl Case {
         faults
     }
 
-    /// Returns a plan that repeats a part of the run with `faults`. The part starts shortly before the time `from`, and
-    /// ends shortly after the anomaly.
+    /// Returns a plan that covers only a part of the run and injects only `faults`. The part starts shortly before the
+    /// time `from`, and ends shortly after the anomaly.
     fn excerpt(&self, mut faults: Vec<ScheduledFault>, from: Nanos) -> Plan {
         let from = (from - self.lead_time).min(self.plan.time_limit - MIN_TIME_LIMIT);
         faults.retain(|fault| start(fault) + fault.lasting > from + Nanos::millis(1));
@@ -105,7 +108,8 @@ impl Case {
         self.excerpt(faults, first.min(self.finding.from))
     }
 
-    /// Returns plans without the faults after the anomaly, and without the faults that were not injected.
+    /// Returns two plans that omit the faults scheduled after the anomaly. The first plan also omits the faults that
+    /// were never injected.
     pub(crate) fn truncations(&self) -> Vec<Plan> {
         let mut early = self.plan.script.clone();
         early.retain(|fault| fault.at <= self.finding.to);
@@ -114,8 +118,8 @@ impl Case {
         [injected, early].map(|faults| self.excerpt(faults, Nanos::ZERO)).into()
     }
 
-    /// Returns plans that keep only the top 2, 3, 4, ... faults of [`Case::suspects`]. The list starts with plans that
-    /// keep a single fault. `singles` is the maximum number of these single-fault plans.
+    /// Returns plans that keep only the n most suspicious faults, for increasing n (see [`Case::suspects`]). The list
+    /// starts with plans that keep a single fault. `singles` is the maximum number of these single-fault plans.
     pub(crate) fn windows(&self, singles: usize) -> Vec<Plan> {
         let suspects = Vec::from_iter(self.suspects().iter().map(|fault| self.portable(fault)));
         let single = suspects.iter().take(singles).map(|fault| vec![fault.clone()]);
@@ -124,7 +128,8 @@ impl Case {
         single.chain(several).map(|faults| self.only(faults)).collect()
     }
 
-    /// Returns one plan for each pair of top faults in [`Case::suspects`]. `count` is the number of faults to consider.
+    /// Returns one plan for each pair of faults. Only the `count` most suspicious faults are considered (see
+    /// [`Case::suspects`]).
     pub(crate) fn pairs(&self, count: usize) -> Vec<Plan> {
         let suspects = Vec::from_iter(self.suspects().iter().take(count).map(|fault| self.portable(fault)));
         let pairs = (0..suspects.len()).flat_map(|second| (0..second).map(move |first| [first, second]));
@@ -152,7 +157,8 @@ impl Case {
         }
     }
 
-    /// Returns plans that each lack one block of faults (Zeller and Hildebrandt, delta debugging, 2002).
+    /// Returns plans that each omit up to `block` consecutive faults, as in delta debugging (Zeller and Hildebrandt,
+    /// 2002).
     pub(crate) fn removals(&self, block: usize) -> Vec<Plan> {
         let without = |first: usize| {
             let mut plan = self.plan.clone();
@@ -162,9 +168,8 @@ impl Case {
         (0..self.plan.script.len()).step_by(block).map(without).collect()
     }
 
-    /// Returns plans that each lack one fault. A later fault may wait for the third election, for example, and the
-    /// removed fault may have caused one of these elections. Each plan therefore also has a variant in which the event
-    /// count `nth` is reduced by one.
+    /// Returns plans that each lack one fault. Removing a fault can also remove an event that a later fault waits for,
+    /// such as the third election. Each plan therefore has a variant in which faults wait for one event fewer.
     pub(crate) fn shorter_chains(&self) -> Vec<Plan> {
         let mut plans = self.removals(1);
         for mut plan in plans.clone() {
@@ -181,8 +186,8 @@ impl Case {
         plans
     }
 
-    /// Returns a plan with randomly selected faults, whose times and targets may be changed. `most` is the maximum
-    /// number of faults.
+    /// Returns a plan with a random subset of the faults. Some of them may get a different time, duration or target.
+    /// `most` is the maximum number of faults.
     pub(crate) fn random_selection(&self, most: usize, rng: &mut Rng) -> Plan {
         let mut suspects = self.suspects();
         let mut faults = Vec::new();
@@ -239,7 +244,7 @@ impl Case {
         }
     }
 
-    /// Returns plans with the same number of faults, but with a shorter run, fewer hosts or fewer operations.
+    /// Returns plans that reduce the run's duration, cluster size or operation rate, rather than its number of faults.
     pub(crate) fn smaller_runs(&self) -> Vec<Plan> {
         let faults = || self.plan.script.clone();
         let mut plans = vec![

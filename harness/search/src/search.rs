@@ -12,7 +12,8 @@ use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{Header, Nanos, Plan, Validity, seed};
 use std::collections::BTreeMap;
 
-/// Number of schedules that the corpus needs before mutation starts. Mutations of a smaller corpus are too similar.
+/// Number of schedules that the corpus needs before mutation starts. With fewer schedules, the mutated schedules would
+/// be too similar to each other.
 const MIN_CORPUS: usize = 16;
 
 /// Method by which a search selects its faults.
@@ -37,9 +38,9 @@ pub struct FindingGroup {
     /// Checker and severity.
     #[serde(flatten)]
     pub kind: FindingKind,
-    /// Title of the first anomaly.
+    /// Title of the first anomaly in this group.
     pub title: String,
-    /// Position of the first run with this kind of anomaly in the search, counted from 1.
+    /// Number of the first run that showed this kind of anomaly, counted from 1.
     pub first_run: u64,
     /// Number of runs with this kind of anomaly.
     pub runs: u64,
@@ -61,7 +62,7 @@ pub struct Summary {
     /// Anomalies, in the order in which they were first found.
     #[serde(skip)]
     pub findings: Vec<FindingGroup>,
-    /// Smallest value of each margin in any run. A margin measures how close a run came to a violation.
+    /// Smallest safety margins that the search has seen. A margin measures how close a run came to a violation.
     pub margins: BTreeMap<Margin, i64>,
     /// Records in which phases of an election the faults were injected.
     pub coverage: CoverageGrid,
@@ -81,10 +82,11 @@ pub struct Search {
 }
 
 impl Search {
-    /// Creates a search for `plan`, with the seed in `header`. Every proposed schedule includes the plan's script.
+    /// Creates a search for `plan`, with the seed in `header`. Faults that the plan schedules explicitly are part of
+    /// every run.
     ///
     /// # Errors
-    /// Returns an error if a guided search has no possible faults.
+    /// Returns an error if the strategy is `Guided` but no faults can be generated for the plan.
     pub fn new(plan: &Plan, header: &Header, strategy: Strategy) -> Result<Search, String> {
         let generator = match &strategy {
             Strategy::Guided {
@@ -122,7 +124,8 @@ impl Search {
         plan
     }
 
-    /// Adds the result of a proposed plan. Returns the kinds of anomaly that no earlier run had.
+    /// Records the result of running a plan that `propose` has returned. Returns the kinds of anomaly that no earlier
+    /// run had.
     pub fn record_observation(&mut self, plan: &Plan, observation: &Observation) -> Vec<FindingKind> {
         let summary = &mut self.summary;
         summary.runs += 1;
@@ -158,8 +161,8 @@ impl Search {
     }
 }
 
-/// Selects a schedule from the corpus and returns a mutated copy. May replace `seed` with the seed of the selected
-/// schedule, so that a simulated run stays the same until the first changed fault.
+/// Selects a schedule from the corpus and returns a mutated copy. May also set `seed` to the seed of the original run.
+/// The simulator then repeats the original run up to the first mutated fault.
 fn mutated(generator: &mut Generator, corpus: &mut Corpus, seed: &mut u64) -> Option<Vec<ScheduledFault>> {
     let (parent, other) = (corpus.select(&mut generator.rng)?, corpus.select(&mut generator.rng)?);
     let moment = *parent.moments.choose(&mut generator.rng)?;

@@ -1,12 +1,12 @@
-//! Reduces a schedule while its anomaly still occurs.
+//! Shrinks a fault schedule to a smaller one that still causes the same anomaly.
 //!
 //! **In the simulator**, one run decides whether a plan has the anomaly. However, the removal of any fault changes the
 //! timing of all later messages. Each smaller plan is therefore also tried with other seeds.
 //!
-//! **On hosts**, runs are not repeatable. A smaller plan first runs twice. If either run has the anomaly, a sequential
-//! test repeats the plan to estimate its reproduction rate. The plan is kept only if the lower bound of the estimate
-//! (Wilson interval) reaches the required rate. A plan can pass this test by chance, so the final rate is measured in
-//! separate runs.
+//! **On hosts**, runs are not repeatable. Each reduced plan is first run twice. If either run shows the anomaly, the
+//! plan is repeated in batches to estimate how often it reproduces the anomaly. The plan is kept only if the lower
+//! bound of the estimate (Wilson interval) reaches the required rate. A plan can pass this test by chance, so the final
+//! rate is measured in separate runs.
 use crate::observation::{FindingKind, Observation};
 use crate::reductions::{Case, size};
 use crate::statistics::ReproductionRate;
@@ -17,13 +17,13 @@ use splitbrain_core::{FaultKind, Header, Nanos, Plan};
 
 /// Number of simulated runs that start together. It is constant, so that shrinking finds the same plan on all machines.
 const BATCH: usize = 16;
-/// Number of runs in one step of the sequential test.
+/// Number of runs per batch when a plan is repeated to estimate its reproduction rate.
 const STEP: u32 = 4;
-/// Minimum operations per second when a plan with fewer faults is tried on real hosts.
+/// Minimum request rate, in operations per second. It applies on real hosts, to plans from which faults were removed.
 const BUSY_RATE: f64 = 50.0;
-/// Number of plans whose first two runs on real hosts are executed as one batch.
+/// Number of reduced plans that are tried together on real hosts.
 const SCREENED: usize = 4;
-/// Maximum number of runs in the sequential test of one plan.
+/// Maximum number of times that a plan is repeated to decide whether it reproduces the anomaly often enough.
 const MAX_TRIALS: u32 = 8;
 
 /// Executes runs, in the simulator or on hosts.
@@ -44,7 +44,7 @@ pub struct ShrinkSettings {
     pub is_deterministic: bool,
     /// Maximum number of runs.
     pub max_runs: u32,
-    /// Lowest accepted reproduction rate on hosts, between 0 and 1.
+    /// Minimum fraction of runs that must reproduce the anomaly, between 0 and 1. Applies only to real hosts.
     pub min_rate: f64,
 }
 
@@ -53,10 +53,12 @@ pub struct ShrinkSettings {
 pub struct ShrinkResult {
     /// Smallest plan that has reproduced the anomaly, with its seed.
     pub plan: Plan,
-    /// Reproduction rate of the plan, measured in separate runs after shrinking. Each simulated run has a new seed.
+    /// Reproduction rate of the plan, measured in separate runs after shrinking. In the simulator, each of these runs
+    /// uses a new seed.
     pub rate: ReproductionRate,
-    /// For each fault of the script, the reproduction rate when that fault is removed. In the simulator, each rate
-    /// includes one run with the plan's own seed. The list is empty if too few runs were left to measure the rates.
+    /// Entry `i` shows how often the anomaly still occurs when fault `i` is removed from the plan. In the simulator,
+    /// one of the runs for each entry uses the seed of `plan`. The list is empty if too few runs were left to measure
+    /// the rates.
     pub without: Vec<ReproductionRate>,
     /// Number of executed runs.
     pub runs: u32,
@@ -68,10 +70,10 @@ struct Shrinker<'a> {
     best: Case,
     rng: Rng,
     runs: u32,
-    /// Number of runs after which the current stage ends.
+    /// The current stage of shrinking ends when `runs` reaches this limit.
     limit: u32,
     is_interrupted: bool,
-    /// Plans that have failed the test on hosts.
+    /// Plans that did not reproduce the anomaly often enough on real hosts.
     rejected: Vec<Plan>,
 }
 
@@ -164,8 +166,8 @@ impl Shrinker<'_> {
             .any(|plans| self.screen(plans).into_iter().any(|plan| self.passes_test(plan)))
     }
 
-    /// Allows another try of all rejected plans, because a few runs can miss the anomaly by chance.
-    /// Returns `false` if the schedule is short enough, or if there is nothing to try.
+    /// Clears the list of rejected plans, so that they are tried again. Their earlier runs may have missed the anomaly
+    /// by chance. Returns `false` if no retry is needed or possible, for example because only one fault is left.
     fn retry_rejected(&mut self) -> bool {
         let has_runs = self.runs + 2 * STEP <= self.limit && !self.is_interrupted;
         has_runs && self.best.plan.script.len() > 1 && !std::mem::take(&mut self.rejected).is_empty()
@@ -187,8 +189,8 @@ impl Shrinker<'_> {
         plans
     }
 
-    /// Runs the plans until a run has the anomaly: first with their own seeds, then with new seeds. `seeds` is the
-    /// number of new seeds per plan.
+    /// Runs the plans until one of them reproduces the anomaly. The original seeds are tried first, then new seeds.
+    /// `seeds` is the number of new seeds per plan.
     fn try_seeds(&mut self, plans: Vec<Plan>, seeds: usize) -> bool {
         let mut plans = self.smaller(plans);
         for index in 0..plans.len() * seeds {
@@ -202,7 +204,7 @@ impl Shrinker<'_> {
         })
     }
 
-    /// Tries random subsets of the faults. A schedule that is already short gets only a few tries.
+    /// Tries random subsets of the faults. If at most three faults are left, fewer subsets are tried.
     fn try_selections(&mut self, faults: usize) -> bool {
         let batches = match faults {
             0 | 1 => 0,
@@ -243,8 +245,8 @@ impl Shrinker<'_> {
         false
     }
 
-    /// Executes plans until the run limit is reached. Returns the number of runs without a failure of the harness or a
-    /// host, and the runs with the anomaly.
+    /// Executes plans until the run limit is reached. Returns `(number of usable runs, runs that showed the anomaly)`.
+    /// A run is unusable if the harness or a host failed.
     fn reproductions(&mut self, plans: &[Plan]) -> (u32, Vec<(Plan, Observation)>) {
         let allowed = if self.is_interrupted {
             0

@@ -36,8 +36,8 @@ impl fmt::Display for ReproductionRate {
     }
 }
 
-/// Returns an upper bound for the failure rate, after the given number of independent runs had no failure. The bound is
-/// exact and one-sided, with a confidence of 95 %.
+/// Returns an upper bound on the failure rate, given that `runs` independent runs all passed. The bound is exact and
+/// one-sided, with a confidence of 95 %.
 pub fn failure_rate_bound(runs: u64) -> f64 {
     1.0 - 0.05_f64.powf(1.0 / runs as f64)
 }
@@ -49,8 +49,8 @@ pub fn median(sample: &[u64]) -> f64 {
     (sorted[(sorted.len() - 1) / 2] + sorted[sorted.len() / 2]) as f64 / 2.0
 }
 
-/// Returns the two-sided p-value of the Mann-Whitney U test. The function uses the normal approximation with the
-/// corrections for ties and continuity, which needs about 10 values in each sample.
+/// Returns the two-sided p-value of the Mann-Whitney U test. The function uses the normal approximation, corrected for
+/// ties and continuity. Each sample should have at least about 10 values.
 pub fn mann_whitney(a: &[u64], b: &[u64]) -> f64 {
     let wins = |x: &u64| b.iter().map(|y| f64::from(x.cmp(y) as i8 + 1) / 2.0).sum::<f64>();
     let (pairs, n) = ((a.len() * b.len()) as f64, (a.len() + b.len()) as f64);

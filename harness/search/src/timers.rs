@@ -1,15 +1,17 @@
-//! Random durations relative to the timeouts of the tested system. The timeouts come from its declared guarantees.
+//! Random durations relative to the timeouts of the tested system. The timeouts are read from the guarantees that the
+//! system declares.
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Guarantee, Header, Nanos};
 
-/// Multiples of a timer. The values near 1 end a fault shortly before or after the timer expires.
+/// Typical fault durations, as multiples of the system's election timeout or lease time. With the factors 0.9 and 1.1,
+/// a fault ends just before or just after the timeout expires.
 const FACTORS: [f64; 6] = [0.3, 0.9, 1.1, 1.5, 2.5, 6.0];
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timers {
-    /// Election timeout, session timeout or time to live of a lease.
+    /// Time that the system needs to detect a failed leader: its election timeout, session timeout or lease time.
     pub(crate) timeout: Nanos,
     /// Time within which the system promises a new leader.
     pub(crate) failover: Nanos,
@@ -24,22 +26,22 @@ impl Timers {
         }
     }
 
-    /// Returns the timeout multiplied by a random factor in `least..=most`.
+    /// Returns `self.timeout` multiplied by a random factor in `least..=most`.
     pub(crate) fn between(&self, least: f64, most: f64, rng: &mut Rng) -> Nanos {
         scale(self.timeout, rng.random_range(least..=most))
     }
 
-    /// Returns the timeout multiplied by a random value near one of the [`FACTORS`].
+    /// Returns `self.timeout` multiplied by a random element of [`FACTORS`], with 5% jitter.
     pub(crate) fn any(&self, rng: &mut Rng) -> Nanos {
         self.near(&FACTORS, rng)
     }
 
-    /// Returns a random duration that is clearly longer than the timeout.
+    /// Returns a random duration that is clearly longer than `self.timeout`.
     pub(crate) fn expired(&self, rng: &mut Rng) -> Nanos {
         self.near(&FACTORS[3..], rng)
     }
 
-    /// Returns a duration of 0.003 to 0.3 times the timeout. Each order of magnitude is equally likely.
+    /// Returns a random duration between 0.003 and 0.3 times `self.timeout`. Each order of magnitude is equally likely.
     pub(crate) fn short(&self, rng: &mut Rng) -> Nanos {
         let least = 0.003 * f64::from(*[1, 3, 10, 33].choose(rng).expect("the array is not empty"));
         self.between(least, least * 3.0, rng)

@@ -9,7 +9,8 @@ use std::path::Path;
 
 const MAX_CHARACTERS: usize = 200;
 
-/// Returns each property that differs: its name, and its values in the two runs. A missing value is empty.
+/// Returns each property that differs: its name, and its values in the two runs. If a run lacks the property, its value
+/// is the empty string.
 ///
 /// # Errors
 /// Returns an error if `a` or `b` is not the folder of a finished run.

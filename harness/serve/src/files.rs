@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use zip::write::{SimpleFileOptions, ZipWriter};
 
-/// Converts `relative` to a full path in `store`, which must be canonical. A request may read only the folders of runs
-/// and matrices, and their contents. Returns `None` for all other paths, for hidden files, for the disks of the hosts,
-/// and for paths through symbolic links.
+/// Converts `relative` to a full path inside `store`. `store` must be a canonical path. A request may read only the
+/// output folders of runs and of the `matrix` command. Returns `None` for all other paths, for hidden files, for the
+/// disks of the hosts, and for paths through symbolic links.
 pub(crate) fn resolve(store: &Path, relative: &str) -> Option<PathBuf> {
     let path = store.join(relative);
     // The first part is the name of a plan, which may be `hosts`.

@@ -1,4 +1,4 @@
-//! Summaries of all runs in a store, including the runs of matrices.
+//! Summaries of all stored runs, including those created by `splitbrain matrix`.
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use splitbrain_core::history::Header;
 use splitbrain_core::{Severity, Validity, Verdict};
@@ -58,7 +58,8 @@ pub struct RunSummary {
     pub id: String,
     /// Start of the run in UTC, for example `2026-11-20 19:05:12`.
     pub started: String,
-    /// Folder of the matrix that contains the run, relative to the store.
+    /// If `splitbrain matrix` created the run, the output folder of that command. The path is relative to the store
+    /// folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub matrix: Option<String>,
     /// Name of the system.
@@ -68,13 +69,13 @@ pub struct RunSummary {
     pub mutant: Option<String>,
     /// Name of the environment.
     pub environment: String,
-    /// Names and versions of the programs.
+    /// Names and versions of the programs that the run used.
     pub versions: String,
     /// Kinds of fault in the plan.
     pub faults: Vec<&'static str>,
     /// Seed of the run.
     pub seed: Option<u64>,
-    /// `ended`, `running` or `incomplete`.
+    /// State of the run: `ended`, `running` or `incomplete`.
     pub state: &'static str,
     /// Name of the stored verdict, or `not checked`.
     pub verdict: &'static str,
@@ -140,7 +141,7 @@ impl RunSummary {
     }
 
     /// Returns the verdict, or `running` or `incomplete` if the run has not ended. Returns `failed` if the harness or a
-    /// host has failed, unless the verdict is `invalid`.
+    /// host has failed. An `invalid` verdict takes precedence over `failed`.
     pub fn outcome(&self) -> &'static str {
         match self.state {
             "ended" if self.failed && self.verdict != validity_name(Validity::Invalid) => "failed",
@@ -171,7 +172,8 @@ impl RunSummary {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Filter {
-    /// Name of the system, or a value of [`RunSummary::system_label`].
+    /// Selects the runs of this system. A label of the form `system/bug` is also accepted (see
+    /// [`RunSummary::system_label`]).
     pub system: String,
     /// Text that must occur in the run's list of program names and versions.
     pub version: String,
@@ -179,9 +181,9 @@ pub struct Filter {
     pub fault: String,
     /// Value of [`RunSummary::outcome`].
     pub outcome: String,
-    /// Checker that must have found an anomaly.
+    /// Selects the runs in which this checker found an anomaly.
     pub checker: String,
-    /// Earliest day, for example `2026-11-20`.
+    /// Selects the runs that started on or after this day, for example `2026-11-20`.
     pub since: String,
 }
 

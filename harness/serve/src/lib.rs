@@ -1,12 +1,13 @@
-//! Summarizes the runs of a store, and shows them in a browser.
+//! Summarizes stored runs and shows them in a browser.
 //!
 //! **Problem.** The store has one folder for each run. After many nightly tests, there are too many folders to read.
 //!
-//! **Mechanism.** [`Index`] reads the header and the verdicts of each run once. [`serve`] shows lists, groups of
-//! anomalies, trends and differences. The pages have no scripts, and the server never writes to the store.
+//! **Mechanism.** [`Index`] reads the header and the verdicts of each run once. [`serve`] provides web pages that list
+//! runs, compare two runs, group equal anomalies and show trends. The pages have no scripts, and the server never
+//! writes to the store.
 //!
-//! **Caveats.** The server has no authentication, so every user of the machine can read the runs. The folders `hosts`
-//! are never served, because the tested processes control their content.
+//! **Caveats.** The server has no authentication, so every user of the machine can read the runs. A run's `hosts/`
+//! folder is never served, because the tested processes can write anything to it.
 mod diff;
 mod files;
 mod index;

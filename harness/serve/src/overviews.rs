@@ -1,4 +1,4 @@
-//! Pages about many runs: the list, groups of equal anomalies, trends by day, matrices and searches.
+//! Web pages that summarize many runs, such as the list of runs, the grouped anomalies and the daily trends.
 use crate::index::{Filter, RunSummary};
 use crate::pages::{badge, encode, layout, report_url, table};
 use crate::searches;
@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 const RUNS_PER_PAGE: usize = 100;
-/// Number of days in the trend of a system.
+/// Maximum number of days that the trends page shows for each system.
 const MAX_DAYS: usize = 30;
 
 /// Function that creates a page.
@@ -47,7 +47,7 @@ impl<'a> Selected<'a> {
         layout(title, &query(self.filter), content)
     }
 
-    /// Creates the form of the filter without the fields in `omitted`.
+    /// Renders the HTML form for filtering runs. The fields in `omitted` are left out.
     fn form(&self, omitted: &[&str]) -> Markup {
         let filter = self.filter;
         let mut systems = BTreeSet::from_iter(self.all.iter().map(|run| run.system_label()));

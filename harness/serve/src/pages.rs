@@ -1,4 +1,4 @@
-//! Layout of all pages, and the pages about one run or two runs.
+//! Renders the common page layout, the page of a single run, and the page that compares two runs.
 use crate::index::RunSummary;
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -21,7 +21,7 @@ const SECTIONS: [(&str, &str); 5] = [
 /// Maximum number of other runs in the "Compare" list on a run's page.
 const MAX_COMPARABLE: usize = 100;
 
-/// Encodes a path, or a value in the query of a URL.
+/// Percent-encodes `text` for use in the path or query string of a URL.
 pub(crate) fn encode(text: &str) -> String {
     const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-');
     utf8_percent_encode(text, ENCODED).to_string()

@@ -1,4 +1,4 @@
-//! Reads the results of searches, and shows them with the time to the first anomaly.
+//! Reads and displays the results of searches, including how long each search took to find an anomaly.
 use crate::index::{Filter, read_json};
 use crate::pages::{badge, encode, table};
 use maud::{Markup, html};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 /// Number of searches that the pages show.
 const MAX_SEARCHES: usize = 500;
 
-/// Part of the output of `search --json`.
+/// Result of one search, parsed from the output of `search --json`.
 #[derive(Deserialize)]
 pub(crate) struct Search {
     #[serde(skip)]

@@ -84,8 +84,8 @@ pub fn serve(
     runtime.block_on(async { axum::serve(tokio::net::TcpListener::from_std(listener)?, router).await })
 }
 
-/// Adds the security headers. To prevent DNS rebinding, a server on a loopback address also refuses each request whose
-/// `Host` header is neither `localhost` nor an IP address.
+/// Adds the security headers. If the server listens on a loopback address, the `Host` header must be `localhost` or an
+/// IP address. Other requests are refused to prevent DNS rebinding.
 async fn protect(State(server): Shared, request: Request, next: Next) -> Response {
     let authority = request
         .headers()

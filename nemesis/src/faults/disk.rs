@@ -1,8 +1,8 @@
 //! Implements disk faults. A disk can be full or slow, or it can return errors. A power cut can delete unsynced
 //! writes.
 //!
-//! Only members and servers keep state on their disks. A process may exit when its disk is full or a sync fails. To
-//! heal a disk fault, the nemesis first repairs the disk and then starts the processes that have exited.
+//! Only hosts with the role `member` or `server` keep state on disk. A process may exit when its disk is full or a sync
+//! fails. To heal a disk fault, the nemesis first repairs the disk and then starts the processes that have exited.
 use super::kill::kill;
 use super::{Fault, InjectionSupport, Platform, Streams, Strike, percent};
 use crate::applicability::FaultScope;

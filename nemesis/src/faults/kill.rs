@@ -1,11 +1,11 @@
-//! Implements kill faults. The processes of a host end, as after SIGKILL, and start again later. The data on the disk
-//! is kept.
+//! Implements kill faults. A kill stops the processes of a host abruptly, like SIGKILL, and restarts them later. The
+//! data on the disk is kept.
 //!
 //! A kill can also end a single process. To heal this fault, the nemesis restarts all processes on that host, because
 //! the processes of a host always start together.
 //!
-//! With the plan key `upgrade`, the server restarts with the program that `--upgrade-to` names. The fault ends when the
-//! server reports a leader. Only then can the next upgrade start.
+//! If a kill has `upgrade = true`, the server restarts with the executable given by `--upgrade-to`. The upgrade is
+//! complete when the restarted server reports a leader. Only then can the next upgrade start.
 use super::{Fault, InjectionSupport, Platform, Strike};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;

@@ -23,17 +23,18 @@ use splitbrain_core::{Name, SmallMap};
 
 /// A fault of one kind, with parameters such as the partition shape or the clock skew.
 pub(crate) trait Fault {
-    /// Returns the hosts and targets that are possible for this kind of fault. For a partition, the returned list has
-    /// one entry for each shape in `shapes`. If `shapes` is empty, all shapes are used.
+    /// Describes which hosts this kind of fault can target. For a network partition, the list has one entry for each
+    /// element of `shapes` (such as `bridge` or `one-way`). If `shapes` is empty, all shapes are used.
     fn possible_targets(&self, shapes: &[Grudge]) -> Vec<FaultScope>;
 
     fn randomize(&mut self, _: &mut Streams) {}
 
-    /// Changes the parameters so that the fault has an effect on any tested program. The schedule calls this method if
+    /// Restricts future faults of this kind to variants that affect every program. The nemesis calls this method if
     /// earlier faults of this kind had no effect.
     fn ensure_effect(&mut self) {}
 
-    /// Returns the first key of the script entry that is specific to this kind of fault, such as a partition's `shape`.
+    /// Checks whether the plan entry sets a key that only this kind of fault supports, such as `disk`. Returns the
+    /// first such key.
     fn used_key(&self, _: &ScheduledFault) -> Option<&'static str> {
         None
     }
@@ -43,7 +44,8 @@ pub(crate) trait Fault {
         Ok(())
     }
 
-    /// Writes the parameters of the fault to a script entry. This is the inverse of [`Fault::configure`].
+    /// Copies the parameters of this fault into the given `ScheduledFault`. This is the inverse of
+    /// [`Fault::configure`].
     fn write_keys(&self, _: &mut ScheduledFault) {}
 
     /// Creates the actions that inject and heal the fault on the selected targets. Returns `None` if the fault would
@@ -70,8 +72,8 @@ pub(crate) fn of_kind(kind: FaultKind) -> Box<dyn Fault> {
 
 /// Creates a fault of the given kind with random parameters.
 ///
-/// Each call generates parameters for all kinds of fault. It thus consumes the same random numbers for every `kind`,
-/// and later faults do not depend on `kind`.
+/// The choice of `kind` must not change the random numbers that later faults get. This function therefore generates
+/// parameters for every kind of fault, and discards those that it does not need.
 pub(crate) fn draw(kind: FaultKind, streams: &mut Streams) -> Box<dyn Fault> {
     let mut faults = FaultKind::ALL.map(|kind| (kind, of_kind(kind)));
     faults.iter_mut().for_each(|(_, fault)| fault.randomize(streams));
@@ -81,16 +83,18 @@ pub(crate) fn draw(kind: FaultKind, streams: &mut Streams) -> Box<dyn Fault> {
 
 /// Random number generators for the schedule and for the parameters of faults.
 ///
-/// A new kind of fault should use its own generator, so that old seeds still produce the same schedules.
+/// When you add a kind of fault, give it its own random number generator. Existing seeds then still produce the same
+/// schedules.
 pub(crate) struct Streams {
     seed: u64,
     by_label: SmallMap<&'static str, Rng>,
 }
 
 impl Streams {
-    /// Label of the random number generator for times, kinds, targets and packet faults.
+    /// Name of the random number generator that selects the time, kind and target of each fault. It also selects the
+    /// parameters of packet faults.
     pub(crate) const SCHEDULE: &'static str = "nemesis";
-    /// Label of the random number generator for the parameters of clock and disk faults.
+    /// Name of the random number generator that selects the parameters of clock faults and disk faults.
     const DETAILS: &'static str = "nemesis details";
 
     pub(crate) fn new(seed: u64) -> Streams {
@@ -106,11 +110,11 @@ impl Streams {
     }
 }
 
-/// Data from which a fault creates its actions.
+/// Arguments of `Fault::create_effect`, such as the hosts that the fault targets.
 pub(crate) struct Strike<'a> {
     pub(crate) scope: FaultScope,
     pub(crate) targets: Vec<Name>,
-    /// Name of the process, if the fault affects only one process of its targets.
+    /// If set, the fault affects only the process with this name on each target host.
     pub(crate) process: Option<Name>,
     /// Whether the target was selected because it is the leader.
     pub(crate) leader: bool,
@@ -138,11 +142,11 @@ impl Strike<'_> {
 pub enum Platform {
     /// Hosts of the simulator.
     Simulator,
-    /// Network namespaces on the control host. A switch in user space connects the namespaces.
+    /// Network namespaces on the machine that runs the harness. A switch in user space connects the namespaces.
     Sandbox,
     /// Containers on one machine, which share a kernel and cannot mount file systems.
     Container,
-    /// Machines that have their own kernel and clock.
+    /// Each host is a machine with its own kernel and clock.
     Machine,
 }
 
@@ -155,7 +159,7 @@ pub enum InjectionSupport {
     RequiresDiskLayer {
         /// Description of how the fault is injected.
         mechanism: &'static str,
-        /// Reason why the fault is not supported for all systems.
+        /// Reason why only some systems support the fault.
         reason: &'static str,
     },
 }

@@ -81,7 +81,8 @@ impl Fault for Packet {
     }
 }
 
-/// Returns random disturbances of a link. The disturbances are so weak that an election can still succeed.
+/// Returns random settings for a packet fault, such as a delay or a loss rate. The fault is mild enough that an
+/// election can still succeed.
 fn draw_shape(rng: &mut Rng) -> TrafficShape {
     let mut shape = TrafficShape::default();
     match rng.random_range(0..5) {
@@ -140,7 +141,7 @@ fn check(shape: &TrafficShape) -> Result<(), String> {
     Ok(())
 }
 
-/// Formats the disturbances as text: `delay 30ms loss 5%`.
+/// Formats the settings of a packet fault, for example `delay 30ms loss 5%`.
 fn describe(shape: TrafficShape) -> String {
     let mut words = Vec::new();
     for (name, span) in [("delay", shape.delay), ("jitter", shape.jitter)] {

@@ -4,24 +4,27 @@
 //! completes. The recipe calls [`CandidateRuntime::lead`] when the candidate becomes the leader, and
 //! [`CandidateRuntime::step_down`] when the leadership ends.
 //!
-//! The runtime adds no safety checks, because such checks would hide errors of the recipe. For example, the runtime
+//! The runtime adds no safety checks, because they would hide bugs in the election algorithm. For example, the runtime
 //! does not verify the leadership again before a write.
 //!
-//! **Validity times.** A recipe can set the end of a leadership with [`CandidateRuntime::set_deadline`]. The leadership
-//! ends when the monotonic clock of the candidate reaches the deadline, even if the candidate is busy.
+//! **Deadlines.** The election algorithm can set the end of a leadership with [`CandidateRuntime::set_deadline`]. The
+//! leadership ends as soon as the candidate's monotonic clock reaches the deadline, even if the election algorithm has
+//! not noticed yet.
 //!
 //! **Duration of work.** A leader checks that it leads, works for some time, and then writes the result. If the leader
-//! is paused before the write, it may write after its leadership has ended. A second check cannot prevent all late
-//! writes (Kleppmann, "How to do distributed locking"). The plan option `work` sets the duration of the leader's work.
+//! is paused before the write, it may write after its leadership has ended. Checking again just before the write would
+//! not close this race (Kleppmann, "How to do distributed locking"). The plan option `work` sets the duration of the
+//! leader's work.
 //!
-//! **Ids and jobs.** A new leader first reads the newest id or job number from the storage. The read request contains
-//! the new leader's fencing token, so that the storage can reject the writes of former leaders. To issue a new id, the
-//! leader adds one to the newest id and writes the result to the storage.
+//! **Ids and jobs.** In some workloads, the leader issues unique ids or runs numbered jobs. A new leader first reads
+//! the last used number from the storage. The read request contains the new leader's fencing token, so that the storage
+//! can reject the writes of former leaders. To issue a new id, the leader adds one to the newest id and writes the
+//! result to the storage.
 //!
-//! A leader runs a job only if the number of the job is higher than the newest job number in the storage.
+//! To avoid running a job twice, a leader runs only jobs with a higher number than the last stored one.
 //!
 //! **Locks.** In the workload `lock`, a candidate campaigns only while an `acquire` request is pending. If the
-//! `acquire` request times out before the election, the new leader releases the lock immediately.
+//! candidate wins the lock after the request has timed out, it releases the lock immediately.
 use super::helper::{answer_requests, unsupported_outcome};
 use super::protocol_writer::ProtocolWriter;
 use anyhow::Result;
@@ -38,7 +41,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// Maximum time that a request to a new leader waits for the first read of the storage.
+/// Maximum time that a request waits for a new leader to load its state from the storage.
 const FIRST_READ: Duration = Duration::from_secs(1);
 /// Maximum time that an `acquire` request waits for the lock. The runner cancels an `acquire` request after 2 s.
 const ACQUIRE: Duration = Duration::from_millis(1500);
@@ -66,7 +69,7 @@ pub trait StorageClient {
     fn request(&self, op: StoreOp) -> Pin<Box<dyn Future<Output = Option<StoreResult>> + '_>>;
 }
 
-/// State of a candidate that does not depend on its election algorithm. All tasks run on one thread in a `LocalSet`.
+/// The part of a candidate that is the same for all election algorithms. All tasks run on one thread in a `LocalSet`.
 pub struct CandidateRuntime {
     settings: CommonSettings,
     storage: Box<dyn StorageClient>,
@@ -111,7 +114,7 @@ struct Write {
     value: u64,
 }
 
-/// Request that the election algorithm give up the leadership, for example by releasing its lock.
+/// A request to resign. The election algorithm handles it, for example by releasing its lock.
 pub struct Resignation(Option<oneshot::Sender<Outcome>>);
 
 impl Resignation {
@@ -287,7 +290,8 @@ impl CandidateRuntime {
         self.leadership().is_some_and(|leadership| leadership.reign == reign)
     }
 
-    /// Reads the newest write from the storage with the leader's token. Returns whether the storage replied.
+    /// Asks the storage for its newest write. The request carries the leader's fencing token. Returns whether the
+    /// storage replied.
     async fn read_newest(&self, leadership: &Leadership) -> bool {
         let token = (leadership.token != Token::NONE).then_some(leadership.token);
         match self.storage.request(StoreOp::ReadNewest { token }).await {

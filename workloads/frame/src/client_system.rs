@@ -1,4 +1,5 @@
-//! Systems whose candidates are clients of installed servers. The clients elect a leader among themselves.
+//! Support for systems in which the candidates are clients of a service such as etcd or ZooKeeper. The clients elect a
+//! leader among themselves.
 //!
 //! The servers run on the hosts `s1`, `s2` and so on. The candidates run on the hosts `c1`, `c2` and so on. The storage
 //! runs on the last host. Each candidate has its own host, so a fault can affect a candidate without affecting a
@@ -14,19 +15,19 @@ use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, Proc
 /// Default number of candidates.
 const CANDIDATES: usize = 3;
 
-/// Option that sets how long the leader works before each write.
+/// Name and description of the option `work`: the duration of the simulated work that a leader does before each write.
 pub const WORK_DURATION_OPTION: (&str, &str) = (
     "work",
     "duration of the leader's work before each write (default: 20ms)",
 );
 
-/// Operations of candidates that can also read the state hashes of the servers.
+/// The standard operations of a candidate, plus `digest`. The `digest` operation reads a hash of each server's state.
 pub const OPERATIONS_WITH_DIGEST: &[&str] = &[
     "observe", "write", "read", "next", "run", "acquire", "release", "campaign", "resign", "digest",
 ];
 
 impl Manifest {
-    /// Default manifest for systems whose candidates are clients of installed servers.
+    /// Default manifest for systems in which the candidates are clients of a service such as etcd.
     pub const CLIENT_SYSTEM_DEFAULTS: Manifest = Manifest {
         participant_kind: ParticipantKind::Client,
         operations: OPERATIONS_WITH_DIGEST.split_last().expect("the list is not empty").1,
@@ -71,8 +72,8 @@ pub fn parse_work_duration(plan: &Plan) -> Result<Nanos, String> {
     options::non_negative_duration(plan, WORK_DURATION_OPTION.0, Nanos::millis(20))
 }
 
-/// Returns one process for each candidate. Each process runs `helper`. The callback `settings` builds a candidate's
-/// settings from its index and the common settings. Panics if the option [`WORK_DURATION_OPTION`] is invalid.
+/// Returns one process for each candidate. Each process runs `helper`. The callback `settings` receives the index of a
+/// candidate and returns the settings for its process. Panics if the option [`WORK_DURATION_OPTION`] is invalid.
 pub fn candidate_processes<S: Serialize>(
     plan: &Plan,
     site: &ClusterLayout,

@@ -2,8 +2,7 @@
 //!
 //! - [`manifest`]: the description of a system, and the trait [`System`];
 //! - [`options`], [`processes`], [`programs`] and [`promises`]: functions that many systems use;
-//! - [`helper`] and [`protocol_writer`]: processes that run a part of `splitbrain` on the hosts, together with the
-//!   processes of a system;
+//! - [`helper`] and [`protocol_writer`]: Splitbrain's own processes, which run on the hosts beside the tested system;
 //! - [`observed`], [`log_observer`] and [`status_observer`]: systems whose servers elect a leader among themselves;
 //! - [`client_system`] and [`candidate_runtime`]: systems whose clients elect a leader among themselves;
 //! - [`postgres`] and [`ocf_resource`]: systems that promote a PostgreSQL server or another resource.

@@ -3,16 +3,17 @@
 //! **Events.** The observer reads the server's log through a named pipe ([`super::log_pipe`]). When a log line shows
 //! that the server starts or stops leading, the observer writes an `elected` or `deposed` event.
 //!
-//! **Answers.** If a server has lost its leadership before an `observe` request, the observer must not answer "leader".
-//! For each `observe` request, the observer therefore executes three steps:
+//! **Answers.** The observer must not answer "leader" if the server had already stepped down when the `observe` request
+//! arrived. For each `observe` request, the observer therefore executes three steps:
 //!
 //! - The observer reads the log to its end and records the server's current period of leadership, if any.
-//! - The observer requests the status of the server, which contains the current leader.
+//! - The observer sends a status request to ask the server who the current leader is.
 //! - The observer reads the log to its end again.
 //!
-//! The observer answers "leader" only if the status reply names this server as the leader, and both reads of the log
-//! show the same period of leadership. The second read finds any step-down before the reply, because a server logs a
-//! step-down before it sends another reply. If the log and the status disagree, the outcome is `info`.
+//! The observer answers "leader" only if the server names itself as the leader. In addition, the log must show the same
+//! period of leadership before and after the status request. A server that steps down logs this before it sends any
+//! further reply. Reading the log after the reply therefore reveals every earlier step-down. If the log and the status
+//! disagree, the outcome is `info`.
 //!
 //! Caveat: if a server is paused before it logs a change of its role, the observer reports the change late.
 use super::HelperFuture;

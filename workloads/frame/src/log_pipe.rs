@@ -1,16 +1,16 @@
-//! Named pipe through which the observer reads the log of a server.
+//! Named pipe that carries a server's log to its *observer*, the helper process that reports the server's role.
 //!
-//! **Why a pipe.** After a restart, a log file still contains old events, which the observer must not report. A pipe
-//! contains no old events, because the kernel discards the content when all processes have closed the pipe.
+//! **Why a pipe.** With a log file, old events would be read and reported again after a restart. A pipe contains no old
+//! events, because the kernel discards the content when all processes have closed the pipe.
 //!
-//! **Start.** A shell creates the pipe and then executes the server ([`create_and_exec`]). The server and the observer
-//! can start in any order, because the server waits until the observer has opened the pipe.
+//! **Start.** A shell creates the pipe and then executes the server ([`create_and_exec`]). The server waits until the
+//! pipe has a reader, so it does not matter whether the server or the reader starts first.
 //!
-//! **Two methods to read.** [`LogPipe::follow`] waits for new data with the Tokio runtime, which may report the data
-//! late. [`LogPipe::drain`] reads immediately with system calls until the pipe is empty. After a reply from the server,
-//! `drain` finds all lines that the server wrote before this reply.
+//! **Two ways to read.** [`LogPipe::follow`] waits asynchronously, so it may see a new line only after a short delay.
+//! [`LogPipe::drain`] reads immediately with system calls until the pipe is empty. `drain` therefore sees every line
+//! that the server wrote before the call.
 //!
-//! **Copy of the log.** The observer copies all log lines to its standard error, because no file contains them.
+//! **Copy of the log.** A pipe does not keep the log, so the reader copies every line to its own standard error.
 use super::processes::path_to_string;
 use anyhow::{Context, Result};
 use std::cell::{OnceCell, RefCell};
@@ -40,7 +40,8 @@ pub fn create_and_exec(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, "")
 }
 
-/// Like [`create_and_exec`], but for a program that writes its log to standard output.
+/// Returns a command that creates the log pipe in `dir`, and then runs `argv` with standard output redirected to the
+/// pipe.
 pub fn redirect_output(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, r#" >"$0""#)
 }
@@ -100,8 +101,8 @@ impl LogPipe {
         }
     }
 
-    /// Calls `take` for each new log line. The function returns only if an error occurs. While the pipe has no
-    /// writer, the function passes [`LogEvent::Closed`] to `take` repeatedly.
+    /// Calls `take` for each new log line. The function returns only if an error occurs. As long as no process has the
+    /// pipe open for writing, the callback repeatedly receives [`LogEvent::Closed`].
     ///
     /// # Errors
     /// Returns an error if the pipe cannot be opened or read.

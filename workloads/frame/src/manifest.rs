@@ -13,8 +13,8 @@ use splitbrain_node::protocols::MutantInfo;
 /// Events that can trigger a fault. Each event has a regular expression for the log line that reports the event.
 pub type TriggerLogPatterns = &'static [(Trigger, &'static str)];
 
-/// Creates [`Manifest::options`] from entries of the form `name => description`. An entry can also be a constant with
-/// a name and a description.
+/// Creates [`Manifest::options`] from entries of the form `name => description`. An entry can also be a
+/// `(name, description)` tuple.
 #[macro_export]
 macro_rules! option_list {
     ($($option:expr $(=> $description:expr)?,)*) => {
@@ -39,7 +39,7 @@ pub struct Manifest {
     pub belief_source: &'static str,
     /// Programs and files that must be installed on the hosts.
     pub required_programs: &'static [RequiredProgram],
-    /// TCP ports of the servers or members.
+    /// TCP ports on which the nodes of the cluster listen.
     pub ports: Ports,
     /// Types of storage that the leaders can write to.
     pub storages: &'static [Storage],
@@ -53,14 +53,14 @@ pub struct Manifest {
     pub has_selectable_servers: bool,
     /// Whether the hosts can report their votes.
     pub reports_votes: bool,
-    /// Patterns of log lines that report events which can trigger a fault.
+    /// Log patterns that detect fault triggers.
     pub trigger_lines: TriggerLogPatterns,
     /// Text fragments that identify server log lines about roles, votes and leases. Reports highlight these lines.
     pub marked_lines: &'static [&'static str],
-    /// Returns the timeout of the servers' internal election. Applies only if the candidates are clients of the
-    /// servers.
+    /// Returns the timeout of the servers' internal election. This timeout is relevant only if clients run their own
+    /// election on top of the servers.
     pub server_timeout: fn(&Plan) -> Option<Nanos>,
-    /// Mutants of the system. A mutant is a variant of the system with one planted bug.
+    /// Deliberately broken variants of the system (mutants). Each variant has one planted bug.
     pub mutants: &'static [MutantInfo],
     /// Helper processes that the system deploys.
     pub helpers: &'static [Helper],
@@ -93,11 +93,12 @@ impl Manifest {
 /// Type of the processes that elect a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParticipantKind {
-    /// Members that run a protocol of this project. Each member is a server and a candidate in one process.
+    /// Cluster members that run one of Splitbrain's built-in protocols, such as Raft. Each member is a server and a
+    /// candidate in one process.
     Member,
     /// Servers of an installed system.
     Server,
-    /// Clients of installed servers.
+    /// Clients that elect a leader through a service such as etcd.
     Client,
 }
 
@@ -122,7 +123,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Returns the ports of servers that have no clients on other hosts.
+    /// Creates a `Ports` with only server-to-server ports and no client ports.
     pub const fn for_peers(peer: &'static [u16]) -> Ports {
         Ports { peer, client: &[] }
     }
@@ -166,8 +167,8 @@ pub trait System {
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec>;
     /// Returns the guarantees of the system with their assumptions and sources.
     fn promises(&self, plan: &Plan) -> Vec<Promise>;
-    /// Checks the options of the plan and the installed programs. The harness calls this method before it creates any
-    /// host.
+    /// Checks that the plan's options are valid and that the installed programs are suitable. The harness calls this
+    /// method before it creates any host.
     ///
     /// # Errors
     /// Returns an error if the plan is invalid. The error text explains how to correct the plan.
@@ -192,8 +193,8 @@ pub trait System {
         self.manifest().marked_lines
     }
 
-    /// Returns the timeout of the servers' internal election. Applies only if the candidates are clients of the
-    /// servers.
+    /// Returns the timeout of the servers' internal election. This timeout is relevant only if clients run their own
+    /// election on top of the servers.
     fn server_timeout(&self, plan: &Plan) -> Option<Nanos> {
         (self.manifest().server_timeout)(plan)
     }

@@ -1,8 +1,8 @@
 //! Systems whose servers elect a leader among themselves. An observer reports the state of each server.
 //!
-//! Each host runs the installed server and an observer. The observer is a helper process that answers the runner's
-//! requests and reports the server's leadership changes. All processes of a host start and end together, so a restarted
-//! server has a new observer.
+//! Each host runs the server under test and a helper process called the *observer*. The observer answers the runner's
+//! requests and reports when the server gains or loses leadership. All processes of a host start and end together, so a
+//! restarted server has a new observer.
 use super::helper::answer_requests;
 use super::processes::{host_count_or_default, numbered_hosts};
 use super::protocol_writer::ProtocolWriter;

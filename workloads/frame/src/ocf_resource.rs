@@ -31,24 +31,26 @@ use tokio::sync::{broadcast, mpsc};
 pub const AGENT_SCRIPT: &str = include_str!("ocf_agent.sh");
 /// Operations of the resource.
 pub const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "fenced"];
-/// Helper that leads while the resource is promoted.
+/// Helper process that implements the OCF resource. It acts as the leader while the resource is promoted.
 pub const RESOURCE_HELPER: Helper = Helper {
     kind: "ocf-resource",
     run: |settings, stdio| run(settings, stdio, None),
 };
 
-/// Parses one log line. Returns whether the host is now the cluster's coordinator, or `None` if that has not changed.
+/// Parses one log line. Returns whether the host is now the cluster's coordinator. Returns `None` if the line says
+/// nothing about this role.
 pub type CoordinatorParser = fn(&str) -> Option<bool>;
 
-/// Runs the resource. By default, the helper leads while the resource is promoted. If `parser` is set, the helper
-/// instead leads while the log shows that its host is the cluster's coordinator.
+/// Runs the resource. By default, the host counts as the leader while its resource is promoted. If `parser` is set, the
+/// cluster's coordinator counts as the leader instead. The parser detects this role from the log.
 pub fn run(settings: &str, stdio: Stdio, parser: Option<CoordinatorParser>) -> HelperFuture {
     helper::run(settings, stdio, move |settings, requests, writer| {
         serve(settings, parser, requests, writer)
     })
 }
 
-/// Returns the process of the resource on `host`. Panics if the option `work` is invalid.
+/// Describes how to start the resource's process on `host`. Panics if the option `work` in `plan` is not a valid
+/// duration.
 pub fn process_spec(helper: Helper, plan: &Plan, site: &ClusterLayout, host: Name) -> ProcessSpec {
     let settings = Settings {
         common: CommonSettings {

@@ -21,8 +21,8 @@ pub fn check_known_options(plan: &Plan, manifest: &Manifest) -> Result<(), Strin
     }
 }
 
-/// Checks the rules that apply to all installed systems. The plan must contain only known options and no mutant. The
-/// environment must not be `sim`.
+/// Validates a plan that tests an installed third-party system, such as etcd. All options must be known, and the plan
+/// must not select a mutant (a planted bug). The environment must not be `sim`.
 pub fn check_installed_system_plan(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
     check_known_options(plan, manifest)?;
     let system = &plan.system;
@@ -110,8 +110,8 @@ pub fn boolean(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
     }
 }
 
-/// Returns the path of an installed program. The plan can set this path with an option. In environments other than
-/// `local`, each host searches its own PATH when the program starts.
+/// Returns the path of an installed program. The plan can set this path with an option. Remote hosts and containers
+/// look the program up in their own PATH when they start it.
 ///
 /// # Errors
 /// Returns an error if the program does not exist. The error text explains how to install the program.
@@ -144,8 +144,8 @@ pub fn check_programs(plan: &Plan, programs: &[RequiredProgram]) -> Result<(), S
     programs.iter().try_for_each(|need| find_program(plan, need).map(drop))
 }
 
-/// Returns the path of an installed program as a command-line argument. This function returns no errors, so the caller
-/// must check the plan first.
+/// Returns the path of an installed program as a command-line argument. A missing program is not reported here. Use
+/// `check_programs` first to detect that case.
 pub fn program_path_arg(plan: &Plan, need: &RequiredProgram) -> String {
     find_program(plan, need).map_or_else(|_| need.path(plan), |path| path_to_string(&path))
 }

@@ -6,8 +6,8 @@
 //!
 //! | error | outcome | reason |
 //! |---|---|---|
-//! | no connection, read-only transaction | `fail` | the query was not executed |
-//! | timeout, closed connection, other error | `info` | a commit may wait for a synchronous replica |
+//! | the client cannot connect, or the server is read-only | `fail` | the query was not executed |
+//! | any other error, such as a timeout | `info` | the commit may just be waiting for a synchronous replica |
 use crate::observed::ObserverSettings;
 use crate::rows::RowStore;
 use crate::status_observer::{Observation, PollError, StatusSource};

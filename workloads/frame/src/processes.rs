@@ -1,4 +1,4 @@
-//! Functions for hosts and processes that several systems use.
+//! Shared functions for describing the hosts and processes of a system.
 use splitbrain_core::plan::Storage;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Plan, ProcessSpec};
@@ -117,8 +117,8 @@ pub fn path_to_string(path: &Path) -> String {
     path.to_str().expect("the paths of a site are UTF-8").to_string()
 }
 
-/// Returns a command that executes `argv`. If a membership fault has replaced the server since its last start, the
-/// command first deletes the data folder.
+/// Wraps the server command `argv` so that a replacement server starts without data. On the first start after a
+/// membership fault has replaced the server, the wrapper deletes the folder `data`.
 pub fn wipe_data_if_replaced(data: &Path, argv: Vec<String>) -> Vec<String> {
     let marker = format!("$0.generation-${}", splitbrain_core::action::SERVER_GENERATION_ENV_VAR);
     let discard = format!(r#"rm -rf "$0" && : >"{marker}" && sync "{marker}" "${{0%/*}}""#);

@@ -16,7 +16,7 @@ pub const JAVA: RequiredProgram = RequiredProgram {
     path_option: "java-bin",
 };
 
-/// The Java runtime for the start scripts created by `environments/versions/fetch`.
+/// The Java runtime needed by programs that `environments/versions/fetch` installs.
 pub const JAVA_FOR_FETCHED_SCRIPTS: RequiredProgram = RequiredProgram {
     min_version: (17, 0),
     path_option: "",
@@ -30,7 +30,7 @@ pub struct RequiredProgram {
     pub program_or_file: &'static str,
     /// Package that contains the program or file.
     pub package: Package,
-    /// Method that determines the installed version.
+    /// How to find out which version is installed.
     pub version_query: VersionQuery,
     /// Oldest supported version, as major and minor number.
     pub min_version: (u32, u32),
@@ -39,7 +39,7 @@ pub struct RequiredProgram {
     pub path_option: &'static str,
 }
 
-/// Source of a program.
+/// Where a program is installed from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Package {
     /// Name of a Debian package. The program is on the PATH.
@@ -53,14 +53,14 @@ pub enum Package {
     },
 }
 
-/// Method that determines the version of a program.
+/// How to find out the version of a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionQuery {
     /// The version is not recorded.
     None,
     /// These arguments make the program print its version.
     Arguments(&'static [&'static str]),
-    /// The path is a class path, and this Java class prints the version.
+    /// Running this Java class prints the version. The program's path is used as the class path.
     JavaClass(&'static str),
 }
 
@@ -126,7 +126,8 @@ impl RequiredProgram {
         })
     }
 
-    /// Returns the path that `plan` selects. A name without a folder means a program on the PATH.
+    /// Returns the program's path: the one set in `plan`, or else the default. A name without a folder means a program
+    /// on the PATH.
     pub fn path(&self, plan: &Plan) -> String {
         match (plan.options.get(self.path_option), self.package) {
             (Some(path), _) => path.clone(),
@@ -147,7 +148,7 @@ impl RequiredProgram {
         }
     }
 
-    /// Returns the programs and files that `plan` selects for this requirement.
+    /// Returns the executables and files that a host needs to run this program, as configured in `plan`.
     pub fn requirements_for_plan(&self, plan: &Plan) -> Vec<ProgramRequirement> {
         let paths = self.path(plan);
         let file = |path: &str| ProgramRequirement {

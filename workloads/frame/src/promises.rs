@@ -1,10 +1,10 @@
-//! Promises that several systems share, and functions that create promises. A promise is a guarantee that a system
-//! declares and the checkers verify.
+//! Defines the guarantees that several tested systems have in common. A promise is a guarantee that a system declares
+//! and the checkers verify.
 use splitbrain_core::fault::Target;
 use splitbrain_core::plan::{FencingDevice, Storage, Workload};
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Plan, Promise};
 
-/// Promises of every installed system that uses Raft.
+/// Guarantees of every third-party system that uses Raft.
 const RAFT: [(Guarantee, Holds, &str); 7] = [
     (
         Guarantee::LeaderPerEpoch,
@@ -44,8 +44,8 @@ const RAFT: [(Guarantee, Holds, &str); 7] = [
     ),
 ];
 
-/// Returns the promises of an installed system that uses Raft. `others` contains the additional promises of the system.
-/// If a promise in `others` has the same guarantee as a common promise, it replaces the common promise.
+/// Returns the guarantees that a third-party Raft system promises. The entries of `others` are added to the Raft
+/// defaults. An entry in `others` overrides the default entry for the same guarantee.
 pub fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
     let mut promises = [&raft_safety()[..], &timing.promises()].concat();
     others.into_iter().for_each(|other| set_promise(&mut promises, other));
@@ -65,7 +65,7 @@ pub fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
     }
 }
 
-/// Creates a promise without a time limit.
+/// Creates a `Promise` for a guarantee that has no time limit.
 pub fn promise(guarantee: Guarantee, holds: Holds, source: &str) -> Promise {
     Promise::new(guarantee, holds, source)
 }
@@ -79,11 +79,12 @@ pub fn recovery_promise(within: Nanos, source: &str) -> Promise {
     }
 }
 
-/// Time bounds of an installed system. The text next to a bound explains where the bound comes from.
+/// Time limits that a third-party system is expected to meet. The string in each pair explains where the limit comes
+/// from.
 pub struct Timing<'a> {
     /// Time to live of a lease, or election timeout.
     pub failure_timeout: Nanos,
-    /// Maximum time in which a connected majority elects a leader.
+    /// Maximum time to elect a leader while a majority of the hosts can communicate.
     pub failover: (Nanos, &'a str),
     /// Maximum time for which an old leader continues after the election of its successor.
     pub step_down: (Nanos, &'a str),
@@ -113,8 +114,8 @@ pub fn restart_promise() -> Promise {
     promise(Guarantee::Restart, Holds::Unless(vec![FaultKind::Disk]), source)
 }
 
-/// Returns the promises that depend on the storage and the workload in `plan`. `has_token` must be true if the system
-/// has fencing tokens.
+/// Returns the guarantees about the stored data. They depend on the storage and the workload that `plan` selects.
+/// `has_token` must be true if the system has fencing tokens.
 pub fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
     use Holds::{Always, Never};
     let (order_why, damage, damage_why) = match plan.storage {
@@ -160,8 +161,8 @@ pub fn storage_promises(plan: &Plan, has_token: bool) -> Vec<Promise> {
     promises
 }
 
-/// Returns the conditions under which STONITH keeps an old leader from damaging the stored data, with an explanation.
-/// Returns `None` if the plan does not use STONITH.
+/// Returns the conditions under which STONITH protects the stored data from an old leader. The string explains these
+/// conditions. Returns `None` if the plan does not use STONITH.
 fn stonith_promise(plan: &Plan) -> Option<(Holds, &'static str)> {
     let storage = [
         Target::Role(HostRole::Storage),

@@ -1,7 +1,7 @@
 //! Ordered output channel for the answers and events that a helper process sends to the runner.
 //!
 //! The output lines must have the same order as the state changes that they report. A task must therefore not `await`
-//! between changing the shared state and writing the line. This rule is sufficient, because a helper runs on one
+//! between changing the shared state and writing the line. No lock is needed, because all tasks of a helper run on one
 //! thread.
 //!
 //! [`ProtocolWriter`] adds each line to a queue, and one task copies the queue to standard output. Without the queue, a

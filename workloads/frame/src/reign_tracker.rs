@@ -85,7 +85,7 @@ impl ReignTracker {
     }
 }
 
-/// Returns the name of a role for messages.
+/// Returns the lowercase name of a role, such as `leader`.
 pub fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",

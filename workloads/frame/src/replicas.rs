@@ -5,7 +5,7 @@ use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, Name, Op, Outcome, UnsolicitedEvent};
 use tokio::sync::mpsc::{Receiver, channel};
 
-/// Revision and state hash of each server, or the error of the request to this server.
+/// For each server, its `(revision, state hash)`, or an error if the state could not be read.
 pub type ReplicaDigests = Vec<(Name, Result<(u64, u64)>)>;
 
 /// Writes one `replica` event for each server whose state was read. Returns the outcome of the `digest` operation,

@@ -1,4 +1,4 @@
-//! Implements the operations `insert` and `scan`, with which the checker `durable-writes` counts lost writes.
+//! Implements the operations `insert` and `scan`. The checker `durable-writes` uses their results to count lost writes.
 use super::helper::unsupported_outcome;
 use super::observed::ObserverSettings;
 use super::protocol_writer::ProtocolWriter;

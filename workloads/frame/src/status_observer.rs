@@ -4,10 +4,11 @@
 //! server as the leader, the server led at some time between request and reply.
 //!
 //! In some systems, a server can lose the leadership and win it again in the same epoch. [`StatusSource::poll`]
-//! therefore reports whether the server has led without interruption since the previous reply. Each uninterrupted
-//! period of leadership (*reign*) gets its own number, which the answers to `observe` requests contain.
+//! therefore reports whether the server has led without interruption since the previous reply. An uninterrupted period
+//! of leadership is called a *reign*. The observer numbers the reigns, and includes this number when it answers
+//! `observe` requests.
 //!
-//! Caveat: if a reign starts and ends between two status requests, the observer does not detect this reign. The
+//! Caveat: the observer does not notice if a server wins and loses the leadership between two status requests. The
 //! checkers may therefore miss a violation. The events may be up to 50 ms late.
 use super::HelperFuture;
 use super::helper;
@@ -43,13 +44,15 @@ pub struct Observation {
 /// Reason why the observer did not receive the state of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PollError {
-    /// The state of the server is unknown, for example after a timeout. A leader still counts as the leader.
+    /// The state of the server is unknown, for example after a timeout. If the server was the leader, the observer
+    /// assumes that it still is.
     Unknown(Outcome),
-    /// The server definitely does not lead, but its exact role is unknown. A leader is reported as deposed.
+    /// The server definitely does not lead, but its exact role is unknown. If the server was the leader, the observer
+    /// reports that it has lost the leadership.
     NotLeading(String),
 }
 
-/// Requests the status of one type of server.
+/// Client that requests the status of a server. Each type of server has its own implementation.
 pub trait StatusSource: Sized + 'static {
     /// Creates a source for the server that `settings` describes.
     fn new(settings: ObserverSettings) -> Self;

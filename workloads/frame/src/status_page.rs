@@ -1,11 +1,10 @@
 //! Reads the status of a server as JSON over HTTP.
 //!
-//! | error | outcome | reason |
-//! |---|---|---|
-//! | no connection | `fail` | the request was not sent |
-//! | timeout, closed connection, error status, unexpected content | `info` | the server may have read the request |
+//! If the client cannot connect, the outcome is `fail`, because the request was never sent. After any other error, the
+//! outcome is `info` (unknown), because the server may have read the request. Examples of such errors are a timeout, a
+//! closed connection, an HTTP error status and an unexpected response body.
 //!
-//! `nats_tests.rs` tests this table.
+//! The tests for this error handling are in `nats_tests.rs`.
 use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 use splitbrain_core::Outcome;
@@ -14,7 +13,7 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Client for one URL.
+/// HTTP client for the status URL of one server.
 pub struct StatusPage {
     http: reqwest::Client,
     url: String,
@@ -44,7 +43,7 @@ impl StatusPage {
     }
 }
 
-/// Converts the error of an HTTP request to an outcome, as in the table above.
+/// Converts the error of an HTTP request to the outcome `fail` or `info`.
 fn outcome(error: reqwest::Error) -> Outcome {
     match error.is_connect() {
         true => Outcome::Fail(format!("failed to connect to the status page: {error}")),

@@ -1,8 +1,8 @@
-//! Minimal example of an `ObservedSystem`, in which a helper process reports the role of each server. The tests of this
-//! crate use the example. It is also a template for new systems.
+//! Minimal example of an `ObservedSystem`. In such a system, a helper process reports the role of each server. The
+//! tests of this crate use the example. It is also a template for new systems.
 //!
-//! The server is a shell script. The first server always leads, and the epoch increases with each start of the server.
-//! The script writes its state to a file and then sleeps. Users cannot run this system.
+//! The server is a shell script. There is no real election: the server on the first host always leads. Its epoch
+//! increases each time it starts. The script writes its state to a file and then sleeps. Users cannot run this system.
 use super::observed::{ObservedSystem, ObserverSettings};
 use super::options;
 use super::processes::{installed_process, path_to_string};

@@ -21,7 +21,7 @@
 //!   lost.
 //! - After a simulated sync failure, the unsynced bytes stay in the file. After a real sync failure, the kernel may
 //!   drop unsynced bytes. The process exits after every failed sync, so it never uses the file again.
-//! - A slow disk uses the monotonic clock of the process, so a clock fault can change the delays.
+//! - The delays of a slow disk are timed with the process's monotonic clock, so a clock fault can distort them.
 use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -42,8 +42,8 @@ use std::thread::JoinHandle;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 const PROBE: &[u8] = &[0x5b; 64];
-/// Maximum number of test syncs that verify the fault "failing sync". If 4 % of the syncs fail, the probability that
-/// 512 test syncs all succeed is 10^-9.
+/// Maximum number of test syncs used to confirm that injected sync failures really occur. If 4 % of the syncs fail, the
+/// probability that 512 test syncs all succeed is 10^-9.
 const MAX_PROBES: u32 = 512;
 
 /// Returns whether the error reports a full disk. If the disk is full, the caller must remove the incomplete write from
@@ -76,7 +76,8 @@ struct State {
 pub(crate) struct LockedLayer<'a>(MutexGuard<'a, State>);
 
 impl DiskLayer {
-    /// Creates the directory, applies an existing disk request, and waits for further requests in a thread.
+    /// Creates the directory and starts a thread that watches it for fault requests. A request that is already there is
+    /// applied first.
     ///
     /// # Errors
     /// Returns an error if the directory cannot be created or watched, or the existing disk request is invalid.
@@ -204,7 +205,8 @@ impl State {
         (self.exit)()
     }
 
-    /// Applies a disk request and verifies the fault. Ignores a request that is not newer than the previous request.
+    /// Injects the requested disk fault and verifies that it took effect. Ignores a request that is not newer than the
+    /// previous request.
     fn apply(&mut self, order: DiskRequest) {
         if order.request_number <= self.generation {
             return;
@@ -273,7 +275,7 @@ impl State {
         Ok(saw.join(", "))
     }
 
-    /// Simulates syncs without disk access until one sync fails.
+    /// Simulates syncs until one fails. The real disk is not touched.
     fn probe_failing(&mut self) -> Result<String, String> {
         let slow = std::mem::replace(&mut self.disk.sync_delay, Nanos::ZERO);
         let failed = (1..=MAX_PROBES).find(|_| self.sync(|| Ok(())).is_err());

@@ -16,9 +16,9 @@
 //! **A failed sync** ends the process. After a failed sync, the kernel may drop data and still report success for the
 //! next sync (see [`crate::wal`]).
 //!
-//! **Time.** The time of the protocol starts at zero when the driver starts, and never decreases. Clock faults change
-//! this time, because they act on the vDSO, through which the driver reads the clock. They do not change the timers of
-//! the kernel, so a timer may fire before the protocol's deadline. In that case, the driver sets the timer again.
+//! **Time.** The protocol sees a monotonic clock that starts at zero when the driver starts. The driver reads the time
+//! through the vDSO, which clock faults modify. Clock faults do not affect kernel timers. A timer may therefore fire
+//! before the skewed clock has reached the deadline. In that case, the driver sets the timer again.
 //!
 //! The process exits with status 0 when the runner disconnects, and with an error when a log operation fails.
 use crate::log::{note, process_start};

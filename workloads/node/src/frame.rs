@@ -2,8 +2,8 @@
 //! format.
 //!
 //! A frame consists of a little-endian `u32` length, a little-endian `u32` CRC32C, and the payload. The checksum covers
-//! the length and the payload. After an interrupted append, a file may end with a sequence of zeros. A sequence of
-//! zeros is never a valid frame, because the checksum of an empty frame is not zero.
+//! the length and the payload. After an interrupted append, a file may end with a sequence of zeros. Zeros are never
+//! mistaken for an empty frame, because an empty frame has a non-zero checksum.
 //!
 //! The checksum also protects messages, because TCP has only a 16-bit checksum.
 use std::fmt;

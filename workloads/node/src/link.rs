@@ -1,17 +1,18 @@
 //! An outgoing TCP connection. The connection is opened when the node sends the first message, and again after a
 //! failure.
 //!
-//! TCP waits longer after each lost packet, so a connection may transfer nothing for 20 s after a partition of 20 s.
-//! Long TCP delays would distort the measured recovery time of the cluster. This module therefore uses its own
-//! timeouts:
+//! TCP retransmits with exponential backoff. After a 20 s partition has healed, a connection may therefore stay silent
+//! for another 20 s. Long TCP delays would distort the measured recovery time of the cluster. This module therefore
+//! uses its own timeouts:
 //!
 //! - If the peer does not acknowledge data within [`USER_TIMEOUT`], the connection is closed.
-//! - A new connection attempt starts every [`CONNECT_INTERVAL`], because the kernel repeats a lost SYN too late.
-//!   Earlier attempts continue for [`CONNECT_TIMEOUT`], because a connection over a slow link may take this long.
+//! - A new connection attempt starts every [`CONNECT_INTERVAL`], because the kernel is slow to retransmit a lost SYN.
+//!   Attempts can overlap: each one runs for up to [`CONNECT_TIMEOUT`], so that it can succeed even on a slow link.
 //! - If the peer refuses the connection, the next attempt starts after 50 ms to 250 ms. If the peer connects to this
 //!   node, the next attempt starts immediately.
 //!
-//! In a large cluster, the three constants above and the keepalive interval are multiplied by [`slowdown`].
+//! In a large cluster, `USER_TIMEOUT`, `CONNECT_INTERVAL`, `CONNECT_TIMEOUT` and the keepalive interval are longer (see
+//! [`slowdown`]).
 //!
 //! **Measurement.** In a test with 42 partitions of up to 15 s, the next message always arrived within 0.49 s after the
 //! partition ended.
@@ -66,7 +67,7 @@ impl Link {
     }
 
     /// Sends the queued messages to the receiver. Never returns. For each new connection, `reader` creates a function
-    /// that handles the received bytes. If the created function returns an error, the connection is closed.
+    /// that handles the received bytes. If that handler returns an error, the connection is closed.
     pub(crate) async fn run<R: FnMut(&[u8]) -> Result<()>>(&self, mut reader: impl FnMut() -> R) {
         loop {
             self.outbox.wait().await;
@@ -136,10 +137,11 @@ async fn first_connected(
     None
 }
 
-/// Returns the factor for all timeouts in a cluster of this size: 1 up to 44 nodes, and 10 for 100 nodes.
+/// Returns the factor by which timeouts are multiplied in a cluster of this size. The factor is 1 for fewer than 45
+/// nodes, and grows to 10 for 100 nodes.
 ///
-/// The number of connections is quadratic in the number of nodes. With short timeouts, an overloaded machine closes and
-/// opens so many connections that it stays overloaded.
+/// A large cluster can overload the machine, because the number of connections grows quadratically. With short
+/// timeouts, an overloaded machine closes and opens so many connections that it stays overloaded.
 pub(crate) fn slowdown(nodes: usize) -> u32 {
     (nodes * nodes / 1000).clamp(1, 100) as u32
 }

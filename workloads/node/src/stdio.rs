@@ -1,14 +1,15 @@
 //! Implements the candidate protocol: a process reads the runner's requests from standard input, and writes answers and
 //! events to standard output.
 //!
-//! Two threads connect the standard streams to the async event loop. The first thread reads standard input, because
-//! async code cannot cancel a read from a pipe. The second thread writes each output line with one system call.
+//! Two threads connect the standard streams to the async event loop. The first thread reads standard input. An async
+//! task is unsuitable, because a blocking read from a pipe cannot be cancelled. The second thread writes each output
+//! line with one system call.
 //!
 //! If the queue of output lines is full, [`LineSender::send`] waits. Lines are never dropped, because the history must
 //! contain all events.
 //!
-//! The process exits when standard input or standard output is closed, because the runner has disconnected. No other
-//! module may write to standard output.
+//! If standard input or standard output is closed, the runner has disconnected, so the process exits. No other module
+//! may write to standard output.
 use crate::lines;
 use crate::log::note;
 use serde::Deserialize;
@@ -24,7 +25,7 @@ const MAX_REQUESTS: usize = 1024;
 const MAX_LINES: usize = 16 * 1024;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connection to the runner, which sends requests and receives output lines.
+/// Connection to the runner over standard input and standard output.
 #[derive(Debug)]
 pub struct Stdio {
     /// Requests from the runner. The channel closes when standard input ends.

@@ -34,7 +34,7 @@ use tokio::time::sleep;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Listen address for the candidates.
+    /// Address on which the storage server accepts connections.
     pub listen: SocketAddr,
     /// Whether the storage rejects writes with a token lower than the highest token so far.
     pub fenced: bool,

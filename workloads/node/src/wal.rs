@@ -17,11 +17,13 @@
 //! Caveats:
 //!
 //! - If the last frame is corrupt, [`Wal::open`] removes it, because a corrupt last frame looks like a torn tail.
-//! - After a power cut, [`Wal::open`] may report corruption, because disks do not always write pages in order.
-//! - If the payload of an incomplete frame contains a valid frame, [`Wal::open`] reports corruption.
-//! - After a failed append or sync, the content of the file is unknown, so all later calls fail. The kernel may have
-//!   dropped unwritten pages (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020). If the disk
-//!   is full, the incomplete write is removed, and the log remains usable ([`WalError::Full`]).
+//! - Disks can write pages out of order, so a power cut can leave a gap in the log. [`Wal::open`] may report such a gap
+//!   as corruption.
+//! - The payload of a partly written record may happen to look like a valid frame. [`Wal::open`] then reports
+//!   corruption.
+//! - After a failed append or sync, the log rejects all further writes, because the content of the file is unknown. The
+//!   kernel may have dropped unwritten pages (Rebello et al., "Can Applications Recover from fsync Failures?", ATC
+//!   2020). If the disk is full, the incomplete write is removed, and the log remains usable ([`WalError::Full`]).
 //! - [`Wal::open`] reads the whole log into memory.
 use crate::disk::{DiskLayer, LockedLayer, is_disk_full};
 use crate::frame::{self, MAX_PAYLOAD};
@@ -265,13 +267,13 @@ fn check_torn_tail(bytes: &[u8], at: usize, bad: frame::FrameError) -> Result<()
         }
         budget = budget.saturating_sub(cost(rest));
         if budget == 0 {
-            bail!("the record at offset {at} is corrupt ({bad}), and the search for a later valid record was too long");
+            bail!("the record at offset {at} is corrupt ({bad}), and the scan for later valid records hit its limit");
         }
     }
     Ok(())
 }
 
-/// Returns the cost of checking the first frame in `rest`, in bytes.
+/// Returns how many payload bytes must be read to validate the first frame in `rest`.
 fn cost(rest: &[u8]) -> u64 {
     match frame::decode_length(rest) {
         Some(n) if frame::HEADER + n <= rest.len() => n as u64,

@@ -4,7 +4,8 @@
 //! submits it again. If the outcome is unknown (`info`), the workload does not submit the job again, because the job
 //! could run twice. The workload submits the next job when all operations of the previous job have completed.
 //!
-//! Job numbers increase, so a leader can detect a repeated job by its number.
+//! Jobs are numbered in ascending order. A leader can detect a duplicate job by comparing its number with that of the
+//! last job.
 use crate::source::{OperationSource, Slot, gap_of};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Body, Event, Kind, Nanos, Op, Plan};

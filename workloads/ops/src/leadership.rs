@@ -3,7 +3,8 @@
 //! If the system has its own replicated register, leaders also write to this register. The checkers use this register
 //! to test the replication of the log during leader changes.
 //!
-//! If the system has a table of rows, a client on *every* host inserts rows. Only a primary accepts them.
+//! If the system is a database that supports inserts, a client on *every* host tries to insert rows. Only a primary
+//! accepts them.
 use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::event::RunPhase;

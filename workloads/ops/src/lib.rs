@@ -5,7 +5,7 @@
 //!
 //! Operations are invoked only on hosts that are ready. Each host has several clients, called lanes. Each client
 //! invokes one operation at a time. If an operation requires a leader, the workload invokes it on *every* host that
-//! believes that it leads. In the final phase, the workload observes each host once more.
+//! believes that it leads. At the end of the run, the workload asks each host once more whether it leads.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
 
@@ -30,10 +30,10 @@ use splitbrain_core::{
     plan,
 };
 
-/// In a large cluster, the time between two searches for clients that should invoke their next operation. A search
-/// after each event would be too slow.
+/// How often the workload checks which clients are due for an operation. Applies only to large clusters. Checking all
+/// clients after each event would be too slow.
 const SEARCH_INTERVAL: Nanos = Nanos::millis(10);
-/// In a large cluster, followers are observed less often than leaders, by this factor.
+/// In a large cluster, the polling interval of followers is multiplied by this factor.
 const FOLLOWER_GAP_FACTOR: u64 = 10;
 
 #[derive(Clone, Copy)]
@@ -50,9 +50,9 @@ struct Client {
 pub struct Workload {
     schedule: PollSchedule,
     source: Box<dyn OperationSource>,
-    /// Clients that invoke operations in the current state of the run, in the order of their hosts.
+    /// Clients that may currently invoke operations, ordered by host.
     active: Vec<Client>,
-    /// No operation starts before this time, unless a client in `busy` completes its pending operation.
+    /// The workload has nothing to do until this time, unless a busy client finishes its operation.
     idle_until: Nanos,
     /// Clients with a pending operation, each with the scheduled time of its next operation.
     busy: Vec<(Name, ClientKind, Nanos)>,
@@ -60,9 +60,9 @@ pub struct Workload {
     active_for: Option<(RunPhase, SmallSet<Name>, SmallSet<Name>)>,
     /// `None` if the system cannot report the state of its servers.
     digests: Option<digests::Digests>,
-    /// Reads the table of each server in the final phase. `None` if the system does not support `scan`.
+    /// Reads all database rows from each server at the end of the run. `None` if the system does not support `scan`.
     scans: Option<scans::Scans>,
-    /// In a large cluster: when, and at which host index, the search for the next operation continues.
+    /// Time and host index at which the workload resumes checking for due operations. Used only in large clusters.
     next_search: (Nanos, usize),
 }
 

@@ -4,7 +4,8 @@
 //! detect that two candidates hold the lock at the same time. In this workload, the leader changes often, even in runs
 //! without faults.
 //!
-//! Before and after the faults phase, no host releases the lock, because the runner waits for a stable leader.
+//! Hosts release the lock only in the phase in which faults are injected. In the other phases, the runner needs a
+//! stable leader.
 use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::event::RunPhase;
@@ -16,8 +17,8 @@ use std::collections::BTreeMap;
 const ACQUIRE_GAP: Nanos = Nanos::millis(300);
 /// Mean time between two attempts of one host to acquire the lock during setup and recovery.
 const SHORT_ACQUIRE_GAP: Nanos = Nanos::millis(50);
-/// Upper limit for the mean interval between the lock holder's operations. The release of the lock is one of these
-/// operations, so a longer interval would delay it.
+/// Upper limit for the mean interval between the lock holder's operations. Without this limit, a low operation rate
+/// would delay the release of the lock.
 const MAX_HOLDER_GAP: Nanos = Nanos::millis(200);
 /// Shortest and longest time for which a host holds the lock, in nanoseconds.
 const HOLD_TIME: std::ops::Range<u64> = Nanos::millis(200).0..Nanos::millis(1500).0;

@@ -5,7 +5,7 @@ use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{ClientKind, Command, HostSpec, Name, Nanos, NextCommand, Op, RunView};
 use std::collections::BTreeSet;
 
-/// Mean time between two observations of a host during the faults and heal phases.
+/// Mean time between two status requests to a host while faults are being injected or healed.
 const OBSERVATION_GAP: Nanos = Nanos::millis(100);
 /// Mean time between two observations of a host during setup and recovery. The time is short, so that a new leader is
 /// detected quickly.
@@ -59,7 +59,8 @@ impl PollSchedule {
         }
     }
 
-    /// Returns the next observation in the final phase. Each ready host is observed once in this phase.
+    /// Returns the next status request (`observe`) for the final phase of the run. Each ready host is observed once in
+    /// this phase.
     pub(crate) fn final_observation(&mut self, view: &RunView) -> NextCommand {
         let mut left = self.hosts.iter().filter(|&host| !self.observed.contains(host));
         let Some(&host) = left.find(|&host| view.ready_hosts.contains(host)) else {

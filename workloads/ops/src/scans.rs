@@ -1,6 +1,8 @@
-//! Reads the table of each ready host in the final phase, after the last insert on that host has completed.
+//! Reads all rows from each ready host at the end of the run. A host is read only after its last insert has
+//! completed.
 //!
-//! The checker needs the rows of the leader, so a failed scan of the leader is repeated until the phase ends.
+//! If reading the leader's rows fails, the read is retried until the final phase ends. The checker cannot work without
+//! these rows.
 use splitbrain_core::{Body, ClientKind, Command, Event, Kind, Name, Nanos, NextCommand, Op, RunView};
 use std::collections::BTreeSet;
 

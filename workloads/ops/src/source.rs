@@ -3,7 +3,7 @@ use splitbrain_core::event::RunPhase;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{ClientKind, Event, Name, Nanos, Op, Plan, RunView};
 
-/// Selects the operations of one workload, except the `observe` operations.
+/// Generates the operations of one workload. Status requests (`observe`) are generated separately.
 pub(crate) trait OperationSource {
     /// Returns the kinds of client that the workload runs on each host.
     fn client_kinds(&self) -> &[ClientKind] {
@@ -13,8 +13,9 @@ pub(crate) trait OperationSource {
     /// Returns the mean time between two operations of the client that `slot` describes. Returns `None` if the client
     /// must not invoke operations now.
     ///
-    /// The workload caches the returned interval, so the interval must not depend on the current time. Events of
-    /// `observe`, `write`, `get`, `set` and `cas` refresh the cache only if they change the set of leaders.
+    /// The workload caches the returned interval, so the interval must not depend on the current time. Most events in
+    /// the history refresh the cache. The frequent operations (`observe`, `write`, `get`, `set` and `cas`) refresh it
+    /// only when they change the set of leaders.
     fn mean_interval(&self, slot: &Slot) -> Option<Nanos>;
 
     /// Returns the next operation of the client that `slot` describes.
@@ -24,7 +25,7 @@ pub(crate) trait OperationSource {
     fn notify(&mut self, _: &Event) {}
 }
 
-/// Data for the choice of the next operation: a client (`host` and `lane`) and the current state of the run.
+/// Identifies a client, and holds the state of the run that is needed to choose the client's next operation.
 pub(crate) struct Slot<'a> {
     pub(crate) now: Nanos,
     pub(crate) phase: RunPhase,

@@ -80,8 +80,8 @@ fn checksum(tag: u32, bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(tag, bytes)
 }
 
-/// Computes CRC32C with one CRC instruction per byte. The crate `crc32c` is optimised for long inputs, and needs about
-/// 120 instructions for a typical message.
+/// Computes CRC32C with one CRC instruction per byte. For short messages, this is faster than the `crc32c` crate, which
+/// needs about 120 instructions for a typical message.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2")]
 fn bytewise_checksum(tag: u32, bytes: &[u8]) -> u32 {

@@ -4,8 +4,8 @@
 //! time. The internal option [`COUNT_MESSAGES_OPTION`] makes a node meet these assumptions, in the simulator and on
 //! real hosts:
 //!
-//! - The clock of the protocol does not advance, so the node sends no periodic heartbeats and repeats no message.
-//! - An initiator starts its election before it handles its first message or request.
+//! - The node's clock is frozen, so the node never sends periodic heartbeats or retransmits a message.
+//! - A node that is chosen to start the election does so before it handles any message or request.
 //!
 //! The node answers the operations [`GET_SENT_COUNT`] and [`GET_RECEIVED_COUNT`] with its message counts.
 use crate::{Input, NodeSpec, Output, Protocol};
@@ -58,14 +58,15 @@ impl StartCondition {
 /// Message complexity of a protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageComplexity {
-    /// Conditions that `splitbrain study complexity` measures.
+    /// Election scenarios for which `splitbrain study complexity` counts the messages.
     pub start_conditions: &'static [StartCondition],
-    /// Returns `true` if an encoded message belongs to the election, and not to the work of the leader.
+    /// Returns `true` if an encoded message is part of the election and should be counted.
     pub is_election_message: fn(&[u8]) -> bool,
 }
 
 impl MessageComplexity {
-    /// Wraps a protocol so that its election messages are counted. `condition` is the name of a start condition.
+    /// Wraps a protocol so that its election messages are counted. `condition` must be the name of an entry in
+    /// `start_conditions`.
     pub(crate) fn count(
         &self,
         inner: Box<dyn Protocol>,

@@ -1,11 +1,11 @@
 //! Common part of election algorithms: ids, encoding, timers and communication with the runner.
 //!
 //! An [`Algorithm`] handles typed messages from numbered peers, like the pseudocode in a paper. [`into_protocol`]
-//! converts it to a [`Protocol`]. The conversion drops corrupt messages, answers `observe` requests, and passes the
-//! operations of a leader to [`Leadership`].
+//! converts it to a [`Protocol`]. The resulting protocol drops corrupt messages and answers status requests
+//! (`observe`). It delegates leader operations, such as writes, to [`Leadership`].
 //!
-//! An expired timer is handled before any other input. After a pause, a node therefore handles its timeout before it
-//! answers a request.
+//! An expired timer is handled before any other input. For example, a node that resumes after a long pause notices its
+//! timeout before it answers any request.
 use crate::codec::{self, Encoded};
 use crate::leadership::Leadership;
 use crate::{Input, NodeSpec, Output, Protocol, options};
@@ -23,7 +23,8 @@ pub type NodeId = usize;
 /// Operations that every [`Algorithm`] supports.
 pub const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "campaign"];
 
-/// Value of [`crate::ProtocolDefinition::status_source`] for every [`Algorithm`].
+/// Tells the reader of a report where the status of a node comes from (see
+/// [`crate::ProtocolDefinition::status_source`]).
 pub const STATUS_SOURCE: &str = "the node's own state, read in one step";
 
 /// Maximum time to wait for a reply from the storage.

@@ -10,7 +10,7 @@
 //! records are durable. For example, `[Persist(vote), Send(grant)]` sends a vote only after it is on disk. A node
 //! therefore never forgets a vote after a crash.
 //!
-//! Messages are plain bytes, so the simulator can corrupt them like a real network.
+//! Messages are plain bytes, which allows the simulator to corrupt them.
 //!
 //! **To add a protocol**, create a folder with its [`ProtocolDefinition`], declare the module in this file, and add one
 //! line to [`registry`]. [`highest_id`] is an example.
@@ -128,8 +128,8 @@ pub struct NodeSpec {
     /// Options of the protocol, as text from the plan.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// Sequence number of the membership change that added this node to replace a removed node. The value is 0 for a
-    /// node of the initial cluster.
+    /// If this node replaces a removed node, the sequence number of that membership change. The value is 0 for a node
+    /// of the initial cluster.
     #[serde(skip)]
     pub generation: u32,
     /// Name of the planted bug, or `None` for a correct node.
@@ -150,7 +150,7 @@ pub struct ProtocolDefinition {
     pub nodes: &'static [(HostRole, usize)],
     /// Text that says which value is the fencing token, for example "the term".
     pub token_source: &'static str,
-    /// Text for reports that says how the harness learns the role of a node (the operation `observe`).
+    /// Describes how the harness learns whether a node leads. The text appears in reports.
     pub status_source: &'static str,
     /// Names of the operations that the protocol supports.
     pub operations: &'static [&'static str],
@@ -163,8 +163,8 @@ pub struct ProtocolDefinition {
     /// Whether `list systems` shows the protocol.
     pub is_listed: bool,
     /// Returns the guarantees of the protocol for the given options and cluster size. The list does not include the
-    /// guarantees of the storage server. Those depend on whether each period of leadership has its own fencing token
-    /// (`token-per-reign`).
+    /// guarantees of the storage server. The guarantees of the storage depend on whether every new leadership gets a
+    /// unique fencing token (`token-per-reign`).
     pub promises: fn(&BTreeMap<String, String>, usize) -> Vec<Promise>,
     /// Expected numbers of messages per election. `None` if the protocol sends only periodic messages.
     pub complexity: Option<complexity::MessageComplexity>,

@@ -55,7 +55,7 @@ pub fn find_protocol(name: &str) -> Option<ProtocolKind> {
 /// Creates a node. [`crate::ProtocolFactory`] describes the arguments.
 ///
 /// # Errors
-/// Returns an error if an option or mutant is unknown or invalid, or a log record is corrupt.
+/// Returns an error if `spec` contains an invalid option or mutant. Also fails if a log record is corrupt.
 pub fn build_node(spec: &NodeSpec, records: &[Vec<u8>], rng: Rng) -> Result<Box<dyn Protocol>, String> {
     let definition = spec.protocol.definition();
     let name = spec.protocol.name();

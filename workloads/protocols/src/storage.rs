@@ -7,7 +7,8 @@
 //!
 //! Each write contains `base`, the highest sequence number that the writer has seen. If another leader has written
 //! after `base`, the writer overwrites a value that it has not read (*lost update*). To prevent lost updates, a new
-//! leader sends its token with its first read. After a read with a token, the storage rejects lower tokens.
+//! leader fences off older leaders by including its token in its first read. After a read with a token, the storage
+//! rejects lower tokens.
 //!
 //! Caveat: the state is only in memory, so plans must not kill the storage process.
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! The system `consul`: the Raft leader of Consul's servers, observed at every server. Candidates of other systems can
-//! also use these servers (`--servers consul`).
+//! The system `consul`, which tests the Raft leader election among Consul servers. The harness observes the role of
+//! every server. With `--servers consul`, other tested programs can use these servers as their coordination service.
 //!
 //! The status API reads the role and the term separately, so the two values may not belong together. The observer
 //! therefore reads the server's log. One thread of hashicorp/raft logs "election won: term=N" and then "entering leader
@@ -9,7 +9,7 @@
 //! The setting `raft_multiplier = 1` selects the timers that Consul recommends for production. A follower campaigns
 //! after 1 to 2 s without a heartbeat. A leader steps down after 500 ms without contact to a majority.
 //!
-//! Caveat: Consul's autopilot is configured to keep failed servers, so that all servers remain voters.
+//! Caveat: the harness stops Consul's autopilot from removing failed servers, so the set of voters never changes.
 use anyhow::Result;
 use serde_json::json;
 use splitbrain_core::script::Trigger;
@@ -36,7 +36,8 @@ const SERVER: RequiredProgram = RequiredProgram {
     min_version: (1, 14),
     path_option: "consul-bin",
 };
-/// Log line of a new leader. The leader holds the timers of all sessions.
+/// Log line of a new leader. The line also means that all sessions have moved to this server, because Consul's leader
+/// manages their expiry.
 const LEADER_LINE: &str = "entering leader state";
 /// Time limit for electing a leader after the last fault. It allows for one server start (5 s), one request timeout
 /// (10 s), and five elections (2 s each).

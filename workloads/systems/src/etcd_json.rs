@@ -20,8 +20,7 @@ use tokio::time::timeout;
 
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// While a request without a timeout is pending, the client checks at this interval whether it has switched to another
-/// endpoint.
+/// How often a request without a timeout checks whether the client has switched to another endpoint.
 pub(crate) const ENDPOINT_CHECK: Duration = Duration::from_millis(500);
 
 /// Reason why a request has no valid reply.
@@ -48,8 +47,8 @@ impl CallError {
         CallError::Lost(what.to_string())
     }
 
-    /// Returns whether the request failed because its lease does not exist. The lock API uses a different error code
-    /// than the other APIs for a missing lease, so the function also checks the error message.
+    /// Returns whether the request failed because its lease does not exist. The function checks the message as well as
+    /// the error code, because etcd's lock API reports a missing lease with a different code.
     pub fn is_lease_gone(&self) -> bool {
         matches!(self, CallError::Refused { code, message } if *code == NOT_FOUND || message.ends_with(LEASE_GONE))
     }
@@ -78,9 +77,9 @@ pub enum AccessMode {
 
 /// Returns the outcome of an operation whose request ended with `error`.
 ///
-/// Some errors prove that a write has not happened, for example the error for a missing lease. After most errors, etcd
-/// may still commit the write, for example after `request timed out` and `leader changed`. If the server returns an
-/// error for a read, the outcome is `fail`, because a read has no effect.
+/// Some errors prove that a write has not happened, for example the error for a missing lease. Most errors, such as
+/// `request timed out` and `leader changed`, leave the outcome unknown: etcd may still commit the write. If the server
+/// returns an error for a read, the outcome is `fail`, because a read has no effect.
 pub fn outcome_from_error(error: &CallError, effect: AccessMode) -> Outcome {
     // gRPC codes which show that a request had no effect: invalid argument, not found, permission denied, resource
     // exhausted, failed precondition, out of range, unimplemented, unauthenticated.
@@ -143,8 +142,8 @@ impl EtcdClient {
         self.check_endpoint(result, at.get())
     }
 
-    /// Sends one request and waits for its reply without a timeout. Returns [`CallError::Lost`] if another request has
-    /// shown that the endpoint does not reply.
+    /// Sends one request and waits for its reply without a timeout. Gives up with [`CallError::Lost`] if the client
+    /// switches to another endpoint in the meantime.
     ///
     /// # Errors
     /// Returns a [`CallError`] if the request fails.
@@ -160,8 +159,8 @@ impl EtcdClient {
         }
     }
 
-    /// Switches to the next endpoint if `result` is an error that another endpoint may not have. `at` is the index of
-    /// the endpoint that was used.
+    /// Switches to the next endpoint if `result` shows that the server is unreachable or unavailable. `at` is the index
+    /// of the endpoint that was used.
     fn check_endpoint(&self, result: Result<Value, CallError>, at: usize) -> Result<Value, CallError> {
         if result.as_ref().is_err_and(CallError::is_of_endpoint) {
             self.switch_from_endpoint(at);
@@ -216,7 +215,7 @@ impl EtcdClient {
         self.current.get()
     }
 
-    /// Switches to the next endpoint if the index of the current endpoint is `at`. Otherwise does nothing.
+    /// Switches to the next endpoint if the client is still using endpoint number `at`. Otherwise does nothing.
     pub fn switch_from_endpoint(&self, at: usize) {
         if self.current.get() == at {
             self.current.set((at + 1) % self.endpoints.len());

@@ -1,12 +1,13 @@
-//! The system `kafka`: the leader of the metadata quorum of Kafka (KRaft, KIP-595), observed at every controller.
+//! The system `kafka`: tests the leader election among Kafka's controllers (KRaft, KIP-595).
 //!
-//! KRaft is a variant of Raft in which the followers fetch the log from the leader. A leader resigns if no majority
-//! has fetched for 1.5 fetch timeouts (KAFKA-15489). Version 4 adds pre-votes (KIP-996).
+//! KRaft is a variant of Raft in which the followers fetch the log from the leader. A leader resigns unless a majority
+//! sends fetch requests within 1.5 times the fetch timeout (KAFKA-15489). Kafka 4 adds pre-votes (KIP-996).
 //!
-//! One thread changes the state of a controller. It logs "Attempting durable transition" before the change, and
-//! "Completed transition to Leader(... epoch=5 ...)" after it. The observer reports a controller as the leader from
-//! "Completed transition to Leader" until the next line about a transition. A controller has no local status API, so
-//! the observer only checks that the controller answers an ApiVersions request.
+//! In a Kafka controller, all state changes happen on a single thread. It logs "Attempting durable transition" before
+//! the change, and "Completed transition to Leader(... epoch=5 ...)" after it. A controller counts as the leader once
+//! it logs "Completed transition to Leader". Its leadership ends at the next log line about a transition. A controller
+//! has no API that reports its own role. The observer only checks that the controller is alive, by sending an
+//! ApiVersions request.
 //!
 //! For a membership change, the observer sends a one-line command to the Java wrapper class that started the
 //! controller. This class calls Kafka's admin client (KIP-853).

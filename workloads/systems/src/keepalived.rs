@@ -1,10 +1,11 @@
-//! The system `keepalived`: the host that holds a virtual IP address by VRRP (RFC 5798).
+//! The system `keepalived`: hosts use VRRP (RFC 5798) to elect the holder of a virtual IP address.
 //!
 //! VRRP has no quorum and no epoch. A backup takes the address after about three missed advertisements. During a
 //! partition, one host on each side therefore holds the address.
 //!
-//! A host leads while its kernel has the address, even if keepalived has ended. The observer binds a socket to
-//! test this. If only keepalived is killed (`process:keepalived@leader`), the address stays on its host.
+//! A host counts as the leader while it has the virtual IP address, even if keepalived has exited. To find out whether
+//! a host has the address, Splitbrain tries to bind a socket to the address. If only keepalived is killed
+//! (`process:keepalived@leader`), the address stays on its host.
 //!
 //! Caveat: no client uses the address, so the run does not show which holder receives the packets.
 use splitbrain_core::{
@@ -100,8 +101,8 @@ impl ObservedSystem for Keepalived {
 }
 
 struct VirtualAddress {
-    /// Whether this observer has seen the host without the virtual address at least once. Until then, the address may
-    /// be left over from a killed keepalived.
+    /// Whether any poll so far has found the virtual address missing from this host. While this is `false`, the address
+    /// does not prove leadership, because a killed keepalived may have left it behind.
     was_absent: bool,
 }
 

@@ -1,10 +1,11 @@
-//! The service `kubernetes`: API servers that store their data in one etcd server on the host `etcd`.
+//! Runs Kubernetes API servers as the coordination service `kubernetes`. The API servers share one etcd server, which
+//! runs on a host named `etcd`.
 //!
 //! The API servers elect no leader. Each server translates requests to transactions of etcd, so an update of a Lease
 //! with an old `resourceVersion` fails on every server. There are no nodes, controllers or schedulers.
 //!
-//! Clients use HTTPS without verification of the certificate, and the bearer token `splitbrain`. The token is not a
-//! secret, because only the hosts of the run can reach the servers.
+//! Clients connect over HTTPS, but do not verify the certificate. They authenticate with the bearer token `splitbrain`.
+//! The token is not a secret, because only the hosts of the run can reach the servers.
 use crate::etcd::server as etcd;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::{installed_process, path_to_string};

@@ -1,10 +1,10 @@
 //! Systems that Splitbrain can deploy and check.
 //!
-//! - [`member`]: systems that run a protocol of this project;
+//! - [`member`]: systems that run Splitbrain's own implementations of Raft and other protocols;
 //! - [`etcd`], [`ovsdb`], [`nats`], [`zookeeper`], [`redis::sentinel`] and most other modules: installed systems whose
 //!   servers elect a leader. An observer reports the state of each server;
-//! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: systems in which clients use installed servers to
-//!   elect one client as the leader;
+//! - [`etcd_recipes`], [`zookeeper::recipes`] and [`redis::lock`]: elections among the clients of a service such as
+//!   etcd;
 //! - `clients`: candidates that use unmodified client libraries or Raft libraries;
 //! - [`custom`]: a program of the user, in any programming language;
 //! - `services`: the servers that `clients` and [`custom`] can use;
@@ -12,7 +12,8 @@
 //!
 //! The crate `splitbrain-frame` contains the common code of all systems, and the trait [`System`].
 //!
-//! Helper processes never run in the simulation, so this crate may use clocks, files and sockets directly.
+//! This crate may use real clocks, files and sockets, because the processes that it implements never run in the
+//! simulator.
 
 mod clients;
 pub mod consul;
@@ -83,8 +84,8 @@ pub fn find_system(name: &str) -> Option<Box<dyn System>> {
     all_systems().into_iter().find(|system| system.manifest().name == name)
 }
 
-/// Runs a helper (for example an observer or a candidate) on the standard streams of this process. `kind` is the name
-/// of the helper. The function returns when standard input ends.
+/// Runs a helper program, such as an election candidate, in the current process. The helper communicates over standard
+/// input and output. `kind` is the name of the helper. The function returns when standard input ends.
 ///
 /// # Errors
 /// Returns an error if the helper is unknown, its settings are invalid, or the helper has failed.

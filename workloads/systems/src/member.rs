@@ -1,6 +1,6 @@
-//! Systems whose members run a protocol of this project. Each run also has a storage server.
+//! Systems that run one of Splitbrain's built-in protocols, such as Raft. Each run also has a storage server.
 //!
-//! Each protocol in the registry of the crate `splitbrain-protocols` is available as a system.
+//! Every protocol registered in `splitbrain-protocols` can be selected as the system under test.
 use crate::{Manifest, ParticipantKind, System};
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{
@@ -25,16 +25,16 @@ const NODE_PORT: u16 = 7000;
 const MAX_SMALL_CLUSTER: usize = 32;
 const TIMERS: [&str; 2] = ["election-timeout", "heartbeat"];
 
-/// A system that runs a protocol of this project.
+/// A system that runs one of Splitbrain's built-in protocols, such as Raft.
 #[derive(Clone, Copy, Debug)]
 pub struct BuiltinProtocolSystem(pub ProtocolKind);
 
 impl BuiltinProtocolSystem {
     /// Returns the options of the plan, with longer default timers for a large cluster outside the simulator.
     ///
-    /// Without a leader, each member sends a message to each other member in every election timeout. The timeout must
-    /// therefore grow with the square of the cluster size. Otherwise, the messages overload a machine that runs all
-    /// members.
+    /// Without a leader, each member sends a message to each other member in every election timeout. With n members,
+    /// that is about n² messages, so the timeout must also grow as n². Otherwise, the messages overload a machine that
+    /// runs all members.
     fn options(&self, plan: &Plan) -> BTreeMap<String, String> {
         let (mut options, nodes) = (plan.options.clone(), host_count_or_default(plan.nodes, 0));
         let is_default = |name: &&str| {
@@ -122,7 +122,7 @@ impl System for BuiltinProtocolSystem {
         promises
     }
 
-    /// Creates every node once to detect invalid options and unknown mutants in the plan.
+    /// Validates the plan by constructing every node once.
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         let build = |node| registry::build_node(node, &[], seed::rng_for_label(0, "check")).map(drop);
         self.node_specs(plan).values().try_for_each(build)

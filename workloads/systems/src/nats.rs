@@ -1,23 +1,24 @@
-//! The system `nats`: the meta leader of a NATS JetStream cluster, observed at every server.
+//! The system `nats` tests how a NATS JetStream cluster elects its metadata leader. An observer process watches each
+//! server.
 //!
 //! The servers of a JetStream cluster form the Raft group `_meta_`. The leader of the group `_meta_` assigns streams
-//! and consumers to servers. Only the debug log of a server contains the term. A server logs "Sending out voteRequest
-//! {term:5 ...}" when it campaigns and "Switching to leader" when it wins. A new leader has the term of its last
-//! voteRequest, *unless* its term has changed since then. Before each change of the term, the server logs one of these
-//! messages (nats-server 2.9.10, `server/raft.go`):
+//! and consumers to servers. A server reveals its Raft term only in its debug log. A server logs "Sending out
+//! voteRequest {term:5 ...}" when it campaigns and "Switching to leader" when it wins. The observer takes a new
+//! leader's term from its last voteRequest line. This is correct only if the term has not changed since that line.
+//! Before each change of the term, the server logs one of these messages (nats-server 2.9.10, `server/raft.go`):
 //!
-//! - After a vote or a vote request with a higher term, the server logs "Stepping down from candidate, detected
+//! - If a vote or a vote request carries a higher term, the receiver logs "Stepping down from candidate, detected
 //!   higher term".
-//! - After log entries from another leader, the server logs "Received append entry in candidate state". The server logs
+//! - If a candidate receives entries from a leader, it logs "Received append entry in candidate state". The server logs
 //!   "AppendEntry did not match" when it sets its term *back* to an older term.
 //! - When the server starts a new campaign, it logs another voteRequest before it counts votes.
 //!
-//! A candidate that receives a higher term may still become the leader before it steps down. If the observer does not
-//! know the term of a leader, it reports the leader without an epoch. The checkers do not compare the terms of leaders
-//! without an epoch.
+//! A NATS candidate does not step down immediately when it sees a higher term, so it may still win the election. If the
+//! observer does not know a leader's term, it reports the leader with no term (epoch). The checkers skip such leaders
+//! when they compare terms.
 //!
-//! Leaders without an epoch are common, because nats-server 2.9.10 also counts votes of earlier terms (fixed by
-//! upstream pull request 5149).
+//! Leaders with an unknown term are common. The cause is a bug in nats-server 2.9.10, which counts votes from earlier
+//! terms (fixed by upstream pull request 5149).
 //!
 //! A leader that receives a higher term steps down after a short time. The observer reports the end of the leadership
 //! when the server logs a higher term or "Switching to follower".
@@ -208,7 +209,7 @@ impl LogSource for MetaGroup {
     }
 
     fn parse_line(&self, line: &str, tracker: &ReignTracker) {
-        /// Beginnings of the log messages after which the term may change.
+        /// Prefixes of the log messages that signal a possible change of term.
         const TERM_CHANGES: [&str; 6] = [
             "Stepping down from candidate, detected higher term",
             "Received append entry in candidate state",

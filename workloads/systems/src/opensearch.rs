@@ -1,16 +1,17 @@
-//! The systems `opensearch` and `elasticsearch`: the elected cluster manager (master), observed at every node.
+//! The systems `opensearch` and `elasticsearch`: tests of the election of the cluster manager (master).
 //!
-//! The class `Coordinator` logs "coordinator becoming LEADER in term 2" under its lock, before each change of its mode.
-//! To confirm that a node leads, the observer also reads the cluster state of that node.
+//! Before a node changes its role, it logs a line such as "coordinator becoming LEADER in term 2". The Java class
+//! `Coordinator` holds its lock while it writes this line. To confirm that a node leads, the observer also reads the
+//! cluster state of that node.
 //!
-//! The register is one document in an index with a copy on every node. `cas` reads the document, and writes it with
-//! `if_seq_no` and `if_primary_term`. The order of these writes is decided by the primary shard, not by the cluster
-//! manager.
+//! The register is a single document. Its index is replicated to every node. `cas` reads the document, and writes it
+//! with `if_seq_no` and `if_primary_term`. The order of these writes is decided by the primary shard, not by the
+//! cluster manager.
 //!
 //! | error | outcome | reason |
 //! |---|---|---|
-//! | no connection, or no index | `fail` | no shard has received the request |
-//! | version conflict, other status, timeout | `info` | nodes retry writes, so the first try may have succeeded |
+//! | the node is unreachable, or the index is missing | `fail` | no shard has received the request |
+//! | other write errors, even a version conflict | `info` | nodes retry writes, so the first try may have succeeded |
 use anyhow::Result;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
-//! The system `pacemaker`: the promoted instance of a resource that Pacemaker manages with Corosync.
+//! The system `pacemaker` tests the failover of a resource that is managed by Pacemaker and Corosync. The leader is the
+//! host on which the resource is promoted.
 //!
-//! [`ocf_resource`] describes the resource and the fence agent. With `election = dc`, the host of the Designated
-//! Controller (DC) counts as the leader instead.
+//! [`ocf_resource`] implements the resource that Pacemaker promotes, as well as the fence agent. With the option
+//! `election = dc`, the leader is the host that Pacemaker elects as its Designated Controller (DC).
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::processes::{self, host_count_or_default, installed_process, numbered_hosts, with_initial_file};
@@ -150,8 +151,9 @@ fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, S
     ]
 }
 
-/// Starts Corosync and Pacemaker on one host. The shell runs in new mount and UTS namespaces, in the host's folder.
-/// $0 is the host name. Both programs use fixed paths, which this script replaces by private folders.
+/// Starts Corosync and Pacemaker on one host. The script runs in new mount and UTS namespaces. Its working directory is
+/// the host's folder, and `$0` is the host name. Both programs use fixed paths, which this script replaces by private
+/// folders.
 const START: &str = r#"set -eu
 PATH=$PATH:/usr/sbin:/sbin
 hostname "$0"

@@ -1,13 +1,13 @@
-//! The system `patroni`: the primary of a PostgreSQL cluster that Patroni manages with etcd.
+//! The system `patroni` tests how Patroni uses etcd to elect the primary of a PostgreSQL cluster.
 //!
 //! Each host runs etcd, Patroni and PostgreSQL. The Patroni that holds the leader key promotes its PostgreSQL. If it
-//! cannot renew the key, it stops PostgreSQL. If only Patroni is killed or paused (`process:patroni@leader`), nothing
-//! stops PostgreSQL, because the hosts have no watchdog.
+//! cannot renew the key, it stops PostgreSQL. A fault can kill or pause just the Patroni process
+//! (`process:patroni@leader`). PostgreSQL then keeps running, because the hosts have no watchdog.
 //!
 //! A host leads while its PostgreSQL is not in recovery. With the option `belief = patroni`, Patroni's REST API must
 //! also confirm that the host holds the leader key. In synchronous mode, Patroni may promote any replica until it has
-//! selected the first synchronous replica. A failover before this selection could lose commits, so the observer of the
-//! first primary reports `ready` only afterwards.
+//! selected the first synchronous replica. A failover during that time could lose commits. The first primary is
+//! therefore reported as `ready` only once it has a synchronous replica.
 use crate::etcd::server as etcd;
 use serde_json::{Value, json};
 use splitbrain_core::environment::Isolation;
@@ -172,7 +172,8 @@ fn timers(plan: &Plan) -> Result<[u64; 3], String> {
     }
 }
 
-/// Observes one host. With `NEEDS_KEY`, a primary leads only while its Patroni reports that it holds the leader key.
+/// Observes one host. If `NEEDS_KEY` is true, a primary counts as the leader only while Patroni claims to hold the
+/// leader key.
 struct Member<const NEEDS_KEY: bool> {
     postgres: ReplicationStatus,
     key: StatusPage,
@@ -208,7 +209,7 @@ fn page(settings: &ObserverSettings, path: &str) -> StatusPage {
     StatusPage::new((settings.ip(), 8008).into(), path).expect("a client without TLS can be created")
 }
 
-/// Returns `true` if Patroni needs no synchronous replica, or has selected one.
+/// Returns `true` if Patroni has selected a synchronous replica or does not need one.
 async fn is_configured(settings: &ObserverSettings) -> Result<bool, Outcome> {
     let config: Value = page(settings, "/config").read().await?;
     if config["synchronous_mode"] == false || settings.addresses.len() == 1 {

@@ -68,7 +68,8 @@ impl<'a> Selection<'a> {
         hosts
     }
 
-    /// Returns a copy of `plan` in which the path option, such as `etcd-bin`, points to the selected server version.
+    /// Returns a copy of `plan` that runs the selected version of the server. The server's path is stored in an option
+    /// such as `etcd-bin`.
     pub(crate) fn with_program_path(&self, plan: &Plan) -> Plan {
         let (mut plan, program) = (plan.clone(), self.service.programs[0]);
         let path = self
@@ -79,7 +80,7 @@ impl<'a> Selection<'a> {
         plan
     }
 
-    /// Returns an error if the selection contradicts the plan, or if the servers cannot be started.
+    /// Checks that the value of `--servers` is consistent with the plan, and that the servers can be started.
     pub(crate) fn check(&self, plan: &Plan) -> Result<(), String> {
         let CoordinationService { name, programs, .. } = self.service;
         if plan.nodes > 0 && self.count.is_some_and(|count| count != plan.nodes) {

@@ -4,7 +4,7 @@
 use std::fmt::Debug;
 use std::ops::{BitAnd, BitOr, Not};
 
-/// Set of calls in progress, identified by their slots.
+/// Set of calls in progress, with one bit (*slot*) per call.
 pub(super) trait BitSet:
     Copy + Ord + Debug + BitAnd<Output = Self> + BitOr<Output = Self> + Not<Output = Self>
 {

@@ -1,4 +1,4 @@
-//! Breadth-first engine: runs the just-in-time linearizer (module `jit`) on a complete history.
+//! Checks a complete history for linearizability with a breadth-first search. The search itself is in the module `jit`.
 //!
 //! If many calls never complete, there can be too many possible states to store them all. The engine therefore limits
 //! the number of stored states. If some states are not stored, the engine can miss valid orders, but every order that
@@ -9,9 +9,9 @@ use super::jit::Jit;
 use super::model::{Call, Model};
 use super::timeline::{Event, Timeline};
 
-/// Initial limit for the number of stored states if some calls never complete.
+/// Initial limit on the number of stored states, for histories that contain incomplete calls.
 const NARROW_BEAM: usize = 16;
-/// Initial limit for the number of stored states if all calls complete.
+/// Initial limit on the number of stored states, for histories in which all calls complete.
 const WIDE_BEAM: usize = 1 << 14;
 const BEAM_GROWTH: usize = 8;
 
@@ -63,8 +63,8 @@ impl<'a, M: Model, B: BitSet> BreadthFirst<'a, M, B> {
     }
 
     /// Continues the check until the outcome is known or the memory limit is reached. The argument `steps` limits the
-    /// number of additional steps. Returns `None` if the outcome is still unknown at this limit. The limit does not
-    /// apply while the average number of steps per event is below `steps_per_event`.
+    /// number of additional steps. Returns `None` if the outcome is still unknown at this limit. The check may exceed
+    /// `steps` as long as it averages fewer than `steps_per_event` steps per event.
     pub(super) fn run(&mut self, steps: u64, steps_per_event: u64, bytes: usize) -> Option<Outcome> {
         let until = self.jit.steps.get().saturating_add(steps);
         loop {

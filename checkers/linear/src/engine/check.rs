@@ -1,9 +1,11 @@
-//! Runs the breadth-first engine and the depth-first engine in turns, until one engine finds the outcome.
+//! Checks linearizability by alternating between a breadth-first and a depth-first search engine until one of them has
+//! an answer.
 //!
 //! The breadth-first engine checks most histories in one pass. The depth-first engine is often faster if many calls
 //! never complete. The engines run in turns because it is not known in advance which engine is faster.
 //!
-//! Turns are limited by steps and not by time, so the outcome is the same on every machine.
+//! The checker switches engines based on step counts, not on elapsed time. The result is therefore the same on every
+//! machine.
 use super::bitset::{BitSet, Wide};
 use super::breadth_first::BreadthFirst;
 use super::depth_first::{self, DepthFirst};
@@ -12,11 +14,11 @@ use super::numbered::Numbered;
 use super::timeline::Timeline;
 use super::{CheckResult, Limits, Outcome};
 
-/// Number of steps in the first turn of an engine (a few milliseconds).
+/// Initial number of search steps before the checker switches engines. These steps take a few milliseconds.
 const FIRST_TURN: u64 = 100_000;
-/// Number of steps in the first turn of the breadth-first engine if all calls complete.
+/// Initial step budget of the breadth-first search, for histories in which every call completes.
 const FIRST_TURN_WITHOUT_PENDING: u64 = 4_000_000;
-/// The breadth-first engine keeps its turn while its average number of steps per event is below this threshold.
+/// The checker stays with the breadth-first search while that search averages fewer than this many steps per event.
 const FEW_STEPS_PER_EVENT: u64 = 30;
 
 /// Returns whether `calls` are linearizable.
@@ -46,7 +48,8 @@ fn run<M: Model>(model: &M, calls: &[Call<M::Op>], limits: &Limits, with_order: 
     }
 }
 
-/// Checks a history with more than 64 concurrent calls. This function is not generic, so it is compiled only once.
+/// Checks a history with more than 64 concurrent calls. The function avoids generics so that it is not compiled again
+/// for each model.
 fn run_wide(
     model: &Numbered,
     calls: &[Call<u32>],

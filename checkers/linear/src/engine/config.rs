@@ -1,5 +1,5 @@
-//! Configurations of the just-in-time linearizer (module `jit`). A configuration is a possible state of the object,
-//! together with the calls that took effect.
+//! Search states (*configurations*) of the linearizability check in the module `jit`. A configuration is a possible
+//! state of the object, together with the calls that took effect.
 use super::pending::Used;
 
 /// Value of [`Step::previous`] for the first step.
@@ -8,11 +8,11 @@ pub(super) const NO_STEP: u32 = u32::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Config<B> {
     pub(super) state: u32,
-    /// Calls that took effect but never complete, see [`Used`].
+    /// Calls with an unknown outcome that are assumed to have taken effect (see [`Used`]).
     pub(super) used: Used,
     /// Calls that took effect but have not completed yet.
     pub(super) done: B,
-    /// Calls in progress that can still be inserted directly before the last write.
+    /// Calls in progress that can still be linearized just before the last write, which would hide their effect.
     pub(super) hideable: B,
     pub(super) pending_at_overwrite: u32,
     /// Index of the last [`Step`] that led to this configuration.
@@ -37,17 +37,18 @@ pub(super) enum Placement {
     Overwrite,
 }
 
-/// Last call that the search added to the order.
+/// Describes the call that the search linearized last.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LastStep {
-    /// The order is still empty, or a read has observed the effect of the last call.
+    /// A read has observed the effect of the last call. This variant is also used at the start of each search.
     NotRedundant,
     /// The last call overwrote the state.
     Overwrite,
-    /// The last call never completes. The fields are the state before the call, and the index of the operation in
-    /// `PendingCalls`.
+    /// The last linearized call has no completion in the history. The fields are the state before the call, and the
+    /// index of the operation in `PendingCalls`.
     PendingCall(u32, usize),
-    /// The last call completes later. The fields are the state before the call, and the slot of the call.
+    /// The last linearized call is still in progress, and completes later in the history. The fields are the state
+    /// before the call, and the call's index (slot) among the calls in progress.
     OpenCall(u32, usize),
 }
 

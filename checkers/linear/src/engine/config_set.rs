@@ -23,8 +23,8 @@ impl<B> Default for ConfigSet<B> {
 }
 
 impl<B: BitSet> ConfigSet<B> {
-    /// Adds a configuration. Returns `false` if the set already contains a configuration that allows the same later
-    /// calls.
+    /// Adds a configuration. Returns `false` if the configuration is redundant. It is redundant if a stored
+    /// configuration can continue in all the same ways.
     pub(super) fn insert<O: Clone + Ord>(
         &mut self,
         config: Config<B>,

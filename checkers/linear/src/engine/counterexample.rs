@@ -4,11 +4,11 @@
 //! linearizable. If the depth-first engine found the violation, a binary search determines the shortest prefix that is
 //! not linearizable.
 //!
-//! **Minimal conflict.** A linearizable history stays linearizable if a read-only call is removed, or if an update
-//! loses its completion. [`find_conflicting_calls`] removes read-only calls and completions that are not necessary for
-//! the violation. Large parts are removed first, then smaller parts (Zeller and Hildebrandt, "Simplifying and isolating
-//! failure-inducing input", 2002). The number of attempts is limited, so the returned set of calls is small but not
-//! always minimal.
+//! **Minimal conflict.** Two simplifications of a history can never create a violation: removing a read-only call, and
+//! treating the outcome of an update as unknown. [`find_conflicting_calls`] simplifies the history as long as the
+//! violation remains. The function tries large groups of calls first, then smaller groups (Zeller and Hildebrandt,
+//! "Simplifying and isolating failure-inducing input", 2002). The number of attempts is limited, so the returned set of
+//! calls is small but not always minimal.
 use super::check::{check_linearizability, find_valid_order};
 use super::model::{Call, Model, NEVER_COMPLETED};
 use super::{Limits, Outcome};
@@ -28,16 +28,17 @@ pub struct Counterexample {
     pub valid_order: Vec<u32>,
     /// State of the object after the calls in `valid_order`.
     pub state: u32,
-    /// Calls that are in progress at the violation, but not in `valid_order`. The first entry is `violating_call`.
+    /// Calls that are in progress when the violation occurs, except those listed in `valid_order`. The first entry is
+    /// `violating_call`.
     pub unplaced_calls: Vec<UnplacedCall>,
 }
 
-/// Call that is in progress at the violation, but not in [`Counterexample::valid_order`].
+/// A call that is in progress when the violation occurs, and that is not listed in [`Counterexample::valid_order`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnplacedCall {
     /// Index of the call.
     pub call: u32,
-    /// Whether the call is possible in [`Counterexample::state`].
+    /// Whether the model accepts this call when the object is in the state [`Counterexample::state`].
     pub can_be_next: bool,
 }
 

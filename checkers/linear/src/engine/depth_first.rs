@@ -1,4 +1,4 @@
-//! Depth-first engine: adds one call after another to an order, and goes back if no further call is possible.
+//! Depth-first search that builds a linearization one call at a time, and backtracks when it is stuck.
 //!
 //! The search follows Wing and Gong ("Testing and verifying concurrent objects", 1993). The cache of tried
 //! configurations follows Lowe ("Testing for linearizability", 2017). A *configuration* consists of the state of the
@@ -7,7 +7,7 @@
 //! These rules make the search faster and do not change its outcome:
 //! - The search tries each configuration only once.
 //! - A read-only call takes effect as early as possible.
-//! - A never-completed call is added to the order only if the next call depends on its effect.
+//! - A call that never completes is linearized only if the next call depends on its effect.
 //! - The search goes back if a later call requires a state that the object can no longer reach.
 use super::Outcome;
 use super::model::{Call, Model};
@@ -21,9 +21,9 @@ pub(super) const SLOTS: usize = 64;
 struct Frame {
     node: Node,
     next_choice: u32,
-    /// Length of the linearization order before this search node added its calls.
+    /// Number of linearized calls, excluding the calls that this node added.
     start: u32,
-    /// Length of the linearization order after this search node added its calls.
+    /// Number of linearized calls, including the calls that this node added.
     end: u32,
 }
 

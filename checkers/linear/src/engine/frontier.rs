@@ -1,10 +1,12 @@
-//! Operations on the *frontier*, the set of all configurations that are possible after the current event.
+//! Maintains the candidate solutions of a linearizability search. Each candidate, called a *configuration*, is a state
+//! of the object plus the calls that have taken effect. The *frontier* is the set of configurations that are still
+//! possible.
 use super::bitset::BitSet;
 use super::config::{Config, NO_STEP, Placement};
 use super::jit::Jit;
 use super::model::Model;
 
-/// Each configuration is compared with at most this number of other configurations.
+/// Maximum number of frontier entries that each entry is compared with when looking for redundant entries.
 const NEIGHBOURS: usize = 256;
 
 // The two sorting functions do not depend on the model, so they are not compiled again for each model.
@@ -19,7 +21,7 @@ fn sort_into_groups<B: BitSet>(frontier: &mut [Config<B>], updates: B) {
 }
 
 impl<M: Model, B: BitSet> Jit<'_, M, B> {
-    /// Returns a valid order of the calls so far.
+    /// Returns a linearization of the calls that have been processed so far.
     pub(super) fn order(&self) -> Vec<u32> {
         let trace = self.trace.as_ref().expect("the linearizer was created with a trace");
         let mut steps = Vec::new();
@@ -45,8 +47,8 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         order
     }
 
-    /// Limits the number of configurations to `beam`, and returns whether any configuration was dropped. The function
-    /// keeps the configurations that use the fewest never-completed calls.
+    /// Shrinks the frontier to at most `beam` entries, and returns `true` if any entry was dropped. It keeps the
+    /// entries in which the fewest indeterminate calls have taken effect.
     pub(super) fn narrow(&mut self, beam: usize) -> bool {
         if self.frontier.len() <= beam {
             return false;
@@ -56,8 +58,7 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         true
     }
 
-    /// Drops each configuration that is redundant because another configuration allows the same later calls, see
-    /// [`Jit::dominates`].
+    /// Removes redundant entries from the frontier (see [`Jit::dominates`]).
     pub(super) fn drop_dominated(&mut self) {
         let updates = self.open.without(self.read_only).without(self.overwriting);
         sort_into_groups(&mut self.frontier, updates);
@@ -91,8 +92,8 @@ impl<M: Model, B: BitSet> Jit<'_, M, B> {
         self.frontier = frontier;
     }
 
-    /// Returns whether configuration `a` allows every order of later calls that configuration `b` allows. In `a` and
-    /// `b`, the object must have the same state, and the same updates must have taken effect.
+    /// Returns `true` if `a` makes `b` redundant: any sequence of calls that can follow `b` can also follow `a`. In `a`
+    /// and `b`, the object must have the same state, and the same updates must have taken effect.
     fn dominates(&self, a: &Config<B>, b: &Config<B>) -> bool {
         let unread = self.read_only.without(a.done);
         let fixed = self.overwriting.without(a.hideable);

@@ -6,7 +6,7 @@
 //! **Terms.** The code uses these words:
 //! - An *open* call was invoked and has not completed yet.
 //! - A *pending* call never completes, for example because its client crashed.
-//! - An *overwriting* call leads to the same state from every previous state, for example a write to a register.
+//! - An *overwriting* call, such as a register write, sets the state regardless of the previous state.
 //! - A *configuration* is a possible state of the object, together with the calls that led to this state.
 //! - The *frontier* is the set of all configurations that are possible after the current event.
 //!
@@ -17,11 +17,10 @@
 //! **Reductions.** These rules make the search faster and do not change its outcome:
 //! - A read-only call takes effect as early as possible.
 //! - If several concurrent calls have the same operation, the call that completes first takes effect first.
-//! - A never-completed call is added to the order only if the next call depends on its effect.
-//! - If several clients write concurrently, the linearizer first adds only one of the writes to the order. When another
-//!   concurrent write completes, the linearizer inserts it directly before the write that is already in the order. An
-//!   inserted write is *hidden*: no later call observes its value.
-//! - A configuration is dropped if another configuration allows the same later calls.
+//! - A call that never completes is linearized only if the next call depends on its effect.
+//! - If several writes are concurrent, only one of them is linearized at first. The other writes are inserted just
+//!   before that write when they complete. An inserted write is *hidden*: no later call observes its value.
+//! - A branch of the search is dropped if another branch allows all the same continuations.
 use super::bitset::BitSet;
 use super::config::{Config, LastStep, NO_STEP, Placement, Step, record};
 use super::config_set::ConfigSet;
@@ -33,7 +32,7 @@ struct OpenCall<O, B> {
     call: u32,
     op: O,
     end: u32,
-    /// Open calls that have the same operation as this call, but complete earlier.
+    /// Calls in progress that perform the same operation as this call and complete before it.
     earlier: B,
 }
 
@@ -154,8 +153,8 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         self.pending.invoke(call, op, self.model.is_overwrite(op));
     }
 
-    /// Starts to process the completion of a call. The caller must then call [`Jit::advance`] until that method returns
-    /// a result.
+    /// Tells the linearizer that the call in `slot` has completed. The caller must then call [`Jit::advance`] until
+    /// that method returns a result.
     pub(super) fn complete(&mut self, slot: usize) {
         self.completing = slot;
         std::mem::swap(&mut self.waiting, &mut self.frontier);
@@ -229,7 +228,8 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         self.calls[slot].as_ref().expect("the slot is in use").call
     }
 
-    /// Inserts the call in `slot` directly before the last write. The state of the object does not change.
+    /// Inserts the call in `slot` directly before the last write. That write overwrites the effect of the inserted
+    /// call, so the current state stays the same.
     fn hide(&mut self, config: Config<B>, slot: usize) {
         if self.overwriting.intersects(B::one(slot)) {
             let config = self.with_hidden(config, slot);
@@ -280,7 +280,7 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         config
     }
 
-    /// Inserts read-only calls directly before the last write, if these calls are possible in `state`.
+    /// Finds the reads whose results match `state`, and linearizes them just before the last write.
     fn hide_reads(&mut self, config: &mut Config<B>, state: u32) {
         for read in (config.hideable & self.read_only).iter() {
             self.steps.update(|steps| steps + 1);
@@ -293,7 +293,7 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         }
     }
 
-    /// Adds the call in slot `next` to the order, unless the call is impossible or unnecessary.
+    /// Tries to extend the linearization with the call in slot `next`.
     fn take_open(&mut self, config: Config<B>, last: LastStep, next: usize) {
         let open = self.calls[next].as_ref().expect("the slot is in use");
         if open.earlier.intersects(self.open.without(config.done)) {
@@ -337,7 +337,7 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         self.push(successor, last);
     }
 
-    /// Adds a never-completed call to the order, unless the call is impossible or unnecessary.
+    /// Tries to extend the linearization with a call that never completes.
     fn take_pending(&mut self, config: Config<B>, last: LastStep, class: usize) {
         let Some(call) = self.pending.next(class, config.used, self.pending.invoked) else {
             return;
@@ -381,8 +381,8 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         self.push(successor, last);
     }
 
-    /// Returns whether any call can observe that the object is in `state`. If not, the search skips the write that
-    /// leads to this state.
+    /// Returns whether a remaining call could make use of the written value `state`. If not, the search skips the write
+    /// that leads to this state.
     fn is_useful_overwrite(&self, config: &Config<B>, state: u32) -> bool {
         let updates = self
             .open
@@ -404,8 +404,8 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         is_useful
     }
 
-    /// Returns whether the search can skip the order "`pending`, then `op`", which leads to `state`. This order is
-    /// unnecessary if `op` alone leads to the same state, or if the reverse order does.
+    /// Returns whether it is unnecessary to apply `pending` before `op`. That is the case if omitting `pending`, or
+    /// applying it after `op`, gives the same final `state`.
     fn is_unjustified(&self, before: u32, pending: &M::Op, op: &M::Op, state: u32) -> bool {
         match self.model.step(before, op) {
             None => false,
@@ -413,8 +413,7 @@ impl<'a, M: Model, B: BitSet> Jit<'a, M, B> {
         }
     }
 
-    /// Returns whether the two operations also reach `state` in reverse order. The argument `before` is the start
-    /// state.
+    /// Returns whether applying `second` and then `first` results in `state`. The object starts in the state `before`.
     fn commutes(&self, before: u32, first: &M::Op, second: &M::Op, state: u32) -> bool {
         let between = self.model.step(before, second);
         between.and_then(|between| self.model.step(between, first)) == Some(state)

@@ -1,9 +1,9 @@
 //! Algorithms that check whether the history of an object is linearizable. A [`Model`] describes the object.
 //!
 //! A history is linearizable if its calls have a valid order (Herlihy and Wing, "Linearizability", 1990). In a valid
-//! order, each call takes effect at one instant between its invocation and its completion. If the object executes the
-//! calls one after another in a valid order, each call returns its recorded result. Checking linearizability is
-//! NP-complete (Gibbons and Korach, "Testing shared memories", 1997).
+//! order, each call takes effect at one instant between its invocation and its completion. Replaying the calls in that
+//! order must produce the recorded results. Checking linearizability is NP-complete (Gibbons and Korach, "Testing
+//! shared memories", 1997).
 //!
 //! [`check_linearizability`] alternates between two engines:
 //!

@@ -1,4 +1,4 @@
-//! Interface that describes an object, and the type of the calls in a history.
+//! Defines the inputs of a linearizability check: the `Model` trait and the `Call` type.
 use std::fmt::Debug;
 
 /// Value of [`Call::end`] if the call never completed.
@@ -6,7 +6,8 @@ pub const NEVER_COMPLETED: u32 = u32::MAX;
 
 /// Sequential specification of an object.
 ///
-/// A state is a number. For example, the model of a set assigns a number to each possible set.
+/// Each state of the object is represented by a `u32`. For example, the model of a set assigns a number to each
+/// possible set.
 ///
 /// [`Model::initial_state`] and [`Model::step`] define the object. The other methods are optional, and only make checks
 /// faster. Their results must agree with `step`.
@@ -20,7 +21,7 @@ pub trait Model {
     /// Returns the state after `op`, or `None` if `op` cannot return its recorded result in `state`.
     fn step(&self, state: u32, op: &Self::Op) -> Option<u32>;
 
-    /// Returns whether `op` never changes the state.
+    /// Returns `true` if `op` always leaves the state unchanged.
     fn is_read_only(&self, _op: &Self::Op) -> bool {
         false
     }

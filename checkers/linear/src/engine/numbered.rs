@@ -1,8 +1,9 @@
 //! Replaces the operations of a model with numbers.
 //!
-//! The compiler generates a copy of the generic engines for each model, which increases the build time. For histories
-//! with more than 64 concurrent calls, all models are therefore converted to the single model `Numbered`. Equal
-//! operations get equal numbers, and the numbers sort in the same order as the operations.
+//! The compiler generates a copy of the generic engines for each model, which increases the build time. To avoid some
+//! of these copies, the engines for more than 64 concurrent calls are compiled only for the model `Numbered`. All other
+//! models are converted to `Numbered` first. Equal operations get equal numbers, and the numbers sort in the same order
+//! as the operations.
 use super::model::{Call, Model};
 
 /// Results of the optional methods of [`Model`] for one operation.

@@ -53,8 +53,8 @@ pub struct OnlineChecker<'a, M: Model> {
 }
 
 impl<'a, M: Model> OnlineChecker<'a, M> {
-    /// Creates a checker for an empty history. The limit [`Limits::steps`] applies to each completion separately. The
-    /// checker ignores [`Limits::should_stop`].
+    /// Creates a checker for an empty history. The checker may spend up to [`Limits::steps`] search steps on each
+    /// completed call. The checker ignores [`Limits::should_stop`].
     pub fn new(model: &'a M, limits: &Limits) -> OnlineChecker<'a, M> {
         OnlineChecker {
             model,
@@ -81,7 +81,7 @@ impl<'a, M: Model> OnlineChecker<'a, M> {
         call
     }
 
-    /// Records a completion. Returns the outcome if the history is not linearizable or a limit is reached.
+    /// Records a completion. Returns `Some` once the checker has found a violation or reached a resource limit.
     pub fn complete_call(&mut self, call: u32, op: M::Op) -> Option<&Outcome> {
         self.statuses.insert(call, Status::Completed(op, self.position));
         self.position += 1;
@@ -95,7 +95,7 @@ impl<'a, M: Model> OnlineChecker<'a, M> {
         self.process()
     }
 
-    /// Records that a call had no effect and returned no information.
+    /// Records that a call failed without taking effect. The checker ignores the call.
     pub fn mark_call_failed(&mut self, call: u32) -> Option<&Outcome> {
         self.statuses.insert(call, Status::Discarded);
         self.process()

@@ -11,9 +11,10 @@ pub(super) type Used = u32;
 pub(super) struct PendingCalls<O> {
     classes: Vec<Class<O>>,
     by_op: BTreeMap<O, usize>,
-    /// `counts[used][class]` is the number of pending calls in this class that took effect. Trailing zeros are omitted.
+    /// Table indexed by `Used`. Each row counts the pending calls that took effect, with one column per operation.
+    /// Trailing zeros are omitted.
     counts: Vec<Vec<u32>>,
-    /// Sum of each entry in `counts`.
+    /// `totals[i]` is the sum of `counts[i]`.
     totals: Vec<u32>,
     numbers: BTreeMap<Vec<u32>, Used>,
     pub(super) invoked: u32,
@@ -23,7 +24,7 @@ pub(super) struct PendingCalls<O> {
 struct Class<O> {
     op: O,
     is_overwrite: bool,
-    /// Index of each call, and the number of pending calls that were invoked before this call.
+    /// One `(call index, rank)` pair per call. The rank is the number of pending calls that were invoked earlier.
     calls: Vec<(u32, u32)>,
 }
 
@@ -66,15 +67,15 @@ impl<O: Clone + Ord> PendingCalls<O> {
         self.classes[class].is_overwrite
     }
 
-    /// Returns the first call of `class` that has not taken effect yet. The argument `invoked` is the number of pending
-    /// calls that were invoked so far. Later calls are ignored.
+    /// Returns the first call of `class` that has not taken effect yet. Only the first `invoked` pending calls of the
+    /// history are considered.
     pub(super) fn next(&self, class: usize, used: Used, invoked: u32) -> Option<u32> {
         let taken = self.counts[used as usize].get(class).copied().unwrap_or(0);
         let (call, rank) = *self.classes[class].calls.get(taken as usize)?;
         (rank < invoked).then_some(call)
     }
 
-    /// Returns the new value of `used` after one more call of `class` took effect.
+    /// Adds one call of `class` to the set of calls `used`, and returns the id of the new set.
     pub(super) fn with(&mut self, used: Used, class: usize) -> Used {
         let mut counts = self.counts[used as usize].clone();
         if counts.len() <= class {

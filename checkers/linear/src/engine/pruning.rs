@@ -7,7 +7,7 @@ use super::successors::{Node, Search};
 const MAX_CHAIN: u32 = 8;
 
 impl<M: Model> Search<'_, M> {
-    /// Returns whether a later call requires the state `previous`, but the object can no longer return to this state.
+    /// Returns `true` if the state `previous` has become unreachable, although a later call needs it.
     pub(super) fn is_dead_end(&self, previous: u32, node: &Node) -> bool {
         self.knows_results
             && previous != node.state
@@ -15,7 +15,7 @@ impl<M: Model> Search<'_, M> {
             && self.is_required(previous, node, MAX_CHAIN)
     }
 
-    /// Returns whether the history has no valid order because a call requires a state that no call produces.
+    /// Returns `true` if a call needs a state that no call produces. Such a history is not linearizable.
     pub(super) fn is_hopeless(&self, root: &Node) -> bool {
         let mut required = self
             .uses
@@ -25,7 +25,7 @@ impl<M: Model> Search<'_, M> {
             && required.any(|(state, _)| *state != root.state && !self.is_reachable(*state, root, MAX_CHAIN))
     }
 
-    /// Returns whether the object must still reach `state`, because a later call is possible only in this state.
+    /// Returns `true` if a remaining call needs the object to be in `state`.
     fn is_required(&self, state: u32, node: &Node, depth: u32) -> bool {
         let Some(uses) = self.uses.get(&state).filter(|_| depth > 0) else {
             return false;

@@ -1,19 +1,19 @@
 //! Finds stale reads in linear time, even if values are written several times.
 //!
-//! Suppose that a call R requires the state `s`. An earlier call W completed before R began, and left the object in a
-//! different state. Then some call P must produce `s` between W and R. P must end after W began, and must begin before
-//! R ended. If no call can be P, the history is not linearizable. If only one call can be P, this call took effect
-//! before R ended. A call takes effect only once, so P cannot produce `s` again later.
+//! Suppose that a read returns 1, although a write of 2 completed before the read began. Another call must then have
+//! written 1 in between. That call must end after the write of 2 begins, and must begin before the read ends. If there
+//! is no such call, the history is not linearizable. If there is exactly one such call, it took effect before the read
+//! ended. A write takes effect only once, so it cannot restore its value later.
 //!
 //! Caveat: a history without a stale read can still violate linearizability.
 use super::model::{Call, Model};
 use super::timeline::{Event, Timeline};
 
-/// Position of the initial state. All events get higher positions, and 0 means "never".
+/// Logical time at which the initial state counts as written. All events have later times. The time 0 means "never".
 const START: u32 = 1;
 
 /// Returns `true` if `calls` contain a stale read. [`Model::resulting_state`] must be defined for each operation that
-/// changes the state. A read is ignored if it requires a state whose number is at least `2 * calls.len() + 2`.
+/// changes the state. Only states with ids below `2 * calls.len() + 2` are tracked. Reads of other states are ignored.
 pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool {
     let timeline = Timeline::new(model, calls);
     let shift = |position: u32| position.saturating_add(START + 1);
@@ -24,7 +24,7 @@ pub(crate) fn has_stale_read<M: Model>(model: &M, calls: &[Call<M::Op>]) -> bool
     }
     // The latest begin of a completed call with its state, and the latest begin of a completed call with another state.
     let (mut latest, mut latest_other) = ((START, model.initial_state()), 0);
-    // For each call R, the begin of the latest call W.
+    // For each read, the latest start time of an earlier call that left the object in a different state.
     let mut replaced_at = vec![0; calls.len()];
     for event in (0..timeline.len()).map(|n| timeline.event(n, calls)) {
         let (Event::Invoke(n) | Event::InvokePending(n) | Event::Complete(n)) = event;

@@ -15,12 +15,12 @@ pub(super) struct Node {
     pub(super) state: u32,
     /// Calls that took effect but never complete.
     pub(super) used: Used,
-    /// Set if the last call in the order never completes, and no other call depends on its effect yet. The fields are
-    /// the state before the call, and the index of the operation in `PendingCalls`.
+    /// Describes the last linearized call, if that call never completes. Reset to `None` once another call depends on
+    /// its effect. The fields are the state before the call, and the index of the operation in `PendingCalls`.
     pub(super) unjustified: Option<(u32, u32)>,
 }
 
-/// Calls that require or produce one particular state of the object.
+/// For one state of the object, the calls that expect this state and the calls that produce it.
 #[derive(Default)]
 pub(super) struct StateUses {
     pub(super) required_by: Vec<u32>,
@@ -29,7 +29,7 @@ pub(super) struct StateUses {
     pub(super) required_by_classes: Vec<usize>,
 }
 
-/// History with the lookup tables of the depth-first search.
+/// The calls of a history, indexed for the depth-first search.
 pub(super) struct Search<'a, M: Model> {
     pub(super) model: &'a M,
     pub(super) calls: &'a [Call<M::Op>],
@@ -39,13 +39,13 @@ pub(super) struct Search<'a, M: Model> {
     /// The slice `members[windows[i]..windows[i + 1]]` contains the calls that are in progress at completion `i`.
     windows: Vec<u32>,
     members: Vec<u32>,
-    /// Number of never-completed calls that were invoked before each completion.
+    /// `invoked[i]` counts the calls that start before completion `i` and never complete.
     invoked: Vec<u32>,
     pub(super) pending: PendingCalls<M::Op>,
     unrestricted: Vec<usize>,
     pub(super) uses: BTreeMap<u32, StateUses>,
-    /// Whether [`Model::resulting_state`] returns a state for every update. If false, the search cannot detect dead
-    /// ends.
+    /// Whether [`Model::resulting_state`] returns a state for every update. If not, the search cannot tell which states
+    /// have become unreachable.
     pub(super) knows_results: bool,
     pub(super) steps: Cell<u64>,
 }
@@ -136,8 +136,8 @@ impl<'a, M: Model> Search<'a, M> {
         self.model.step(state, op)
     }
 
-    /// Applies all read-only calls that are possible. The function then processes completions until it finds a call
-    /// that has not taken effect yet. Returns whether all completions were processed.
+    /// Linearizes each read whose result matches the current state. Then advances through the history, and stops at the
+    /// first completion whose call is not linearized yet. Returns whether all completions were processed.
     pub(super) fn settle(&self, node: &mut Node, order: &mut Vec<u32>) -> bool {
         loop {
             if node.passed as usize == self.completions.len() {
@@ -243,7 +243,7 @@ impl<'a, M: Model> Search<'a, M> {
             == Some(state)
     }
 
-    /// Returns whether any later call can depend on the new state `state`.
+    /// Returns whether moving the object to `state` could help to linearize another call.
     fn can_be_justified(&self, node: &Node, class: usize, state: u32) -> bool {
         let requires = |op: &M::Op| {
             self.step(state, op)

@@ -68,8 +68,8 @@ impl Timeline {
     }
 }
 
-/// Sorts the invocations and completions of all calls by position. If the positions have few gaps, the function uses a
-/// bucket sort.
+/// Sorts the invocations and completions of all calls by position. Uses a bucket sort unless the range of positions is
+/// much larger than the number of calls.
 fn in_order<M: Model>(model: &M, calls: &[Call<M::Op>]) -> Vec<u32> {
     const EMPTY: u32 = u32::MAX;
     assert!(

@@ -1,9 +1,9 @@
-//! Configurations that the depth-first search has tried.
+//! Remembers the search states (*configurations*) that the depth-first search has already visited.
 use super::model::Model;
 use super::pending::Used;
 use super::successors::{Node, Search};
 
-/// Hash set of the configurations that the search has tried. The hash ignores calls that never complete.
+/// Hash set of the search states that have already been visited. The hash ignores calls that never complete.
 pub(super) struct TriedSet {
     pub(super) entries: Vec<Tried>,
     /// Newest entry of each bucket. [`Tried::older`] links to the older entries.
@@ -39,10 +39,10 @@ impl TriedSet {
         (hash >> (64 - self.buckets.len().trailing_zeros())) as usize
     }
 
-    /// Adds the configuration of `node`. Returns `false` if the set already contains a configuration that allows the
-    /// same later calls.
+    /// Marks `node` as visited. Returns `false` if `node` is redundant, because an earlier node allowed every call that
+    /// `node` allows.
     ///
-    /// If `node.unjustified` is set, the node is not stored, because the search does not try all calls after this node.
+    /// A node is not stored if its field `unjustified` is set. The search explores only some successors of such a node.
     pub(super) fn insert<M: Model>(&mut self, search: &Search<M>, node: &Node) -> bool {
         let bucket = self.bucket(node.passed, node.done, node.state);
         let mut at = self.buckets[bucket];

@@ -65,8 +65,8 @@ impl<R: BufRead> Bytes<R> {
         self.malformed(format!("expected {what}, found {found}"))
     }
 
-    /// Creates an error for invalid input before the read position. If the read position is at the end of the file, the
-    /// error reports a truncated event.
+    /// Creates an error for invalid input that was just read. At the end of the file, returns a truncation error
+    /// instead.
     pub(super) fn invalid(&mut self, reason: &str) -> ReadError {
         match self.peek() {
             Ok(None) => self.truncated(),

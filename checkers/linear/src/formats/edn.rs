@@ -5,9 +5,9 @@
 //!  {:process :nemesis, :type :info, :f :start, :value nil}]
 //! ```
 //!
-//! A file is one vector or list of maps, or a sequence of maps without brackets. Comments, discarded forms (`#_`),
-//! metadata (`^`) and the tags of events (`#jepsen.history.Op`) are skipped. Keys are keywords, strings or symbols.
-//! Unknown keys are ignored.
+//! A file contains one map per event. The maps may be enclosed in a single vector or list. Comments, discarded forms
+//! (`#_`), metadata (`^`) and the tags of events (`#jepsen.history.Op`) are skipped. Keys are keywords, strings or
+//! symbols. Unknown keys are ignored.
 //!
 //! Values keep their types and tags, and are compared by Clojure's rules of equality. For example, a list is equal to a
 //! vector with the same elements, but a keyword is not equal to a string.
@@ -251,7 +251,7 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// Parses a keyword, symbol or number, or `nil`, `true` or `false`.
+    /// Parses a single token: a keyword, a symbol, a number, a boolean or `nil`.
     fn atom(&mut self) -> Result<Value, ReadError> {
         let token = self.bytes.token()?;
 

@@ -7,7 +7,7 @@ pub(super) type IndexedEvent = (OpEvent, OrderKeys);
 #[derive(Default)]
 pub(super) struct OrderKeys {
     pub index: Option<i128>,
-    /// The field `time`, multiplied by 10^9 so that fractions can be compared.
+    /// The event's `time` field, multiplied by 10^9 so that a time such as 1.5 becomes an integer.
     pub time: Option<i128>,
 }
 

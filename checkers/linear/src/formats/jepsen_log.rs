@@ -5,13 +5,13 @@
 //! 2026-01-31 12:00:00,123{GMT}    INFO    [jepsen worker 3] jepsen.util: 3    :info   :write  4   :timed-out
 //! ```
 //!
-//! Fields are separated by tabs, or by spaces in lines without tabs. A line contains an operation if a process (a
-//! number or a name) is followed by the field `:invoke`, `:ok`, `:fail` or `:info`. If a client number and a tab are
-//! followed by any other keyword, the reader returns an error. If the reader ignored unknown keywords, operations could
-//! be missing, and a correct history could appear invalid.
+//! Fields are separated by tabs. If a line has no tabs, its fields are separated by spaces. An operation starts with
+//! the number or name of a process. The next field is the event type: `:invoke`, `:ok`, `:fail` or `:info`. In a
+//! tab-separated line, an unknown event type after a process number is an error. Skipping such a line could lose an
+//! operation and make a correct history look invalid.
 //!
-//! The text after the value is the error message of the operation. Old logs contain `:timed-out` in place of the value.
-//! If a failed operation has only a keyword after its name, this keyword is the error message.
+//! The value of an operation may be followed by an error message. Old logs contain `:timed-out` in place of the value.
+//! For example, `:fail :read :timed-out` is parsed as a failed read with the error message `timed-out`.
 //!
 //! If the last line has no newline, the reader still returns the event of this line, and
 //! [`super::Reader::truncation_reason`] reports the missing newline.
@@ -22,7 +22,7 @@ use std::io::BufRead;
 
 pub(super) struct Reader<R> {
     lines: Lines<R>,
-    /// Whether the log ends with an operation that has no newline.
+    /// Whether the last line of the log contains an operation but lacks the final newline.
     pub(super) truncated: bool,
 }
 
@@ -52,7 +52,7 @@ struct Operation<'a> {
     process: Process,
     /// Type of the event, without its colon.
     kind: &'a [u8],
-    /// Text after the type.
+    /// Rest of the line after the event type.
     rest: &'a [u8],
     /// Whether tabs separate the fields.
     tabs: bool,

@@ -1,8 +1,8 @@
 //! Operation histories: events, readers and writers.
 //!
-//! An [`OpEvent`] is one event of a history, with the same fields as in Jepsen. A process invokes the operation `f`
-//! with a value, or completes the operation with `ok`, `fail` or `info`. A [`Reader`] reads events from EDN, Jepsen's
-//! text log or JSON Lines. A [`Writer`] writes EDN, JSON Lines or a Chrome trace.
+//! An [`OpEvent`] is one event of a history, with the same fields as in Jepsen. Each event is either the invocation of
+//! an operation or its completion (`ok`, `fail` or `info`). A [`Reader`] reads events from EDN, Jepsen's text log or
+//! JSON Lines. A [`Writer`] writes EDN, JSON Lines or a Chrome trace.
 //!
 //! The memory usage of a reader depends only on the longest line or event. An error names the first malformed line.
 //!
@@ -44,7 +44,7 @@ pub enum Value {
     Bool(bool),
     /// Integer of at most 64 bits.
     Int(i64),
-    /// Any other number in its canonical spelling, for example `1.5`, `1/3` or `2.5M`.
+    /// Number that is not an `i64`, stored as normalised text such as `1.5`, `1/3` or `2.5M`.
     Number(Box<str>),
     /// String.
     Text(Box<str>),
@@ -103,10 +103,10 @@ impl fmt::Display for Value {
 /// Process that caused an event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Process {
-    /// Client with a number, which executes one operation at a time.
+    /// Client, identified by its number. A client executes one operation at a time.
     Client(i64),
-    /// Process that has a name instead of a number, such as the nemesis. Any other named process counts as a client if
-    /// it invokes operations.
+    /// Process that has a name instead of a number, such as the nemesis. Except for the nemesis, such a process is
+    /// treated as a client if it invokes operations.
     Other(Box<str>),
 }
 

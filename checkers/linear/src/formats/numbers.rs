@@ -7,8 +7,8 @@
 //! Caveat: ratios and non-decimal integers are supported only up to 127 bits.
 use super::Value;
 
-/// Maximum number of leading or trailing zeros in a canonical number. A number that needs more zeros is written with an
-/// exponent.
+/// Maximum number of leading or trailing zeros when a number is formatted. A number that needs more zeros is written
+/// with an exponent.
 const MAX_ZEROS: i64 = 20;
 
 /// Parses an EDN token that starts with a digit, or with a sign and a digit.

@@ -1,6 +1,7 @@
 //! Checks or restores the order of the events in a file.
 //!
-//! Models take the order of the lines as the real-time order. If the lines were reordered, the verdict may be wrong.
+//! The linearizability check assumes that the lines of the file are in real-time order. If the lines were reordered,
+//! the verdict may be wrong.
 use super::fields::OrderKeys;
 use super::lines::ReadError;
 use super::reader::Reader;
@@ -15,7 +16,8 @@ pub enum OrderBy {
     Line,
     /// The field `index`, which must be unique.
     Index,
-    /// The field `time`. An invocation and a completion of different processes must have different times.
+    /// The field `time`. It is an error if one process invokes an operation at exactly the time at which another
+    /// process completes one.
     Time,
 }
 

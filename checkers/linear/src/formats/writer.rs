@@ -53,8 +53,8 @@ impl FromStr for OutputFormat {
 /// - JSON has no keywords, symbols, ratios, sets or tags.
 /// - In EDN, the name of each micro-operation of a transaction becomes a keyword.
 /// - The reader sets [`OpEvent::line`] to the line number in the written file.
-/// - If the key of an event is nil, the reader returns an event without a key.
-/// - If the time of an event is above `i64::MAX`, the reader returns an event without a time.
+/// - A nil key is read back as `None`.
+/// - A timestamp above `i64::MAX` is read back as `None`.
 pub struct Writer<W> {
     out: W,
     buffer: Vec<u8>,

@@ -1,8 +1,8 @@
 //! Converts the events of a history to calls, grouped by object.
 //!
-//! The result of an operation is known at its completion, but calls are ordered by invocation. The builder therefore
-//! reserves a slot for the call at the invocation, and fills the slot at the completion. If an operation gives no
-//! information, for example a failed write, its slot stays empty, and `finish` removes the slot.
+//! Calls must be stored in the order of their invocation, but the result of a call is not known until it completes. The
+//! builder therefore reserves a slot for the call at the invocation, and fills the slot at the completion. If an
+//! operation gives no information, for example a failed write, its slot stays empty, and `finish` removes the slot.
 use super::encoder::{Completion, Encoder, OpOf};
 use super::history::{CallSource, History, Partition};
 use super::options::Options;

@@ -5,8 +5,9 @@
 //!
 //! **Equal additions.** If all additions have the same amount, a check takes O(n log n). With equal additions, the
 //! result of each read shows how many additions took effect before this read. If an addition completes before the
-//! invocation of a read, the addition must take effect before this read. If the result of a read includes concurrent
-//! additions, the algorithm chooses the additions that complete first. All other additions can still take effect later.
+//! invocation of a read, the addition must take effect before this read. A read may also have seen some concurrent
+//! additions. The algorithm assumes that the read saw the additions that complete first. The additions that the read
+//! did not see can take effect after the read.
 //!
 //! If the additions have different amounts, the crate uses a slower general search. Different amounts make the check at
 //! least as hard as the subset-sum problem.
@@ -120,9 +121,9 @@ impl Encoder for CounterEncoder {
 struct Reads {
     /// Number of additions that took effect before these reads.
     additions: u64,
-    /// Latest invocation among these reads and all reads that observed fewer additions.
+    /// Latest start time of any read that saw at most this many additions.
     last_begin: u32,
-    /// Earliest completion among these reads and all reads that observed more additions.
+    /// Earliest end time of any read that saw at least this many additions.
     first_end: u32,
 }
 
@@ -223,7 +224,7 @@ fn has_valid_order(groups: &[Reads], additions: &mut [(u32, u32)]) -> bool {
     true
 }
 
-/// Returns `false` if an addition must precede a read, but is invoked after the read completes.
+/// Checks that no read depends on an addition that started after the read ended.
 fn can_include_required(groups: &[Reads], additions: &[(u32, u32)]) -> bool {
     let mut by_end: Vec<(u32, u32)> = additions.iter().map(|(begin, end)| (*end, *begin)).collect();
     by_end.sort_unstable();

@@ -56,7 +56,7 @@ pub(super) fn decide<E: Encoder>(encoder: &E, calls: &[Call<OpOf<E>>], limits: &
     }
 }
 
-/// Function that checks calls with an engine.
+/// Function that searches for a linearization of the given calls.
 type Search<'a, E> = &'a dyn Fn(&<E as Encoder>::Model, &[Call<OpOf<E>>]) -> CheckResult;
 
 /// Splits the calls into independent groups, and checks each group with `engine`.

@@ -53,8 +53,8 @@ pub(super) trait Encoder: Send + Sync {
         false
     }
 
-    /// Makes operations equal if no other call can distinguish them. For example, two writes become equal if no call
-    /// reads their values.
+    /// Removes differences between operations that cannot affect the verdict. For example, two writes become equal if
+    /// no call reads their values.
     fn simplify_calls(&self, _calls: &mut [Call<OpOf<Self>>]) {}
 
     /// Runs the linear-time algorithm of the model on `calls`, which are ordered by invocation. Returns `None` if the

@@ -10,7 +10,8 @@ use crate::{
 /// Recorded history, split into one partition per object. In each partition, the calls are numbered from 0.
 pub struct History {
     partitions: Box<dyn Erased>,
-    /// Names of the clients that have no number in the file. The client at index `i` has the ID `i64::MIN + i`.
+    /// Clients that the history file identifies by name instead of by number. These clients get synthetic IDs:
+    /// `names[i]` has the ID `i64::MIN + i`.
     pub(super) names: Vec<Box<str>>,
     /// Number of events that were ignored because their process is not a client, for example nemesis events.
     pub ignored_events: u64,
@@ -29,19 +30,20 @@ pub struct CallSource {
     pub completion_line: u32,
 }
 
-/// Explains why a partition is not linearizable. A partition is the history of one object.
+/// Explains why the history of one object is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     /// Index of the call whose completion violates linearizability. The history before this completion is linearizable.
     pub violating_call: u32,
-    /// Valid order of the calls before the completion of `violating_call`.
+    /// A linearization of the history up to the moment just before `violating_call` completes.
     pub valid_order: Vec<u32>,
     /// Description of the object's state after the calls in `valid_order`. `None` if the model cannot describe the
     /// state.
     pub state: Option<String>,
-    /// Calls that are in progress at the violation, but not in `valid_order`. The first entry is `violating_call`.
+    /// Calls that were in progress when the violation occurred and that are missing from `valid_order`. The first entry
+    /// is `violating_call`.
     pub unplaced_calls: Vec<crate::UnplacedCall>,
-    /// Small set of calls that is not linearizable.
+    /// A small subset of the calls that is enough to prove the violation.
     pub conflicting_calls: Vec<u32>,
 }
 
@@ -51,11 +53,11 @@ pub(super) struct Partition<E: Encoder> {
     pub encoder: E,
     /// Calls, ordered by invocation.
     pub calls: Vec<Call<OpOf<E>>>,
-    /// Process and line numbers of each call.
+    /// For each call, the process that invoked it and its line numbers in the history file.
     pub sources: Vec<CallSource>,
 }
 
-/// Partitions of a history, for any type of model.
+/// Type-erased list of per-object histories, so that `History` need not be generic over the model.
 trait Erased: Send + Sync {
     fn partition_count(&self) -> usize;
     fn check_partition(&self, partition: usize, limits: &Limits) -> PartitionVerdict;
@@ -164,7 +166,7 @@ impl History {
         }
     }
 
-    /// Checks all partitions in sequence.
+    /// Checks the history of each object in turn, and combines the verdicts.
     pub fn check_linearizability(&self, limits: &Limits) -> Verdict {
         let verdicts: Vec<_> = (0..self.partition_count())
             .map(|n| self.check_partition(n, limits))
@@ -180,7 +182,7 @@ impl History {
         name.map_or(Process::Client(source.process), |name| Process::Other(name.clone()))
     }
 
-    /// Returns the number of partitions.
+    /// Returns the number of partitions (one per object in the history).
     pub fn partition_count(&self) -> usize {
         self.partitions.partition_count()
     }
@@ -205,13 +207,14 @@ impl History {
         self.partitions.find_valid_order(partition, limits)
     }
 
-    /// Explains why a partition is not linearizable. Returns `None` if the partition is linearizable or a limit is
-    /// reached.
+    /// Explains why a partition (the history of one object) is not linearizable. Returns `None` if the partition is
+    /// linearizable or a limit is reached.
     pub fn explain_violation(&self, partition: usize, limits: &Limits) -> Option<Explanation> {
         self.partitions.explain_violation(partition, limits)
     }
 
-    /// Checks a partition with only one engine. If `engine` is `None`, only the linear-time algorithm is used.
+    /// Checks one object's history using only the search algorithm `engine`. If `engine` is `None`, only the
+    /// linear-time algorithm is used.
     #[cfg(test)]
     pub(super) fn check_with(&self, partition: usize, engine: Option<crate::engine::Engine>) -> PartitionVerdict {
         // One engine alone may take far longer than both engines together, so this check has lower limits than a check
@@ -224,7 +227,7 @@ impl History {
         self.partitions.check_with(partition, engine, &limits)
     }
 
-    /// Returns `false` if the given calls of a partition are certainly not linearizable.
+    /// Returns `true` unless the given subset of calls is proven to violate linearizability.
     #[cfg(test)]
     pub(super) fn may_be_valid(&self, partition: usize, calls: &[u32]) -> bool {
         self.partitions.may_be_valid(partition, calls)

@@ -14,7 +14,7 @@ use crate::{Call, Model};
 
 const OPERATIONS: &[&str] = &["generate", "next", "id"];
 
-/// Call of an id generator that returned an id.
+/// A successful call to an id generator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Generated {
     /// Index of the returned id in the encoder's table of distinct ids.
@@ -32,8 +32,8 @@ fn generated<T: Ord + Clone>(ids: &mut Interner<T>, id: &T) -> Generated {
     }
 }
 
-/// Model of a generator of unique ids. The model needs only one state, because each call already contains the flag
-/// `is_duplicate`.
+/// Model of a generator of unique ids. The model is stateless, because duplicates are already flagged when the history
+/// is encoded.
 pub(super) struct Unique;
 
 impl Model for Unique {

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-/// Values with their numbers.
+/// Table that assigns a unique number to each distinct value.
 #[derive(Clone, Debug)]
 pub(super) struct Interner<T> {
     numbers: BTreeMap<T, u32>,

@@ -1,24 +1,24 @@
-//! Jobs that run exactly once.
+//! Linearizability model for jobs that must run exactly once.
 //!
 //! Operations:
-//! - `run` (also called `execute`) takes a job. `ok` means that the job ran during this call and had not run before.
-//!   `fail` with the reason `already-ran` means that the job had run before. `fail` with any other reason means that
-//!   this call did not run the job.
-//! - `ran` (also called `done`) takes a job and returns whether it has run.
+//! - `run` (also called `execute`) tries to run the given job. `ok` means that the job ran during this call and had not
+//!   run before. `fail` with the reason `already-ran` means that the job had run before. `fail` with any other reason
+//!   means that this call did not run the job.
+//! - `ran` (also called `done`) returns whether the given job has run.
 //! - `read` (also called `jobs`) returns a list of all jobs that have run. If a job ran twice, the list contains this
 //!   job twice.
 //!
 //! A job is any value except nil. At most one `run` of each job can return `ok`. After a `run` with an unknown outcome,
 //! the job may run once at any later time.
 //!
-//! **Time bounds.** Each call limits the time at which a job can have run:
-//! - If a `run` returned `ok`, the job ran during this call. If no `run` returned `ok`, the job ran after the first
-//!   invocation of a `run` with an unknown outcome.
-//! - If a call observed that the job had run, the job ran before the completion of this call.
-//! - If a call observed that the job had not run, the job ran after the invocation of this call, or never.
+//! **Time bounds.** Each call narrows down when a job ran:
+//! - If a `run` returned `ok`, the job ran during this call. Otherwise, only a call with an unknown outcome can have
+//!   run the job. The job then ran after the earliest such call began.
+//! - If a call saw the job as done, the job ran before that call completed.
+//! - If a call saw the job as not done, the job cannot have run before that call began.
 //!
-//! The history is valid if and only if, for each job that ran, some instant satisfies all these bounds. If another
-//! completed call overlaps a `read`, the crate uses a slower general search.
+//! The history is valid if and only if no job has contradictory time bounds. This fast check requires that no `read` is
+//! concurrent with another completed call. Other histories are checked with the slower general search.
 use super::encoder::{Completion, Encoder, FastResult};
 use super::interner::Interner;
 use crate::formats::Value;
@@ -79,7 +79,7 @@ impl Model for Jobs {
 }
 
 pub(super) struct JobEncoder {
-    /// Jobs with their numbers. The number 0 belongs to nil, which is not a job.
+    /// Assigns a number to each job. The number 0 belongs to nil, which is not a job.
     jobs: Interner<Value>,
     lists: Vec<Vec<u32>>,
 }
@@ -176,7 +176,7 @@ impl Encoder for JobEncoder {
     }
 }
 
-/// Returns `false` if another completed call overlaps a [`ReadAll`].
+/// Returns `true` if no [`ReadAll`] is concurrent with another completed call.
 fn are_lists_isolated(calls: &[Call<JobOp>]) -> bool {
     let (mut last_end, mut last_list_end) = (0, 0);
     calls.iter().filter(|call| call.is_completed_call()).all(|call| {
@@ -190,20 +190,20 @@ fn are_lists_isolated(calls: &[Call<JobOp>]) -> bool {
     })
 }
 
-/// Earliest or latest instant at which a job could have run. The first number is a position in the history, and the
-/// second number is the index of the call that sets this limit.
+/// Earliest or latest instant at which a job could have run. The pair contains a position in the history, and the index
+/// of the call that implies the bound.
 type Bound = Option<(u32, u32)>;
 
-/// Calls that limit the time at which a job can have run.
+/// Lower and upper bounds on the time at which one job ran.
 #[derive(Clone, Copy, Default)]
 struct JobBounds {
     /// Call that ran the job and returned `ok`.
     acknowledged: Option<u32>,
-    /// First invocation of a `run` with an unknown outcome.
+    /// Start of the earliest `run` call whose outcome is unknown.
     pending: Bound,
-    /// Earliest completion among the calls that found the job done.
+    /// Upper bound: the earliest end of a call that saw the job as done.
     has_run: Bound,
-    /// Latest invocation among the calls that found the job not done.
+    /// Lower bound: the latest start of a call that saw the job as not done.
     has_not_run: Bound,
 }
 
@@ -257,8 +257,8 @@ impl TimeBounds {
 }
 
 impl JobBounds {
-    /// Checks that some instant satisfies all time bounds of the job. If no instant is possible, the error contains the
-    /// calls that contradict each other.
+    /// Checks that the job's lower and upper time bounds are consistent. On failure, returns the calls that contradict
+    /// each other.
     fn check(&self, calls: &[Call<JobOp>]) -> Result<(), Vec<u32>> {
         let acknowledged = self.acknowledged.map(|n| (calls[n as usize], n));
         let (after, before) = match (acknowledged, self.has_run) {

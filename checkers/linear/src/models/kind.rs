@@ -1,4 +1,4 @@
-//! Table of the models: name, description and encoder.
+//! List of all models against which a history can be checked.
 use super::builder::{Build, Partitions};
 use super::options::Options;
 use super::{counter, ids, jobs, kv, leadership, locks, permits, queue, register, set};

@@ -4,10 +4,11 @@
 //! string. An integer argument is converted to a string. If an event has no separate key, its value must be a pair
 //! `[key value]`.
 //!
-//! **States.** A state is the current string of a key. If a string is not a prefix of any recorded `get` result, no
-//! `get` observed it, even after further appends. All these strings share one state. Every other string is a prefix,
-//! and is stored in two parts: its length, and the range of the sorted `get` results that start with this prefix. A
-//! state therefore needs the same number of bytes for short and long strings.
+//! **States.** A state is the current string of a key. The exact string matters only if some `get` result in the
+//! history starts with it. All other strings share one state, because no `append` can turn them into a `get` result.
+//! The model keeps all `get` results in a sorted list. Instead of copying a string, it stores the string's length and
+//! the range of results that start with the string. A state therefore needs the same number of bytes for short and long
+//! strings.
 use super::encoder::{Completion, Encoder};
 use super::interner::Interner;
 use crate::formats::Value;
@@ -25,21 +26,21 @@ pub(super) enum KvOp {
 
 use KvOp::{Append, Get, Put};
 
-/// State for all strings that are not a prefix of a recorded `get` result.
+/// Model state for a value that no `get` can have seen, because no `get` result starts with it.
 const UNREADABLE: u32 = u32::MAX;
-/// State of the empty string.
+/// Model state in which the key holds the empty string.
 const EMPTY: u32 = 0;
 
 /// The test for stale reads compares each `get` with this number of preceding calls.
 const COMPARED_CALLS: usize = 16;
-/// The test for stale reads is skipped if the number of puts exceeds this limit, because the test compares each `get`
-/// with every `put`.
+/// Maximum number of puts for which the test for stale reads runs. The test is quadratic: it compares each `get` with
+/// every `put`.
 const MAX_COMPARED_PUTS: usize = 200;
 
 /// Model of the string that is stored under one key.
 pub(super) struct Kv {
     strings: Vec<Box<str>>,
-    /// Strings that were read, in ascending order.
+    /// Ids of the strings that `get` calls returned, sorted by string.
     read: Vec<u32>,
     cache: RefCell<Cache>,
 }
@@ -208,9 +209,10 @@ impl Encoder for KvEncoder {
         Kv::new(self.strings.values().to_vec(), &self.read)
     }
 
-    /// The string that a `get` returns starts with the value of the last `put`. The test finds all puts that could be
-    /// this last `put`. If another call ran after all these puts and before the `get`, nothing overwrote the string of
-    /// this call. The `get` is stale if it did not return this string as a part of its result.
+    /// Looks for a `get` that missed an earlier update. The result of a `get` always starts with the value of the
+    /// latest `put`. The function therefore finds every `put` whose value is a prefix of the result. It then examines
+    /// the calls that ran between the last such `put` and the `get`. The `get` is stale if its result lacks a string
+    /// that one of these calls wrote or read.
     fn has_stale_read(&self, calls: &[Call<KvOp>]) -> bool {
         let text = |call: &Call<KvOp>| {
             let (Get(string) | Put(string) | Append(string)) = call.op;

@@ -1,11 +1,12 @@
 //! Leader election with at most one leader per epoch.
 //!
-//! Operations: `elected` (also called `leader` or `claim`) returns a pair `[epoch node]`, which claims that the node
-//! led in this epoch. If `elected` has no result, the argument of the operation is used instead. Epochs and nodes may
-//! be any values. The model ignores operations that failed or have an unknown outcome, and pairs that contain nil.
+//! The only operation is `elected` (aliases: `leader` and `claim`). Its result `[epoch node]` is a claim that `node`
+//! was the leader in `epoch`. If an `elected` operation has no result, `[epoch node]` is read from its argument. Epochs
+//! and nodes may be any values. The model considers only successful operations. It ignores an operation whose epoch or
+//! node is nil.
 //!
-//! In a valid history, all claims for an epoch name the same node. A leader may learn late that it was elected, and a
-//! deposed leader may report its old epoch later. The times of the claims therefore do not matter.
+//! In a valid history, all claims for an epoch name the same node. A claim can arrive at any time, even after the
+//! leader has been deposed. The times of the claims therefore do not matter.
 use super::encoder::{Completion, Encoder, FastResult};
 use super::interner::Interner;
 use crate::formats::Value;
@@ -21,8 +22,8 @@ pub(super) struct Claim {
     is_conflicting: bool,
 }
 
-/// Model of elections. The model needs only one state, because the encoder has already marked each conflicting
-/// leadership claim with `is_conflicting`.
+/// Model of elections. The model is stateless: it only reads the flag `is_conflicting`, which the encoder sets in
+/// advance.
 pub(super) struct Leaders;
 
 impl Model for Leaders {

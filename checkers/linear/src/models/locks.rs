@@ -10,10 +10,10 @@
 //!
 //! The models ignore all recorded values except fencing tokens.
 //!
-//! **Hold intervals.** A process certainly holds the lock from the completion of `acquire` to the invocation of
-//! `release`. The history is invalid if two processes certainly hold the lock at the same time. The fencing tokens must
-//! increase in the order of the acquisitions. In a valid history, each `acquire` can take effect directly before its
-//! completion, and each `release` directly after its invocation.
+//! **Hold intervals.** A process is known to hold the lock from the time `acquire` returns until it calls `release`.
+//! The history is invalid if two processes are known to hold the lock at the same time. The fencing tokens must
+//! increase in the order of the acquisitions. To linearize a valid history, place each `acquire` as late as possible
+//! and each `release` as early as possible.
 //!
 //! **Unknown outcomes.** If the outcome of a `release` is unknown, the algorithm assumes that the lock was released
 //! directly after the invocation. The algorithm ignores an `acquire` with an unknown outcome. If a process invokes
@@ -41,7 +41,7 @@ pub(super) struct Lock {
     owners: u32,
     depth: u32,
     is_fenced: bool,
-    /// Value of each token. The first entry stands for [`NO_TOKEN`].
+    /// The fencing tokens in the history, indexed by token id. The first entry stands for [`NO_TOKEN`].
     tokens: Vec<i64>,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Lock {
 #[derive(Clone, Copy)]
 struct Holder {
     owner: u32,
-    /// Number of acquisitions minus the number of releases.
+    /// Hold count of a reentrant lock: acquisitions minus releases.
     count: u32,
     /// Whether the token of the holder is known.
     has_token: bool,
@@ -252,19 +252,19 @@ impl Encoder for LockEncoder {
 /// Interval in which a process holds the lock, from its first acquisition to the release.
 #[derive(Clone, Copy, Default)]
 struct Hold {
-    /// Position at which the last call of this process completed.
+    /// Position in the history at which the process's latest call completed.
     last_end: u32,
-    /// Number of acquisitions minus the number of releases.
+    /// Hold count of a reentrant lock: acquisitions minus releases.
     count: u32,
     /// First lock acquisition in the interval.
     first: u32,
     start: u32,
     token: u32,
-    /// Acquisition that returned the token of this interval.
+    /// Index of the `acquire` call that returned `token`.
     token_call: u32,
 }
 
-/// Hold interval that ended with a release of the lock.
+/// A finished interval during which one process held the lock.
 #[derive(Clone, Copy)]
 struct Released {
     hold: Hold,
@@ -275,10 +275,10 @@ struct Released {
 struct HoldIntervals<'a> {
     depth: u32,
     tokens: &'a [i64],
-    /// Newest hold interval of each process.
+    /// For each process, the latest interval during which it held the lock.
     holds: Vec<Hold>,
     last: Option<Released>,
-    /// Last hold interval that had a known token and ended with a release.
+    /// Like `last`, but skips lock holders whose fencing token is unknown.
     last_with_token: Option<Released>,
 }
 
@@ -349,7 +349,7 @@ impl HoldIntervals<'_> {
         Ok(())
     }
 
-    /// Checks that `hold` starts after the previous release, and has a higher token than the previous holder.
+    /// Checks that the lock was free when `hold` began, and that the fencing token increased.
     fn check_order(&self, hold: &Hold) -> Result<(), Vec<u32>> {
         if let Some(last) = self.last.filter(|last| hold.start < last.end) {
             return Err(sorted([last.hold.first, last.release, hold.first]));
@@ -362,7 +362,7 @@ impl HoldIntervals<'_> {
         }
     }
 
-    /// Checks the hold intervals that never ended with a release.
+    /// Checks the processes that still hold the lock at the end of the history.
     fn check_unreleased(&self) -> Result<(), Vec<u32>> {
         let mut before: Option<&Hold> = None;
         for hold in self.holds.iter().filter(|hold| hold.count > 0) {
@@ -381,7 +381,8 @@ fn sorted<const N: usize>(mut calls: [u32; N]) -> Vec<u32> {
     calls.to_vec()
 }
 
-/// Returns the acquisitions that together exceed the maximum depth. `n` is the index of the last of these acquisitions.
+/// Returns the nested `acquire` calls with which `owner` took the lock more than `depth` times. `n` is the index of the
+/// last of these acquisitions.
 fn nested(calls: &[Call<LockOp>], first: u32, n: u32, owner: u32, depth: u32) -> Vec<u32> {
     let mut open = Vec::new();
     if depth > 0 {

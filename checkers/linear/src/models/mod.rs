@@ -3,8 +3,8 @@
 //! **Operations.** An operation is an invocation and its completion. `ok` means that the operation took effect, and
 //! `fail` means that it had no effect. After `info`, the outcome is unknown: the operation may take effect at any later
 //! time, or never. The outcome is also unknown if an operation has no completion. A process has at most one open
-//! operation. If an update completes with a value other than nil, this value replaces the argument of the invocation,
-//! as in Knossos.
+//! operation. The invocation and the completion of an update may contain different values. As in Knossos, the value of
+//! the completion is then used, unless it is nil.
 //!
 //! **Partitions.** Objects with different keys are independent, so their histories can be checked separately (Herlihy
 //! and Wing, 1990, theorem 1). [`HistoryBuilder`] therefore splits a history by key.
@@ -53,8 +53,8 @@ impl HistoryBuilder {
         HistoryBuilder(kind.builder(options))
     }
 
-    /// Adds the next event. Nemesis events are ignored. If a process has a name instead of a number, its events are
-    /// ignored until it invokes an operation.
+    /// Adds the next event. Nemesis events are ignored. Events of other non-numeric processes are ignored until the
+    /// process invokes its first operation.
     pub fn add_event(&mut self, event: OpEvent) -> Result<(), ReadError> {
         self.0.add_event(event)
     }

@@ -1,15 +1,15 @@
-//! Locks without an owner: a mutex that any process may release, and a semaphore.
+//! Models of a mutex and a semaphore. Neither model tracks owners, so any process may release the lock.
 //!
 //! The operations are `acquire` (also called `lock` or `take`) and `release` (also called `unlock` or `give`).
 //! `acquire` is possible while a permit is free. `release` is possible while a process holds a permit. A mutex is a
-//! semaphore with one permit. The value of a semaphore operation is its number of permits (`acquire 2`), and nil means
+//! semaphore with one permit. A semaphore operation can specify a number of permits, as in `acquire 2`. The default is
 //! one permit. Values of mutex operations are ignored, because they often contain the owner.
 //!
 //! **Earliest deadline first.** This algorithm checks histories in which every operation takes or returns one permit.
 //! Each operation takes effect as late as possible, at its completion. If no permit is free when an `acquire`
-//! completes, a concurrent `release` must take effect first. If no permit is taken when a `release` completes, a
-//! concurrent `acquire` must take effect first. Among several concurrent operations, the algorithm chooses the
-//! operation that completes first, because all others can still take effect later.
+//! completes, a concurrent `release` must take effect first. If all permits are free when a `release` completes, a
+//! concurrent `acquire` must take effect first. If several concurrent operations qualify, the algorithm picks the one
+//! that completes first. The others can still take effect later.
 //!
 //! If no valid order exists, the algorithm searches for a short time window whose calls prove the violation.
 //!
@@ -70,7 +70,7 @@ impl Model for Semaphore {
 
 pub(super) struct PermitEncoder {
     semaphore: Semaphore,
-    /// Whether the value of an operation is its number of permits.
+    /// Whether an operation can specify a number of permits, as in `acquire 2`.
     reads_values: bool,
 }
 
@@ -232,13 +232,13 @@ fn check(permits: u32, calls: &[Call<PermitOp>]) -> Option<FastResult> {
     })
 }
 
-/// Maximum number of permits for which [`find_window`] searches for a short time window. With more permits, the search
-/// is too slow.
+/// [`find_window`] narrows down a violation only if the semaphore has at most this many permits. With more permits, the
+/// search is too slow.
 const MAX_PERMITS: u32 = 16;
-/// Maximum number of calls in a short time window.
+/// Number of recent calls that `find_window` tries before it has to scan the whole history.
 const SHORT_WINDOW: usize = 1024;
 
-/// Finds a short time window before `end` whose calls have no valid order. Returns these calls.
+/// Narrows down a violation to the last few calls before position `end`. Returns these calls.
 fn find_window(permits: u32, calls: &[Call<PermitOp>], end: u32) -> Vec<u32> {
     let calls = &calls[..calls.partition_point(|call| call.begin < end)];
     let start = calls[calls.len().saturating_sub(SHORT_WINDOW)].begin;

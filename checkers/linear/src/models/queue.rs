@@ -1,7 +1,7 @@
 //! First-in, first-out queue, initially empty.
 //!
-//! Operations: `enqueue` adds a value at the end, and `dequeue` removes and returns the first value. A `dequeue` that
-//! returns nil, or fails with the reason `empty` or `exhausted`, found an empty queue. A failure with any other reason
+//! Operations: `enqueue` adds a value at the end, and `dequeue` removes and returns the first value. On an empty queue,
+//! `dequeue` returns nil or fails with one of the reasons `empty` and `exhausted`. A failure with any other reason
 //! means that the operation had no effect. A `dequeue` with an unknown outcome may have removed the first value.
 use super::encoder::{Completion, Encoder};
 use super::interner::Interner;

@@ -3,8 +3,8 @@
 //! The cache saves time, because the search for a linearization repeats the same transitions many times.
 //!
 //! If the states need more than [`MAX_BYTES`], the table rejects new states, and [`StateTable::is_full`] returns
-//! `true`. If the table is full and a search finds no valid order, the result is unknown, because a rejected state
-//! could belong to a valid order.
+//! `true`. With a full table, the search may miss a valid linearization. An unsuccessful search then gives the verdict
+//! "unknown".
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

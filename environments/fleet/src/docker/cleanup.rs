@@ -51,8 +51,9 @@ impl fmt::Display for Resource {
 pub(super) enum Scope {
     /// Runs whose controlling `splitbrain` process has ended.
     EndedRuns,
-    /// Like `EndedRuns`, plus runs of unknown status that have no running container. The status is unknown if the run's
-    /// `splitbrain` process cannot be checked, for example because that process is on another machine.
+    /// Runs that have ended or appear to have ended. A run of unknown status is included if none of its containers is
+    /// running. The status is unknown if the run's `splitbrain` process cannot be checked, for example because that
+    /// process is on another machine.
     EndedOrUnknownRuns,
 }
 

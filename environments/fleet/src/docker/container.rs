@@ -1,8 +1,8 @@
 //! A host of the `docker` environment: a container whose main program is the agent.
 //!
-//! Docker needs the agent's arguments to create the container, so the container is created when the agent starts.
-//! Docker's init process (`--init`) runs as pid 1 and reaps orphans. When the agent exits, the engine ends all
-//! processes of the container and removes the container.
+//! Docker fixes the command line when it creates a container. The container is therefore not created until the agent's
+//! arguments are known. Docker's init process (`--init`) runs as pid 1 and reaps orphans. When the agent exits, the
+//! engine ends all processes of the container and removes the container.
 use super::archive::{Archive, PROGRAM_FOLDER};
 use super::cluster::Cluster;
 use super::engine::is_conflict;

@@ -80,8 +80,8 @@ impl Engine {
         }
     }
 
-    /// Lists the containers, networks or images that have a label. `label` has the form `NAME` or `NAME=VALUE`. If
-    /// `all` is true, the list includes stopped containers and intermediate images.
+    /// Lists the containers, networks or images that have the given label. `label` has the form `NAME` or `NAME=VALUE`.
+    /// If `all` is true, the list includes stopped containers and intermediate images.
     pub fn list(&self, request: &str, label: &str, all: bool) -> Result<Vec<Value>> {
         let filters = json!({ "label": [label] }).to_string();
         let query = [("filters", filters.as_str()), ("all", &all.to_string())];

@@ -9,10 +9,10 @@
 //! `splitbrain` process that controls the run) communicates with the agent over the container's standard streams.
 //! Network faults do not affect these streams, because the streams do not use the container's network.
 //!
-//! **Cleanup.** When the control process ends, its connection to the engine closes, and the agent's standard input
-//! ends. The agent exits when its input ends, and the container exits with the agent. The engine removes the container
-//! with all its processes, files and network rules. If the control process was killed, a separate cleanup process (the
-//! *guard*) removes the network and the image.
+//! **Cleanup.** When the `splitbrain` process exits, its connection to docker closes. This closes the standard input of
+//! the agent in each container. The agent exits when its input ends, and the container exits with the agent. The engine
+//! removes the container with all its processes, files and network rules. If the control process was killed, a separate
+//! cleanup process (the *guard*) removes the network and the image.
 //!
 //! **Ownership.** All containers, networks and images of splitbrain have labels ([`crate::labels`]). Containers,
 //! networks and images without these labels are never removed.

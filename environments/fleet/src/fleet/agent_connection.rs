@@ -5,10 +5,10 @@
 //! agent's output. The watcher thread also marks the host as lost after [`SILENCE_TIMEOUT`] without a message.
 //!
 //! **Lost hosts.** If the connection to an agent fails, its host counts as *lost* for the rest of the run. Commands to
-//! a lost host fail, and all of its processes are reported as exited ([`ProcessExit`]). The runner closes the
-//! connection to a lost host, so that the agent heals the host.
+//! a lost host fail, and all of its processes are reported as exited ([`ProcessExit`]). The runner also disconnects,
+//! which makes the agent undo all faults on its host.
 //!
-//! **Log output.** A process exit is reported when the process's log is complete, or after at most [`LOG_TIMEOUT`].
+//! **Log output.** Before reporting a process exit, the runner waits up to [`LOG_TIMEOUT`] for remaining log output.
 use super::clock_bounds::{ClockBounds, NanosRange, raw_now};
 use super::process_exits::ProcessExits;
 use super::stream_state::{Received, Streams};
@@ -410,7 +410,7 @@ impl AgentConnection {
         Ok(())
     }
 
-    /// Reports the exit of a process. If the log of the process is incomplete, the report is delayed.
+    /// Reports the exit of a process. The report is delayed if more log output from the process may still arrive.
     fn process_exited(&self, state: &mut State, ending: ProcessExit) {
         let running = state.running.get(&ending.process).copied();
         let Some(running) = running.filter(|running| running.incarnation == ending.incarnation) else {

@@ -1,5 +1,5 @@
-//! Heals a host that no run uses. This module starts an agent, which undoes all changes that earlier runs have made to
-//! the host.
+//! Cleans up a host that is not in use. This module starts an agent, which undoes all changes that earlier runs have
+//! made to the host.
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use splitbrain_host::remote::Remote;
@@ -24,8 +24,8 @@ pub struct HealReport {
     pub remaining_leftovers: Vec<String>,
 }
 
-/// Removes all processes, network rules and files that ended runs have left on a host. A run that is still active is
-/// not affected. The agent's standard error is written to `log`. After an error, the state of the host is unknown.
+/// Removes the processes, network rules and files that were left on a host by earlier runs. A run that is still active
+/// is not affected. The agent's standard error is written to `log`. After an error, the state of the host is unknown.
 pub fn heal_host(remote: &dyn Remote, program: &Path, log: File) -> Result<HealReport> {
     let mut stream = remote.start_agent(program, &["heal".to_string()], log)?;
     let output =

@@ -1,13 +1,13 @@
-//! Injects faults on links between hosts. For each fault, this module selects the host that injects the fault. Test
-//! packets verify that the link has changed.
+//! Injects faults on links between hosts. For each fault, this module selects the host that injects the fault. It then
+//! sends test packets to verify that the fault works.
 use super::Fleet;
 use super::verify::{ExpectedLink, verify};
 use splitbrain_core::{Link, Name, Proof, TrafficShape};
 use splitbrain_host::proto::AgentCommand;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Faults that the agents have set on a link, according to their replies. Test packets check separately that the faults
-/// really took effect.
+/// Faults that the agents have set on a link, according to their replies. The actual effect of the faults is verified
+/// separately, with test packets.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LinkState {
     pub blocked: bool,

@@ -8,20 +8,22 @@
 //! example, the agent checks that a killed process has ended. To verify a link fault, the agents of both hosts exchange
 //! test packets, called *probes* ([`verify`]).
 //!
-//! **Traffic shaping.** The sender of a link injects delay, loss and rate limits if its kernel supports netem.
-//! Without netem, the receiver injects delay, loss and rate limits with a packet queue. If the receiver does not
-//! support packet queues, the fault fails.
+//! **Traffic shaping.** If the sending host supports netem, that host applies delay, loss and rate limits. Otherwise,
+//! the receiving host applies them by passing the packets through a netfilter queue. If the receiver does not support
+//! packet queues, the fault fails.
 //!
-//! **Clocks.** Hosts with the same boot id have the same kernel and clock, for example containers of one machine. A
-//! shared clock is never changed. On these hosts, a clock fault can skew only the clocks of single processes.
+//! **Clocks.** Some hosts share a kernel and therefore a clock, for example containers on one machine. Such hosts have
+//! the same boot id. A shared clock is never changed. Instead, a clock fault skews the time that individual processes
+//! see.
 //!
 //! **Lost hosts.** A host is lost when its connection ends or no message arrives for five seconds. Later commands to a
-//! lost host fail, and its processes count as exited. If one target host of a fault is lost, the other target hosts
-//! still get the fault, but the fault is reported as failed.
+//! lost host fail, and its processes count as exited. A fault that targets a lost host is reported as failed. The fault
+//! is still injected on its other target hosts.
 //!
 //! **End of a run.** All agents heal their hosts concurrently. For a lost host, the runner tries once to start a new
-//! agent, which heals the host. Failures are printed and returned by [`HostBackend::failure_reason`]. The agent of an
-//! unreachable host heals the host after a timeout ([`splitbrain_core::environment::HostSettings::dead_man`]).
+//! agent, which heals the host. If healing fails, the error is printed, and [`HostBackend::failure_reason`] returns it.
+//! An agent that cannot reach the runner removes all faults by itself after a timeout
+//! ([`splitbrain_core::environment::HostSettings::dead_man`]).
 mod addresses;
 mod agent_connection;
 mod clock_bounds;
@@ -62,11 +64,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum number of bytes of a file that one command transfers.
+/// Files are transferred in chunks of at most this many bytes.
 const FILE_CHUNK: usize = 1 << 20;
 /// Maximum time to verify that a link fault took effect.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shorter verification timeout for self-tests of the harness, which skip the injection and expect a failure.
+/// Replaces `VERIFY_TIMEOUT` in tests that skip a fault on purpose and expect its verification to fail.
 const BYPASS_VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Remote hosts of a run, with their agents. Dropping this value heals all hosts and ends their agents.
@@ -82,11 +84,12 @@ pub struct Fleet {
     /// IP network in which the hosts communicate, for example `10.0.0.0/24`, if the user has selected a network.
     network: Option<String>,
     exits: Arc<ProcessExits>,
-    /// For each host that shares its clock, the names of the other users of that clock, for example `n2, n3`.
+    /// Maps a host to the other hosts that share its clock, for example `n1` to `n2, n3`. The value is `control` if
+    /// the host shares the clock of the machine that controls the run.
     shared_clocks: BTreeMap<Name, String>,
     links: Mutex<BTreeMap<Link, links::LinkState>>,
     next_serial: AtomicU64,
-    /// Latch that opens when the run ends.
+    /// Signals the end of the run to waiting threads.
     ended: Latch,
     /// Errors that occurred when the hosts were healed at the end of the run. `None` while the run continues.
     heal_failures: Mutex<Option<Vec<String>>>,
@@ -100,8 +103,8 @@ struct Host {
 
 impl Fleet {
     /// Starts the agents of all hosts and sends each host the addresses of the other hosts. If `remotes` contains
-    /// more hosts than the run needs, the unused hosts are released. `network` selects the cluster's network (for
-    /// example `10.0.0.0/24`) on hosts with several addresses.
+    /// more hosts than the run needs, the unused hosts are released. If a host has several addresses, it uses the one
+    /// in `network` (for example `10.0.0.0/24`).
     ///
     /// Possible errors are: too few hosts, an unreachable host, a host that another run uses, or a host that is
     /// listed twice. After an error, all hosts are healed. The error message lists each affected host and explains

@@ -59,8 +59,8 @@ impl LinkProbes {
         count
     }
 
-    /// Returns the number of test packets that count as lost. If the link keeps the order of packets, a missing packet
-    /// counts as lost when a later packet has arrived.
+    /// Returns the number of test packets that count as lost. On a link that never reorders packets, a missing packet
+    /// counts as lost as soon as a later packet arrives.
     pub fn lost_count(&self, first: u64, keeps_order: bool) -> u64 {
         let last = self.probes.iter().rev().find(|(_, probe)| !probe.arrivals.is_empty());
         let last = last.map_or(0, |(serial, _)| *serial);

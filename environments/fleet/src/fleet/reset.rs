@@ -6,7 +6,7 @@
 //! network faults, so they are injected again.
 //!
 //! Caveats: other actions wait until the reset has finished, even if the user presses Ctrl-C once. If the run ends
-//! before the new agent has started, the run's files remain on the machine until `splitbrain heal` removes them.
+//! during a reset, its files may remain on the machine. `splitbrain heal` removes these files.
 use super::links::LinkEnd;
 use super::{Fleet, Host, handshake};
 use anyhow::{Context, Result, bail, ensure};

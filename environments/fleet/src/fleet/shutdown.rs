@@ -1,4 +1,4 @@
-//! Heals all hosts at the end of a run, and releases them.
+//! Shuts down the hosts at the end of a run: heals their faults and frees their resources, such as containers.
 use super::heal::{HealReport, heal_host};
 use super::{Fleet, Host};
 use anyhow::Result;
@@ -16,7 +16,7 @@ const HEAL_TIMEOUT: Duration = Duration::from_secs(20);
 const RELEASE_BATCH: usize = 8;
 
 impl Fleet {
-    /// Heals and releases all hosts concurrently. Returns a description of each failure.
+    /// Heals all hosts concurrently, and then frees their resources. Returns a description of each failure.
     pub(super) fn heal_all(&self) -> Vec<String> {
         self.exits.close_queue();
         let mut failures = Vec::new();

@@ -49,7 +49,7 @@ pub(super) struct LogState {
 }
 
 pub(super) enum Received {
-    /// The data was accepted, and the host may send this number of additional bytes.
+    /// The data was accepted. The value is the number of additional bytes that the host may now send.
     SendCredit(u32),
     /// The data was accepted, but the number of bytes that the host may send does not increase yet.
     Accepted,

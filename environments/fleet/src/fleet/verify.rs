@@ -6,9 +6,9 @@
 //!
 //! - A link is proven to be *blocked* if the receiver's firewall rule has dropped packets of the sender, and no probe
 //!   has arrived.
-//! - On an *open* link, the probes must show the requested delay, loss and other faults ([`ShapeTest`]).
+//! - If a link is not blocked, the test packets must show the configured faults, such as delay or loss ([`ShapeTest`]).
 //!
-//! If the state of a link is not proven within the time limit, the verification fails.
+//! Verification fails if it cannot confirm the expected state of every link in time.
 use super::Fleet;
 use super::clock_bounds::{NanosRange, to_i64};
 use super::observations::{LinkProbes, ProbeRecord};
@@ -65,8 +65,8 @@ pub(super) fn verify(fleet: &Fleet, links: &[(Link, ExpectedLink)], timeout: Dur
     Ok(links.iter().filter_map(|(link, _)| proofs.remove(link)).collect())
 }
 
-/// Groups links that can be tested at the same time. A receiver counts corrupted packets in one counter for all
-/// senders. A group therefore contains at most one packet-corrupting link per receiver.
+/// Groups links that can be tested at the same time. A receiver counts corrupted packets, but cannot tell who sent
+/// them. A group therefore contains at most one packet-corrupting link per receiver.
 fn batches(links: &[(Link, ExpectedLink)]) -> Vec<Vec<(Link, ExpectedLink)>> {
     let mut batches: Vec<Vec<(Link, ExpectedLink)>> = vec![Vec::new()];
     let mut next_batch: BTreeMap<Name, usize> = BTreeMap::new();
@@ -223,7 +223,7 @@ impl LinkCheck {
         self.test.probes.saturating_sub(self.sent)
     }
 
-    /// Records the departure times of the test packets from the sender's reply.
+    /// Records when each test packet was sent, as reported by the sending host.
     fn add_departures(&mut self, burst: &ProbeBurst, reply: &Reply, now: Instant) {
         let serials = burst.first_serial..burst.first_serial + u64::from(burst.probe_count);
         for (serial, sent_at) in reply.sent_probes.iter().filter(|(serial, _)| serials.contains(serial)) {
@@ -242,8 +242,8 @@ impl LinkCheck {
         self.burst_deadline = now + flight_time + self.retry_delay;
     }
 
-    /// Records the arrivals and counters from the receiver's reply. Fails if the arrivals or counters contradict the
-    /// expected state of the link.
+    /// Records which test packets arrived, and how many packets were dropped or corrupted. Fails if the arrivals or
+    /// counters contradict the expected state of the link.
     fn add_arrivals(&mut self, fleet: &Fleet, reply: &Reply) -> Result<(), String> {
         self.dropped = reply.dropped_packets.get(&self.link.src).copied().unwrap_or(0);
         self.seen.corrupted = reply.damaged_packets.saturating_sub(self.corrupted_before);

@@ -1,7 +1,7 @@
 //! Runs the program `kubectl`.
 //!
 //! Splitbrain uses `kubectl` instead of an API client, because `kubectl` handles the credentials and proxies of every
-//! cluster. The splitbrain binary then also needs no TLS library.
+//! cluster. Using `kubectl` also avoids a dependency on a TLS library.
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

@@ -12,9 +12,9 @@
 //! the pod and its Job. If the main `splitbrain` process was killed, a separate cleanup process (the *guard*) deletes
 //! the namespace. Only objects with the label [`RUN`] are deleted.
 //!
-//! Caveats: a restart of the API server ends the run, because it closes the connections to the agents, which cannot be
-//! reopened. Pods have no `/dev/fuse`, so they cannot mount the file system that injects disk faults. Disk faults work
-//! only for Splitbrain's built-in protocols, which simulate these faults themselves.
+//! Caveats: a restart of the API server closes the connections to the agents. These connections cannot be reopened, so
+//! the run ends. Pods have no `/dev/fuse`, so they cannot mount the file system that injects disk faults. Disk faults
+//! work only for Splitbrain's built-in protocols, which simulate these faults themselves.
 mod kubectl;
 mod objects;
 mod pod;
@@ -38,7 +38,7 @@ use std::time::{Duration, Instant};
 
 /// Hidden subcommand of the splitbrain program that calls [`run_cleanup_guard`].
 pub const CLEANUP_GUARD_SUBCOMMAND: &str = "kubernetes-guard";
-/// Maximum number of cleanup attempts, about one per second. The attempts last longer than a restart of the API server.
+/// Maximum number of cleanup attempts, about one per second. This leaves enough time for the API server to restart.
 const GUARD_ATTEMPTS: usize = 600;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Rights that a run needs in its namespace, as arguments of `kubectl auth can-i`.
@@ -59,8 +59,8 @@ struct Cluster {
     guard: Mutex<Option<CleanupGuard>>,
 }
 
-/// Context of an error of [`prepare_hosts`] if the API server failed after it had accepted the Jobs. The plan is not
-/// the cause, so a new attempt can succeed.
+/// Error context for [`prepare_hosts`]: the API server failed while the pods were starting. This failure is not caused
+/// by the run's settings, so a retry may succeed.
 #[derive(Debug)]
 pub struct ApiServerLost;
 

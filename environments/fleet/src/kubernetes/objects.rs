@@ -19,15 +19,15 @@ const VOLUMES: [(&str, &str); 4] = [
     ("tmp", "/tmp"),
     ("run", "/run"),
 ];
-/// Prefixes of the Kubernetes waiting reasons that mean that a container cannot start until the user fixes a problem.
+/// If a container's `waiting.reason` has one of these prefixes, the container cannot start without help from the user.
 const FATAL_REASONS: [&str; 4] = ["ErrImage", "ImagePullBackOff", "InvalidImageName", "CreateContainer"];
 
-/// Settings that all objects of a run share.
+/// Builds the Kubernetes manifests for a run.
 pub(super) struct ManifestBuilder<'a> {
     pub settings: &'a Kubernetes,
     pub isolation: Isolation,
     pub run_id: &'a str,
-    /// Annotation value that identifies the `splitbrain` process that controls the run.
+    /// Identifies the `splitbrain` process in charge of the run. Stored as a Kubernetes annotation.
     pub control: String,
     pub program_bytes: u64,
     pub time_limit: Nanos,
@@ -45,8 +45,8 @@ impl ManifestBuilder<'_> {
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
     }
 
-    /// Returns the manifest of the Job that runs a host's pod. A Job is used instead of a plain pod, because Kubernetes
-    /// deletes a finished Job automatically, even if the machine that runs `splitbrain` has crashed.
+    /// Returns the manifest of the Job that runs a host's pod. Unlike a plain pod, a finished Job is deleted
+    /// automatically. Cleanup therefore works even if the machine that runs `splitbrain` crashes.
     pub fn job(&self, host: Name) -> Value {
         let labels = json!({RUN: self.run_id, HOST_LABEL: host});
         json!({
@@ -110,7 +110,7 @@ impl ManifestBuilder<'_> {
     }
 }
 
-/// Returns the address of a pod whose container runs, or the reason why the pod still waits.
+/// Returns the pod's IP address if its container is running. Otherwise, returns the reason why it has not started yet.
 ///
 /// # Errors
 /// Returns an error if the pod cannot start.

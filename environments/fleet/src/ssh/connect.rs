@@ -21,7 +21,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum duration of one blocking libssh2 call, in ms.
 const CALL_TIMEOUT_MS: u32 = 10_000;
 
-/// Address of an SSH server, keys for the authentication, and accepted host keys.
+/// Everything needed to connect to one SSH server: its address, the login keys and the known host keys.
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     pub target: Target,

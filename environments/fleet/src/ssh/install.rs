@@ -1,8 +1,9 @@
 //! Installs and starts the splitbrain binary on a host.
 //!
 //! Each command starts a new login shell, which takes 110 ms. To save time, one command collects all facts about the
-//! host. If the host already has the binary, a second command starts the agent. The scripts print their results on
-//! lines that start with [`MARK`]. Other lines are ignored, because the user's shell profile can print text.
+//! host. If the binary is already installed, only one more command is needed to start the agent. The scripts print
+//! their results on lines that start with [`MARK`]. Other lines are ignored, because the user's shell profile can print
+//! text.
 use super::connection::Connection;
 use super::target::Target;
 use crate::program::Program;
@@ -242,7 +243,7 @@ fn wait_for_start(channel: &mut Channel) -> Result<Vec<u8>> {
     match text.split_once(&format!("\n{MARK}broken")) {
         Some((_, error)) if error.contains("GLIBC_") => bail!(
             "the binary does not run on the host, because its C library is too old ({error}): use a newer system, or \
-             build the binary on a system of the same age",
+             build the binary on an equally old system",
             error = excerpt(error)
         ),
         Some((_, error)) if error.contains("Permission denied") => bail!(

@@ -2,16 +2,17 @@
 //!
 //! This module parses the files itself, because libssh2's parser has three defects:
 //!
-//! - libssh2 applies a line without a port to all ports of the host. For a forwarded port on 127.0.0.1, libssh2 can
-//!   therefore report a changed key by mistake.
+//! - If a `known_hosts` line names no port, libssh2 uses its key for every port of the host. For a forwarded port on
+//!   127.0.0.1, libssh2 can therefore report a changed key by mistake.
 //! - libssh2 supports neither `@revoked` nor patterns.
 //! - libssh2 stops at the first invalid line.
 //!
 //! As in OpenSSH, a host with a port other than 22 has the name `[HOST]:PORT`. A line without a port belongs to
-//! port 22. For a server on another port, a line without a port counts only if its key matches.
+//! port 22. The key on such a line is also accepted on other ports, but there a mismatch does not count as a changed
+//! key.
 //!
-//! One rule differs from OpenSSH: a key counts as *changed* even if the host's known keys all have another type. An
-//! example is a server that sends an Ed25519 key when only its RSA key is known.
+//! Unlike OpenSSH, this module also reports a *changed* key when a known host sends a new type of key. An example is a
+//! server that sends an Ed25519 key when only its RSA key is known.
 //!
 //! Caveat: host certificates (`@cert-authority`) are not supported.
 use super::target::Target;

@@ -5,7 +5,7 @@
 //!
 //! **Dead peers.** If a peer does not acknowledge data, the kernel ends the connection (`TCP_USER_TIMEOUT`). This
 //! timeout does not detect a suspended sshd, because the remote kernel still acknowledges data. The thread therefore
-//! also sends an SSH keepalive message after [`KEEPALIVE_IDLE`] without received data. If no data arrives within
+//! also sends an SSH keepalive if the peer has been silent for [`KEEPALIVE_IDLE`]. If no data arrives within
 //! [`KEEPALIVE_TIMEOUT`], the thread ends the connection.
 //!
 //! **Caveats of libssh2** that affect this code:
@@ -44,8 +44,8 @@ pub(super) struct ChannelForwarder {
     local: UnixStream,
     /// File for the remote program's standard error.
     log: Option<File>,
-    /// Read buffer for standard error. It must be as long as the buffer for standard output, because libssh2 can
-    /// discard data if reads differ in length.
+    /// Read buffer for standard error. It must have the same size as the stdout buffer, because libssh2 can lose data
+    /// if the read size varies.
     stderr_buffer: Vec<u8>,
     to_host: Buffer,
     to_local: Buffer,
@@ -58,8 +58,8 @@ pub(super) struct ChannelForwarder {
     received: bool,
     /// Latest time at which the peer sent or accepted data.
     last_alive: Instant,
-    /// Time at which the socket's send buffer became too full for a keepalive message. When the buffer has free space
-    /// again, the peer has acknowledged data and is alive.
+    /// Time at which the socket's send buffer became too full for a keepalive message. The buffer drains only when the
+    /// peer acknowledges data, so new free space proves that the peer is alive.
     send_blocked_since: Option<Instant>,
 }
 
@@ -125,8 +125,8 @@ impl ChannelForwarder {
         })
     }
 
-    /// Queues output that the caller has already read from the SSH channel. The local socket receives this output
-    /// first.
+    /// Makes the forwarder also deliver `output`, which the caller has already read from the SSH channel. The local
+    /// socket receives this output first.
     pub fn with_early_output(mut self, output: &[u8]) -> ChannelForwarder {
         self.to_local = Buffer::new(output);
         self
@@ -259,7 +259,8 @@ impl ChannelForwarder {
         Ok(self.eof_sent)
     }
 
-    /// Waits until data can be read or written. Returns immediately if `progress` is true.
+    /// Waits until data can be read or written. Does not block if `progress` is true, which means that the caller has
+    /// just transferred data.
     fn wait(&mut self, progress: bool, must_send: bool) -> Result<()> {
         // While libssh2 waits to send, `poll` ignores received data, because `poll` would otherwise return immediately.
         let blocked = must_send && !progress && self.unread_input()? > 0;

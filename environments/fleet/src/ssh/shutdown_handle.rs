@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
-/// Shuts a connection's sockets down and waits for the end of its thread.
+/// Handle for closing an SSH connection and waiting until the connection's thread has finished.
 #[derive(Debug, Default)]
 pub(super) struct ShutdownHandle {
     state: Mutex<State>,

@@ -1,7 +1,7 @@
 //! Checks whether the clocks of processes can be skewed on this machine.
 //!
-//! Many settings of a machine can prevent a skew, for example a seccomp filter. Therefore, the check skews the clock of
-//! a test process.
+//! Many things, such as a seccomp filter, can prevent Splitbrain from skewing a clock. Instead of looking for each
+//! obstacle, this module tries to skew the clock of a test process.
 use super::process::TargetProcess;
 use super::skew_params::{SkewParams, UnskewedTimes};
 use super::stub;

@@ -1,9 +1,9 @@
 //! Skews the clock of a whole host. `clock_settime` changes the time of day, and `adjtimex` changes the rate of the
 //! clock.
 //!
-//! The kernel allows only some clock faults. A program can set the time of day, but not the monotonic clock. A new rate
-//! must be between 0.9 and 1.1, and also affects the monotonic clock. The kernel parameters `tick` (coarse) and `freq`
-//! (fine) determine the rate of the clock.
+//! The kernel allows only some clock faults. A program can set the time of day, but not the monotonic clock. The clock
+//! rate can be changed by at most 10 %. A rate change also affects the monotonic clock. The kernel parameters `tick`
+//! (coarse) and `freq` (fine) determine the rate of the clock.
 //!
 //! This module measures time with `CLOCK_MONOTONIC_RAW`, because neither `clock_settime` nor `adjtimex` changes this
 //! clock. [`HostClockUndo`] stores the time of day before a fault, so that the true time can be computed after the
@@ -25,8 +25,8 @@ const TICK: i64 = 10_000;
 const TICKS: std::ops::RangeInclusive<i64> = 9_000..=11_000;
 /// One part per million, in units of the kernel parameter `freq`.
 const PPM: f64 = 65_536.0;
-/// Maximum accepted error of a clock after it was set, in nanoseconds. Setting a clock takes up to 5 ms on a busy
-/// machine.
+/// Maximum allowed difference between the clock and its expected time, in nanoseconds. Setting a clock takes up to 5 ms
+/// on a busy machine.
 const TOLERANCE: i64 = 5_000_000;
 const TRIES: u32 = 20;
 /// Advice for the user if the clock shows an unexpected time. The likely cause is an NTP client.
@@ -153,7 +153,7 @@ pub(super) struct Fault {
     skew: Skew,
     /// Reading of `CLOCK_MONOTONIC_RAW` when the fault started, in nanoseconds.
     since: i64,
-    /// Whether the offset of the skew is currently applied.
+    /// Whether the clock is currently shifted by `skew.offset`.
     here: bool,
 }
 
@@ -192,7 +192,7 @@ impl Fault {
         self.undo.truth(raw) + drift.round() as i64 + offset
     }
 
-    /// Switches the clock offset on or off when the next interval of `Skew::strobe` has begun. Does nothing if the
+    /// Makes a strobing clock jump forward or back, if the next jump is due (see `Skew::strobe`). Does nothing if the
     /// offset is constant.
     pub fn update_clock(&mut self) -> Result<(), String> {
         let (_, raw) = read_both();

@@ -13,13 +13,13 @@
 //!
 //! [`ClockFaults::update_skew`] also applies the skew to processes that start during a clock fault.
 //!
-//! Caveats of clock faults of single processes:
+//! Per-process clock faults have these limitations:
 //! - Kernel timers (sleeps, timeouts of `epoll` and `futex`), file times and raw system calls use the true time. For
 //!   example, a sleep in a Java program can be too long or too short, because the JVM passes a skewed time to the
 //!   kernel.
 //! - Clocks for CPU time and for alarms (such as `CLOCK_REALTIME_ALARM`) are never skewed.
-//! - A new program reads the true time for up to 20 ms, until [`ClockFaults::update_skew`] is called.
-//! - If a process has its own time namespace, its monotonic clock jumps when the rate changes.
+//! - A newly started program may read the true time for up to 20 ms, until [`ClockFaults::update_skew`] patches it.
+//! - In a process with its own time namespace, changing the clock rate also makes the monotonic clock jump.
 mod capability_probe;
 mod host;
 mod process;
@@ -46,7 +46,8 @@ const SHOWS: f64 = 1e6;
 const READINGS: usize = 10;
 /// Maximum wait between the first and the second reading of a clock.
 const WAIT: Duration = Duration::from_millis(50);
-/// Maximum time to retry the clock patch on a process that calls `exec` repeatedly. Each `exec` removes the patch.
+/// Maximum time to keep trying to patch the clock functions of a process that calls `exec` repeatedly. Each `exec`
+/// removes the patch.
 const EXECS: Duration = Duration::from_secs(2);
 
 /// State of one host's clock faults: the current skew, and the processes whose clock functions are patched.
@@ -65,7 +66,7 @@ pub struct ClockFaults {
 
 struct Known {
     identity: ExecIdentity,
-    /// The patched process, or `None` if the process could not be patched.
+    /// The process whose clock functions were patched, or `None` if patching failed.
     target: Option<TargetProcess>,
 }
 
@@ -134,8 +135,8 @@ impl ClockFaults {
         self.sweeping || !self.skew.is_none()
     }
 
-    /// Replaces the skew of these processes or of the host's clock, and verifies the new skew. The value
-    /// `Skew::default()` restores the true time.
+    /// Sets a new clock skew, and verifies that it took effect. The skew applies either to the given processes or to
+    /// the whole host. The value `Skew::default()` restores the true time.
     ///
     /// `processes` contains the name and the pid of every process on the host, including child processes. The returned
     /// proofs describe the observed clock readings. The caller must write the host's name into the field `host_or_link`
@@ -178,11 +179,11 @@ impl ClockFaults {
         Ok(proofs)
     }
 
-    /// Applies the skew to new processes and to processes that have called `exec`. If the host's clock has a periodic
-    /// offset, this method applies or removes the offset. The caller must call this method right after each start of a
-    /// process, and every 20 ms while [`ClockFaults::needs_update`] returns true.
+    /// Applies the skew to new processes and to processes that have called `exec`. If the fault makes the host's clock
+    /// jump back and forth, this method also performs the jumps. The caller must call this method right after each
+    /// start of a process, and every 20 ms while [`ClockFaults::needs_update`] returns true.
     ///
-    /// If the clocks of a process cannot be skewed, only the first call returns an error for this process.
+    /// A process whose clocks cannot be skewed is reported as an error only once.
     pub fn update_skew(&mut self, processes: &[(String, Pid)]) -> Result<(), String> {
         trace::release_late_threads();
         if let Some(fault) = &mut self.host {

@@ -1,7 +1,8 @@
 //! Patches the clock functions of one process and sets the skew of the process. This module also reads the skewed
 //! clocks and restores the original functions.
 //!
-//! The process is stopped while the patch is written, and while one of its threads reads the clocks.
+//! The process is stopped while the patch is written. To read the clocks, this module also stops the process and then
+//! makes one thread call the clock function.
 //!
 //! A child created by `fork` inherits the patch and its parameters. A program started by `exec` has a new vDSO without
 //! the patch.
@@ -24,8 +25,8 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum wait until the kernel has mapped the vDSO into a new program.
 const BIRTH: Duration = Duration::from_millis(300);
-/// Maximum wait for signal handlers that have interrupted the injected clock code and will return into it. After this
-/// time, the clocks are restored, but the injected code stays in the memory of the process.
+/// Maximum time to wait until the injected clock code can be erased safely. Erasing is unsafe while a signal handler
+/// may still return into that code. On timeout, the clocks are restored, but the code stays in memory.
 const LINGER: Duration = Duration::from_secs(3);
 
 /// Identifies the program that a process runs. The identity changes with each `exec`.
@@ -79,8 +80,8 @@ pub(super) struct ClockReading {
 }
 
 impl ClockReading {
-    /// Formats how far the reading is from the true time, for example `+1h`. Returns the string `"true"` if the clock
-    /// showed the true time.
+    /// Formats how far the reading is from the true time, for example `+1h`. If the clock had no measurable offset,
+    /// returns the word `true` (as in "true time").
     pub fn format_offset(&self) -> String {
         if (self.true_time_before..=self.true_time_after).contains(&self.shown_time) {
             "true".to_string()
@@ -94,7 +95,7 @@ impl ClockReading {
 }
 
 impl ClockReading {
-    /// Whether the time between this reading and a later reading proves that the clock ran too fast or too slowly.
+    /// Returns `true` if the clock provably ran too fast or too slow between this reading and `later`.
     pub fn proves_drift(&self, later: &ClockReading) -> bool {
         let passed = later.shown_time - self.shown_time;
         !(later.true_time_before - self.true_time_after..=later.true_time_after - self.true_time_before)
@@ -198,15 +199,15 @@ impl TargetProcess {
     }
 
     /// Returns the address ranges that the patch overwrites with jump instructions. No thread may be stopped inside
-    /// these ranges during the write. The first byte of each function is excluded, because a thread that resumes there
-    /// executes the new jump from its start.
+    /// these ranges during the write. The ranges exclude the first byte of each function. A thread stopped at that byte
+    /// is safe, because it will execute the whole jump instruction.
     fn jump_bytes(&self) -> Vec<Range<u64>> {
         let entries = self.layout.clock_functions.iter().flatten();
         entries.map(|at| self.at(at + 1)..self.at(at + JUMP)).collect()
     }
 
     /// Computes the memory writes that give the process these skew parameters. The jumps to the new code are written
-    /// last. An existing patch is reused, for example a patch that the process has inherited from its parent.
+    /// last. If the process is already patched, for example through its parent, the injected code is reused.
     fn plan(&self, memory: &File, params: &SkewParams) -> Result<Plan, TraceError> {
         let (mut block, fresh) = match self.block(memory)? {
             Some(there) => (there, false),
@@ -277,7 +278,8 @@ impl TargetProcess {
     }
 
     /// Patches the process if necessary, sets the skew parameters, and reads the clocks. Fails if the readings do not
-    /// match the parameters. Self-tests set `sabotage` to skip the skew, so that this check fails.
+    /// match the parameters. If `sabotage` is `true`, the skew is not applied. The harness uses this flag to test that
+    /// it notices a failed injection.
     pub fn apply_skew(&self, params: &SkewParams, sabotage: bool) -> Result<Seen, TraceError> {
         let given = if sabotage { SkewParams::default() } else { *params };
         let attempt = || -> Result<Seen, TraceError> {
@@ -300,7 +302,7 @@ impl TargetProcess {
         })
     }
 
-    /// Checks that the process still reads the time that `params` defines.
+    /// Checks that the clocks of the process are still skewed as `params` specifies.
     pub fn verify_skew(&self, params: &SkewParams) -> Result<(), TraceError> {
         let attempt = || {
             let missing = || TraceError::Other(format!("the vDSO of pid {} has no clock patch", self.pid));

@@ -6,14 +6,15 @@
 //! t' = t + drift + (t - base) * gain + swing
 //! ```
 //!
-//! - `swing` is the offset of the skew. If the interval `Skew::strobe` is not zero, the offset is alternately on for
-//!   one interval and off for one interval. The first interval starts at the time `base`, with the offset on.
-//! - `gain` is the rate minus one.
-//! - `drift` is the time that the clock has gained or lost at earlier rates. Without `drift`, the clock would jump when
-//!   the rate changes.
+//! - `swing` is the fixed amount by which the clock is set ahead or back. If `Skew::strobe` is not zero, this offset is
+//!   switched on and off at intervals of that length. The first interval starts at the time `base`, with the offset on.
+//! - `gain` is the speed of the clock minus one, for example 0.1 for a clock that runs 10 % too fast.
+//! - `drift` is the error that the clock had accumulated before its rate last changed. Without `drift`, the clock would
+//!   jump when the rate changes.
 //! - `base` is the true reading of the clock when the skew was set.
 //!
-//! A new skew replaces the old skew completely: clocks that the new skew does not select show the true time again.
+//! A new skew replaces the old skew completely. If the new skew affects only some clocks, the other clocks return to
+//! the true time.
 //!
 //! `gain` is a fixed-point number with 32 fractional bits.
 //!
@@ -77,8 +78,8 @@ pub(super) struct ClockParams {
 }
 
 impl ClockParams {
-    /// Returns the time that the skewed clock shows at the true time `t`. The assembly code in the skewed process uses
-    /// the same formula.
+    /// Returns the time that the skewed clock shows at the true time `t`. The same formula is implemented in the
+    /// assembly code that replaces the clock functions of a process.
     pub fn skewed_time(&self, t: i64) -> i64 {
         let since = t.wrapping_sub(self.base);
         let away = self.strobe != 0 && since.wrapping_div(self.strobe) & 1 != 0;

@@ -29,7 +29,8 @@ pub(super) const MAGIC: [u8; 8] = *b"SBCLOCK1";
 pub(super) const ENTRIES: usize = 3;
 /// Number of bytes that a patch overwrites at the start of each clock function.
 pub(super) const JUMP: usize = 8;
-/// Byte offset of the sequence number in the injected code block. The sequence number counts the parameter changes.
+/// Byte offset of the parameters' sequence number within the injected code block. The sequence number counts the
+/// parameter changes.
 pub(super) const SEQUENCE: usize = 12;
 /// Size of the header in bytes.
 pub(super) const HEADER: usize = 80;
@@ -99,8 +100,8 @@ impl VdsoCodeBlock {
         self.word(SEQUENCE) as u32
     }
 
-    /// For each overwritten function, returns its offset in the vDSO, its original bytes, and the offset of its
-    /// replacement in the block.
+    /// Returns one tuple per patched function: (offset in the vDSO, original bytes, offset of the replacement code).
+    /// The last offset is relative to this block.
     pub fn patched_functions(&self) -> impl Iterator<Item = (usize, [u8; JUMP], usize)> + '_ {
         let all = (0..ENTRIES).map(|n| {
             let old = self.0[16 + 8 * n..24 + 8 * n].try_into().expect("eight bytes");
@@ -109,8 +110,8 @@ impl VdsoCodeBlock {
         all.filter(|(at, _, new)| *at != 0 && *new != 0)
     }
 
-    /// Records where a clock function starts in the vDSO, and its original first bytes. `n` is the function's index in
-    /// `NAMES`.
+    /// Saves the vDSO offset and the first bytes of a clock function, so that the patch can be undone. `n` is the
+    /// function's index in `NAMES`.
     pub fn save_original_prologue(&mut self, n: usize, at: usize, old: [u8; JUMP]) {
         self.put(16 + 8 * n, &old);
         let at = u32::try_from(at).expect("a vDSO is smaller than 4 GiB");
@@ -128,13 +129,13 @@ impl VdsoCodeBlock {
         self.word(68)
     }
 
-    /// Returns the byte offset of the skew parameters for this sequence number. The block has two slots for parameters:
-    /// one for even and one for odd sequence numbers.
+    /// Returns the byte offset at which version `sequence` of the skew parameters is stored. The block has two slots
+    /// for parameters: one for even and one for odd sequence numbers.
     pub fn parameter_offset(&self, sequence: u32) -> usize {
         self.word(72) + (sequence & 1) as usize * BYTES
     }
 
-    /// Writes the skew parameters into the slot that the injected code currently reads.
+    /// Overwrites the active skew parameters with `words`.
     pub fn write_parameters(&mut self, words: &SkewParams) {
         let at = self.parameter_offset(self.params_version());
         self.put(at, &words.bytes());

@@ -7,11 +7,11 @@
 //! A thread in a disk operation stops only when the operation ends. The module does not need to wait for this thread,
 //! because the kernel stops the thread before it returns to user space.
 //!
-//! **Threads.** The kernel accepts `ptrace` requests only from the thread that has attached to the process. Each clock
-//! fault therefore attaches again, because a different thread of the harness may inject the next fault.
+//! **Threads.** The kernel accepts `ptrace` requests only from the thread that has attached to the process. The next
+//! clock fault may be injected by a different thread, so the module does not stay attached between faults.
 //!
-//! Caveats: while a process is seized, no other thread may reap children (`waitpid(-1)`). If a program ignores or
-//! blocks SIGTRAP, this module resets the program's SIGTRAP action to the default.
+//! Caveats: while a process is being traced, no other thread of the harness may call `waitpid(-1)`. If a program
+//! ignores or blocks SIGTRAP, this module resets the program's SIGTRAP action to the default.
 mod signal_frames;
 
 use super::regs::Regs;
@@ -42,7 +42,7 @@ const STEPS: usize = 2_000;
 pub(super) enum TraceError {
     /// The process has ended or called `exec`.
     Gone,
-    /// A signal handler has interrupted the code that must be replaced, and will return there. The caller can retry.
+    /// The code cannot be patched yet, because a running signal handler will return into it. The caller can retry.
     Busy,
     /// Any other error.
     Other(String),
@@ -223,8 +223,8 @@ impl StoppedProcess {
         Err(TraceError::Busy)
     }
 
-    /// Makes one thread call `function(first, second)`, where `second` is the address of 16 bytes on a temporary stack.
-    /// Returns the result of the function and these 16 bytes.
+    /// Makes the thread `tid` call `function(first, buffer)`, where `buffer` points to a temporary 16-byte buffer.
+    /// Returns the function's return value and the contents of the buffer.
     pub fn call_fn(&self, tid: i32, trampoline: u64, function: u64, first: u64) -> Result<(u64, [u8; 16]), TraceError> {
         const STACK: u64 = 512;
         let odd = |what: &str, e: &dyn std::fmt::Display| failed(what, self.pid, e);
@@ -297,8 +297,8 @@ thread_local! {
     static LATE: RefCell<Vec<(i32, i32)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Detaches from threads that are still traced because they were in a disk operation during an earlier attempt. Returns
-/// `true` if none of these threads remains traced.
+/// Tries again to detach from threads that were blocked in disk I/O when their process was released. Returns `true` if
+/// none of these threads remains traced.
 pub(super) fn release_late_threads() -> bool {
     LATE.with_borrow_mut(|late| {
         late.retain(|(pid, tid)| !release_if_stopped(*pid, *tid));
@@ -328,7 +328,8 @@ struct BlockedSignals {
     pid: i32,
     tid: i32,
     mask: u64,
-    /// Whether the thread has received SIGSTOP. This signal cannot be blocked, so it is sent again on drop.
+    /// Whether the thread has received SIGSTOP. SIGSTOP cannot be blocked, so it is intercepted and then resent when
+    /// this struct is dropped.
     stop: Cell<bool>,
 }
 
@@ -347,7 +348,7 @@ impl BlockedSignals {
         mask_request(libc::PTRACE_GETSIGMASK, self.tid, &raw mut self.mask)
     }
 
-    /// Continues or single-steps the thread until SIGTRAP stops the thread.
+    /// Runs the thread until it receives SIGTRAP. `run` is the `ptrace` request that resumes the thread.
     fn until_trap(&self, run: libc::c_uint) -> Result<(), TraceError> {
         let (pid, tid) = (self.pid, self.tid);
         let begin = Instant::now();
@@ -409,8 +410,8 @@ fn mask_request(request: libc::c_uint, tid: i32, mask: *mut u64) -> Result<(), E
     Errno::result(done).map(drop)
 }
 
-/// Returns the state change of a thread since the last call. The exit status of a child process stays available for
-/// `waitpid`.
+/// Checks, without blocking, whether a traced thread has stopped or exited. The exit status of a child process stays
+/// available for `waitpid`.
 fn event(pid: i32, tid: i32) -> Event {
     let look = |flags| {
         let mut info = std::mem::MaybeUninit::<libc::siginfo_t>::zeroed();

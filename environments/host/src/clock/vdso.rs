@@ -1,7 +1,8 @@
 //! Finds the clock functions in the vDSO, a small library that the kernel maps into each process. Programs use the vDSO
 //! to read clocks without a system call.
 //!
-//! The module also finds the unused space at the end of the vDSO, into which a clock fault writes its code.
+//! The module also finds the unused space at the end of the vDSO. Splitbrain uses this space for the code that skews
+//! the clocks.
 use super::stub::{ENTRIES, JUMP, NAMES};
 use crate::processes::tree::read_proc;
 use object::read::elf::{ElfFile64, FileHeader};

@@ -31,7 +31,8 @@ const TTL: Duration = Duration::ZERO;
 struct Node {
     fd: OwnedFd,
     lookups: u64,
-    /// Whether disk faults skip this file. True inside `DISK_LAYER_FOLDER`, whose files control the disk faults.
+    /// Whether disk faults skip this file. The files in `DISK_LAYER_FOLDER` are exempt, because the harness uses them
+    /// to control the faults.
     exempt: bool,
 }
 

@@ -9,8 +9,8 @@
 //! the mount ([`splitbrain_core::disk`]). A thread ([`orders`]) carries out each command and verifies it with a test
 //! write.
 //!
-//! **Power cut.** The simulated power cut happens at the first write after the harness has requested the power cut. The
-//! power cut undoes all unsynced writes, and kills all processes that have files open for writing. With
+//! **Power cut.** When the harness requests a power cut, the disk waits for the next write and then simulates the cut.
+//! The power cut undoes all unsynced writes, and kills all processes that have files open for writing. With
 //! `UnsyncedWrites::Torn`, a part of the interrupted write is kept. Writes that are older than the write-back age
 //! ([`WriteBack`]) are also kept.
 //!
@@ -19,7 +19,7 @@
 //!
 //! Caveats:
 //! - A power cut undoes changes of file contents, but not creations, renames and deletions of files.
-//! - If undoing all unsynced writes needs over [`volume::MOST`] bytes of old data, the oldest writes count as synced.
+//! - The undo log holds at most [`volume::MOST`] bytes. When the undo log is full, the oldest writes become durable.
 //! - One thread serves all operations except syncs.
 //! - Faults affect a memory-mapped file only when the kernel writes the changed pages to the disk.
 mod backing;
@@ -86,8 +86,8 @@ impl Disks {
     }
 }
 
-/// Returns the folder that really stores the files of `dir`: `DIR.disk` if `layered` is true, otherwise `dir` itself.
-/// Set `layered` if a FUSE disk is mounted at `dir`, now or later.
+/// Returns the folder that physically stores the files of `dir`. `layered` specifies whether `dir` is used as a FUSE
+/// mount point. The files of a mount point are stored in `DIR.disk`. Any other `dir` is returned unchanged.
 pub fn backing_dir(dir: &Path, layered: bool) -> PathBuf {
     let mut files = dir.as_os_str().to_os_string();
     if layered {
@@ -111,7 +111,7 @@ pub fn unavailable_reason() -> Option<String> {
 
 /// Mounts a FUSE disk. `at` is the mount point, and `backing` is the folder that stores the files. Both folders are
 /// created if they do not exist. `seed` determines which syncs fail. If `sabotage` is true, fault commands have no
-/// effect. The error message explains how to fix the problem.
+/// effect. If FUSE is not available, returns an error that explains how to enable it.
 pub fn mount(
     backing: &Path,
     at: &Path,

@@ -1,7 +1,7 @@
 //! Carries out the fault commands for a mounted disk, and writes the result of each command to a file.
 //!
-//! A thread waits for files with new commands (inotify). To verify a command, the thread writes and syncs a test file
-//! on the mounted disk.
+//! Each command arrives as a file, which a background thread detects with inotify. To verify a command, the thread
+//! writes and syncs a test file on the mounted disk.
 use super::volume::Volume;
 use crate::isolation::{open_untrusted, read_untrusted, write_untrusted};
 use crate::processes::tree::{Process, Stat};
@@ -23,11 +23,11 @@ use std::time::{Duration, Instant};
 
 /// Name of the test file that is used to verify disk faults. The file is in the root of the mounted disk.
 pub(super) const PROBE: &str = ".disk-probe";
-/// Maximum number of test syncs for verifying a disk fault. At a failure rate of 4 % or more, at least one test sync
-/// almost certainly fails.
+/// Maximum number of times that a test file is synced to verify a disk fault. This many attempts almost certainly
+/// detect a fault that makes at least 4 % of all syncs fail.
 const MOST: u32 = 512;
 
-/// Dropping this value ends the thread that carries out disk commands.
+/// Handle of the thread that injects and heals disk faults. Dropping the handle ends the thread.
 pub(super) struct Watcher {
     stop: Option<io::PipeWriter>,
     thread: Option<JoinHandle<()>>,
@@ -49,8 +49,8 @@ struct Orders {
     generation: u64,
 }
 
-/// Starts the thread that carries out disk commands. Creates `DISK_LAYER_READY_FILE` to show that the disk accepts
-/// commands.
+/// Starts the thread that injects and heals disk faults on command. Creates `DISK_LAYER_READY_FILE` to show that the
+/// disk accepts commands.
 pub(super) fn watch(backing: &Path, at: &Path, volume: Arc<Volume>) -> Result<Watcher, String> {
     let folder = backing.join(DISK_LAYER_FOLDER);
     let failed = |e: io::Error| {

@@ -52,7 +52,8 @@ struct State {
     writers: BTreeSet<Process>,
     /// File that is created when the current fault first affects a process.
     effect_file: Option<PathBuf>,
-    /// Inode of the file for test writes. Test writes do not count as an effect of the fault.
+    /// Inode of the file for test writes. The harness makes these writes itself, so they do not show that the fault has
+    /// affected a tested process.
     probe_inode: Option<u64>,
     rng: Rng,
     write_back: WriteBack,
@@ -98,19 +99,21 @@ impl Volume {
         }
     }
 
-    /// Sets the path of a marker file. The marker is created when the fault first affects a write or a sync. Test
-    /// writes, which go to the file with the inode `probe_inode`, do not count.
+    /// Sets the path of the marker file that shows that a disk fault had an effect. The marker is created when the
+    /// fault first affects a write or a sync. Test writes, which go to the file with the inode `probe_inode`, do not
+    /// count.
     pub fn set_fault_marker_file(&self, file: PathBuf, probe_inode: Option<u64>) {
         let mut state = self.lock();
         (state.effect_file, state.probe_inode) = (Some(file), probe_inode);
     }
 
-    /// Records that the full disk has rejected a new file in the directory `inode`.
+    /// Records that a file could not be created in the directory `inode` because the disk is full.
     pub fn record_disk_full_error(&self, inode: u64) {
         self.lock().record_effect(inode);
     }
 
-    /// Returns true from the request for a power cut until `take_power_cut_result` has returned the result.
+    /// Returns `true` if a power cut was requested and its result has not been collected yet (see
+    /// `take_power_cut_result`).
     pub fn is_power_cut_pending(&self) -> bool {
         let state = self.lock();
         state.cut != UnsyncedWrites::Kept || state.took.is_some()
@@ -194,7 +197,7 @@ impl Volume {
     }
 
     /// Changes the length of a file. A power cut before the next sync restores the old length and the removed bytes.
-    /// A truncation that removes more than 64 MiB is durable at once.
+    /// However, a power cut does not undo a truncation of more than 64 MiB.
     pub fn resize(&self, inode: u64, file: &Arc<File>, length: u64) -> io::Result<()> {
         let mut state = self.lock();
         let before = file.metadata()?.len();

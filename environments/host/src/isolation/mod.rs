@@ -5,10 +5,10 @@
 //!
 //! **Mechanism.** Each process loses all capabilities before `exec`, and gets a seccomp filter and Landlock rules
 //! ([`restrictions`]). In the local sandbox, each process also gets its own user namespace and its own root file system
-//! ([`root`]). A container cannot create namespaces, so there Landlock restricts the access to files.
+//! ([`root`]). Inside a container, namespaces cannot be created, so Landlock restricts file access instead.
 //!
-//! Caveats: the root file system needs Linux 5.12. Landlock restricts files since Linux 5.19, and signals since Linux
-//! 6.12. Rules that the kernel does not support are skipped.
+//! Caveats: giving a process its own root file system requires Linux 5.12 or later. The Landlock rules for files
+//! require Linux 5.19, and those for signals require Linux 6.12. On older kernels, the unsupported rules are skipped.
 mod mounts;
 mod restrictions;
 mod root;
@@ -29,7 +29,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-/// Method that isolates the processes of a host.
+/// Specifies how the processes of a host are isolated.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum ProcessIsolation {
     /// Processes have the rights of their parent.
@@ -75,17 +75,18 @@ impl ProcessIsolation {
     }
 }
 
-/// Opens a file that a tested process may have replaced. Does not follow a symbolic link or block on a named pipe.
+/// Opens a file that a tested process may have replaced. Symbolic links are not followed, and opening a named pipe does
+/// not block.
 pub(crate) fn open_untrusted(options: &mut std::fs::OpenOptions, path: &Path) -> io::Result<File> {
     options.custom_flags(libc::O_NOFOLLOW | libc::O_NONBLOCK).open(path)
 }
 
-/// Reads at most 64 KiB of a file that a tested process can replace.
+/// Reads at most 64 KiB of a file that a tested process may have tampered with.
 pub(crate) fn read_untrusted(path: &Path) -> io::Result<String> {
     io::read_to_string(open_untrusted(File::options().read(true), path)?.take(64 << 10))
 }
 
-/// Writes a file that a tested process can replace.
+/// Writes to a file that a tested process may have tampered with.
 pub(crate) fn write_untrusted(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut file = open_untrusted(File::options().create(true).write(true).truncate(true), path)?;
     io::Write::write_all(&mut file, content)

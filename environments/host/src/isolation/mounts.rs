@@ -23,9 +23,10 @@ pub(super) const SYSTEM_FOLDERS: [&str; 10] = [
 
 /// Names of folders that contain programs.
 const PROGRAM_FOLDERS: [&str; 3] = ["bin", "sbin", "shims"];
-/// Kinds of software installations. Each entry has a marker file that identifies the kind, and the paths to mount.
-/// Other paths are not mounted, because they may be private. The kinds are, in order: any installation, a Python
-/// environment, a JDK, and pyenv or rbenv.
+/// Kinds of software installations. Each entry is `(marker file, paths to mount)`. The marker file identifies the kind
+/// of installation. Other paths are not mounted, because they may be private. The first entry applies to every
+/// installation. The remaining entries are for Python virtual environments, JDKs, and the version managers pyenv and
+/// rbenv.
 const INSTALLATIONS: [(&str, &[&str]); 4] = [
     ("", &["lib", "lib64", "libexec"]),
     ("pyvenv.cfg", &["pyvenv.cfg"]),
@@ -104,7 +105,8 @@ pub fn is_real_root_user() -> bool {
     nix::unistd::geteuid().is_root() && Path::new("/etc").metadata().is_ok_and(|found| found.uid() == 0)
 }
 
-/// Returns whether `path` belongs to the user or group `nobody`, or has the mode bit in `access` (such as `S_IROTH`).
+/// Returns whether the sandbox user, `nobody`, may access `path`. Access is assumed if `nobody` is the file's owner or
+/// group. Otherwise, the file needs the permission bit `access`, such as `S_IROTH`.
 pub(super) fn is_open_to_sandbox_user(path: &Path, access: u32) -> bool {
     path.metadata()
         .is_ok_and(|found| found.uid() == SANDBOX_USER || found.gid() == SANDBOX_USER || found.mode() & access != 0)

@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 /// User id and group id of the account `nobody`. Isolated processes have this id in their user namespace.
 pub const SANDBOX_USER: u32 = 65534;
-/// Maximum number of processes and threads in the user namespace of one started process.
+/// Maximum number of processes and threads per user namespace.
 const MAX_PROCESSES: u64 = 1024;
 /// System calls that fail with EPERM.
 const DENIED: &[libc::c_long] = &[
@@ -75,7 +75,7 @@ const X32_BIT: libc::c_long = 0x4000_0000;
 pub(super) struct Restrictions {
     /// Paths and contents of the id maps, if the process gets its own user namespace.
     id_maps: Option<[(&'static CStr, String); 3]>,
-    /// Landlock rule set, or `None` if the kernel does not support the rules.
+    /// Landlock rule set, or `None` if Landlock is not used or not supported.
     landlock: Option<OwnedFd>,
     filters: Vec<BpfProgram>,
 }
@@ -96,7 +96,8 @@ impl Restrictions {
     }
 
     /// Prepares the restrictions for a process in a container. Without CAP_SETUID, the process keeps user id 0.
-    /// Landlock therefore limits where the process can write, and denies reads of the private files in `/etc`.
+    /// To confine this root process, Landlock limits where it can write. Landlock also stops it from reading private
+    /// files in `/etc`.
     pub fn for_container(dir: &Path, writable: &[PathBuf]) -> Result<Restrictions> {
         let mut readable = Vec::new();
         add_public_files(Path::new("/"), &mut readable)?;

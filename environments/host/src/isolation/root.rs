@@ -1,8 +1,8 @@
 //! Builds a root file system that contains only selected files of the machine.
 //!
-//! A read-only view of all files would not be sufficient, because a process can connect to a socket on a read-only
-//! file system, for example to `docker.sock`. The new root is therefore an empty tmpfs. The selected folders are cloned
-//! before `pivot_root(2)` and attached after it (`open_tree(2)`, `move_mount(2)`).
+//! Making all files read-only would not isolate a process, because it could still connect to sockets such as
+//! `docker.sock`. The new root is therefore an empty tmpfs. The selected folders are cloned before `pivot_root(2)` and
+//! attached after it (`open_tree(2)`, `move_mount(2)`).
 use super::mounts::{Mount, SYSTEM_FOLDERS, is_open_to_sandbox_user};
 use super::restrictions::SANDBOX_USER;
 use anyhow::{Context, Result};
@@ -26,8 +26,8 @@ const DEVICE_LINKS: [(&str, &str); 4] = [
 const TEMPORARY_FOLDERS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 
 /// Moves the calling thread into a new mount namespace with a new root. The root contains the system folders, new
-/// temporary folders and `mounts`. `hidden` names a folder that appears empty, except for any mounts inside that
-/// folder.
+/// temporary folders and `mounts`. The existing contents of the folder `hidden` become invisible. Entries of `mounts`
+/// can still be mounted inside that folder.
 ///
 /// Fails if the source of a mount is missing, if the caller has no CAP_SYS_ADMIN, or if Linux is older than 5.12.
 pub fn enter_root(mounts: &[Mount], hidden: &Path) -> Result<()> {

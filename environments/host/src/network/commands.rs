@@ -8,7 +8,7 @@
 //! For each address family, one call of `iptables-restore --noflush` applies the difference between the old rules and
 //! the new rules. `iptables-restore` changes each table atomically, and does not change other rules or their counters.
 //!
-//! The rules never block IPv6 neighbour discovery, because this would delay the recovery of a healed link.
+//! IPv6 neighbour discovery is always allowed. Blocking it would make a link slow to recover after a partition.
 //!
 //! Caveats: the rules identify a peer only by its addresses. If the runner has the same address as a blocked peer, the
 //! runner is also disconnected from the host. After their first use, the tables `filter` and `mangle` stay in the
@@ -22,7 +22,7 @@ use std::net::IpAddr;
 pub const CHAIN_PREFIX: &str = "SPLITBRAIN-";
 /// Chain in the table `filter` that drops packets from blocked peers.
 pub const PACKET_DROP_CHAIN: &str = "SPLITBRAIN-IN";
-/// Chain in the table `mangle` that sends packets from peers with link faults to a netfilter queue.
+/// Chain in the table `mangle` that diverts packets to a netfilter queue, where they can be delayed or dropped.
 pub const TRAFFIC_SHAPING_CHAIN: &str = "SPLITBRAIN-SHAPE";
 /// Name of a temporary chain, which is used to test whether the host supports a rule.
 const TRY: &str = "SPLITBRAIN-TRY";
@@ -196,8 +196,9 @@ pub fn list_firewall_table(family: IpFamily, table: &str) -> Command {
     Command::new(&[family.firewall_program(), "-w", LOCK_WAIT, "-t", table, "-S"])
 }
 
-/// Checks the output of [`list_firewall_table`]. The first rule of `INPUT` must jump to `chain`. This chain must have a
-/// rule for each peer, and no rule of another program. The error describes the first difference.
+/// Checks that Splitbrain's firewall rules are intact. `listing` is the output of [`list_firewall_table`]. The first
+/// rule of `INPUT` must jump to `chain`. This chain must have a rule for each peer, and no rule of another program. The
+/// error describes the first difference.
 pub fn verify_firewall_chain(listing: &str, chain: &str, peers: &BTreeMap<IpAddr, Name>) -> Result<(), String> {
     let rules_of = |chain: &str| -> Vec<&str> {
         let prefix = format!("-A {chain} ");
@@ -274,7 +275,7 @@ pub fn remove_capability_check_rule(family: IpFamily, kind: FirewallRuleKind) ->
     family.restore(format!("*{table}\n-F {TRY}\n-X {TRY}\nCOMMIT\n"))
 }
 
-/// Kind of rule to test.
+/// Kind of firewall rule that a host may or may not support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FirewallRuleKind {
     /// Rule that drops packets in order to block a link.
@@ -300,8 +301,8 @@ pub fn list_rules(family: IpFamily) -> Command {
     Command::new(&[&format!("{}-save", family.firewall_program())])
 }
 
-/// Finds Splitbrain's rules in the output of [`list_rules`]. Returns descriptions of the rules and the command that
-/// removes the rules.
+/// Finds Splitbrain's rules in the output of [`list_rules`]. Returns descriptions of these rules, together with a
+/// command to remove them.
 pub fn find_own_rules(family: IpFamily, listing: &str) -> (Vec<String>, Option<Command>) {
     let (mut found, mut text) = (Vec::new(), String::new());
     for section in listing.split("\n*").map(|s| s.trim_start_matches('*')) {

@@ -4,8 +4,9 @@
 //! packets to the callback `emit`. There is one queue per peer. The kernel holds the original packets, so this module
 //! stores only their IDs. The module stores bytes only for duplicates and for packets with a flipped bit.
 //!
-//! [`DelayQueues::block`] drops all packets in a queue, so that no old packet arrives after the block has ended. If the
-//! delay of a link is reduced, packets that are already in the queue are also delivered earlier.
+//! [`DelayQueues::block`] also drops the packets that are already queued. Otherwise, they could arrive after the
+//! partition is healed. If the delay of a link is reduced, packets that are already in the queue are also delivered
+//! earlier.
 use crate::link_shaper::{self, FrameDelivery, LinkShaper, MAX_QUEUED_BYTES, MAX_QUEUED_FRAMES, TransmitOutcome};
 use splitbrain_core::{Name, Nanos, TrafficShape, seed};
 use std::cmp::Reverse;
@@ -16,7 +17,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// netfilter queue do not have this header.
 const ETHERNET: usize = 14;
 
-/// Decision about a packet, or a duplicate to inject.
+/// What the caller must do with a packet: drop it, accept it, or inject a duplicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PacketAction {
     /// Drop the packet with this ID.
@@ -44,7 +45,7 @@ struct DelayQueue {
 }
 
 struct Held {
-    /// Release time of the packet. The serial number defines the order of packets with the same release time.
+    /// Release time of the packet. The second value is a serial number that breaks ties.
     key: (Nanos, u64),
     lane: Name,
     bytes: u64,

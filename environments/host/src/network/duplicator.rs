@@ -1,6 +1,6 @@
 //! Delivers duplicates of received packets.
 //!
-//! The kernel delivers each queued packet at most once, so duplicates are sent through a raw socket. A duplicate has
+//! A netfilter queue can deliver each packet only once, so duplicates are sent through a raw socket. A duplicate has
 //! the addresses of the original packet, but arrives through the loopback interface. A raw socket needs CAP_NET_RAW.
 //! Without this capability, duplicates arrive through a TUN interface, which the kernel removes when the agent ends.
 //!
@@ -43,7 +43,8 @@ impl Duplicator {
         Ok(())
     }
 
-    /// Returns the index of the TUN interface. The packets of this interface must not be queued again.
+    /// Returns the index of the TUN interface. Packets from this interface are already duplicates, so they must bypass
+    /// fault injection.
     pub fn interface(&self) -> Option<u32> {
         self.tun.as_ref().map(|(_, index)| *index)
     }

@@ -1,8 +1,8 @@
 //! Finds and removes Splitbrain's network rules. The rules are marked with fixed names, so that another process can
 //! find them after Splitbrain has crashed.
 //!
-//! The marks are the names of the chains (`SPLITBRAIN-...`), the handle of the root qdisc (`5b1d:`) and the name of a
-//! temporary test interface. Rules without a mark are never changed.
+//! Firewall chains are named `SPLITBRAIN-...`, and the root qdisc has the handle `5b1d:`. The temporary test interface
+//! also has a fixed name. Rules that do not belong to Splitbrain are never changed.
 use super::commands::{Command, IpFamily, find_own_rules, list_rules};
 use super::netem;
 use super::run::{run, run_if_installed};
@@ -30,7 +30,7 @@ fn findings() -> Result<Vec<Finding>, String> {
     Ok(all)
 }
 
-/// Without CAP_NET_ADMIN, Splitbrain can neither create nor list network rules.
+/// Returns `true` if CAP_NET_ADMIN is unavailable. Splitbrain needs this capability to create or list network rules.
 fn lacks_net_admin() -> bool {
     const CAP_NET_ADMIN: libc::c_ulong = 12;
     // SAFETY: the system call has no pointer arguments.

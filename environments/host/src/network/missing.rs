@@ -1,7 +1,7 @@
 //! Tests which link faults this host supports.
 //!
-//! The test creates harmless firewall rules, a netfilter queue, and a temporary interface with netem. If the test
-//! crashes, `splitbrain heal` removes the test rules and the test interface.
+//! To test for support, this module creates harmless firewall rules, a netfilter queue and a temporary netem interface.
+//! If the test crashes, `splitbrain heal` removes the test rules and the test interface.
 use super::commands::{Command, FirewallRuleKind, IpFamily, add_capability_check_rule, remove_capability_check_rule};
 use super::netem;
 use super::queue::NetfilterQueue;

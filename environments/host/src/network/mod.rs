@@ -7,13 +7,14 @@
 //! **Mechanism.** [`NetworkFaults`] stores the requested faults. Pure functions ([`commands`], [`netem`]) compute the
 //! commands that change the faults of the host. The module [`run`] executes the commands. To block a link, the receiver
 //! drops packets from the sender's addresses. To *shape* a link (to add delay, loss or other effects), the sender uses
-//! netem. If the sender's kernel has no netem, the receiver uses a netfilter queue ([`shaper`]). [`marks`] finds and
-//! removes all changes, even after a crash of the harness. Test packets between hosts ([`prober`]) measure the real
-//! effect of the faults. The runner evaluates the measurements, because only the runner has the data of both hosts.
+//! netem. If the sender's kernel has no netem, the receiver uses a netfilter queue ([`shaper`]). The module [`marks`]
+//! undoes all network changes, even after a crash of the harness. The module [`prober`] sends test packets between
+//! hosts to measure the real effect of the faults. The runner evaluates the measurements, because only the runner has
+//! the data of both hosts.
 //!
 //! Caveats: there must be only one `NetworkFaults` per network namespace, and only one run may use the host at a time.
-//! All methods must be called in the network namespace in which [`NetworkFaults::open`] was called. If several hosts
-//! share an address, for example behind a NAT, faults do not apply to this address.
+//! All methods must be called in the network namespace in which [`NetworkFaults::open`] was called. Faults ignore any
+//! address that several hosts share, for example behind a NAT.
 pub mod commands;
 mod delay_queues;
 mod duplicator;
@@ -49,7 +50,7 @@ pub struct NetworkFaults {
     blocked: BTreeSet<Name>,
     /// Peers whose packets pass through the netfilter queue.
     queued: BTreeSet<Name>,
-    /// Thread that applies link faults in the netfilter queue, started with the first fault.
+    /// Thread that applies link faults to incoming packets. `None` until a fault needs the thread.
     shaper: Option<Shaper>,
     egress: OutgoingFaults,
     rules: BTreeMap<IpFamily, FirewallRules>,
@@ -151,7 +152,7 @@ impl NetworkFaults {
         }))
     }
 
-    /// Sets the link faults (delay, loss and others) for packets to these peers, with netem.
+    /// Uses netem to apply faults such as delay and loss to the packets sent to these peers.
     pub fn shape_traffic_to(&mut self, names: &[Name], shape: TrafficShape) -> Result<Vec<Proof>, String> {
         self.ready(names)?;
         if self.sabotage != Some(FaultBypass(FaultKind::Packet)) {
@@ -168,7 +169,7 @@ impl NetworkFaults {
         Ok(proofs(names, |_| words.clone()))
     }
 
-    /// Sets the link faults (delay, loss and others) for packets from these peers, with the netfilter queue.
+    /// Uses the netfilter queue to apply faults such as delay and loss to the packets received from these peers.
     pub fn shape_traffic_from(&mut self, names: &[Name], shape: TrafficShape) -> Result<Vec<Proof>, String> {
         self.ready(names)?;
         let clean = shape == TrafficShape::default();

@@ -2,10 +2,10 @@
 //! functions are pure.
 //!
 //! An interface with link faults gets a `prio` root qdisc with the handle [`QDISC_HANDLE`]. The first three bands of
-//! the `prio` qdisc are for traffic without link faults. Every other band has a `netem` qdisc, which adds the link
-//! faults. Filters (u32) select the band of a packet by its destination address, so traffic to the runner has no
-//! faults. Deleting the `prio` qdisc restores the kernel's default qdisc. Splitbrain does not replace a root qdisc that
-//! the user has configured, but returns an error.
+//! the `prio` qdisc are for traffic without link faults. Each additional band in use has a `netem` qdisc, which injects
+//! the faults. `u32` filters assign each packet to a band by its destination address. Packets to the runner match no
+//! filter, so faults never affect them. Deleting the `prio` qdisc restores the kernel's default qdisc. Splitbrain does
+//! not replace a root qdisc that the user has configured, but returns an error.
 //!
 //! Usually, each peer has its own `netem`. If a `netem` duplicates packets, newer kernels (such as 6.1.192) reject any
 //! other `netem` on the same interface. Therefore, peers with packet duplication share one `netem`, and must all have
@@ -16,7 +16,7 @@
 //!
 //! Caveats:
 //! - An interface supports at most [`MAX_SHAPED_PEERS`] peers with different link faults.
-//! - If netem corrupts the header of a packet, the packet is usually lost without a checksum error.
+//! - If netem corrupts a packet's header, the packet usually appears as lost, not as a checksum error.
 //! - If the jitter is larger than the delay, netem sends some packets immediately.
 //! - If a peer has several addresses, all of them must be reachable through the same network interface.
 use super::commands::Command;
@@ -60,13 +60,13 @@ struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Band {
     shape: TrafficShape,
-    /// Selects one of two handles for the `netem` qdisc. A new handle makes the kernel replace the qdisc and drop its
-    /// packets.
+    /// Whether the `netem` qdisc uses the second of two alternating handles. Switching handles makes the kernel replace
+    /// the qdisc, which drops all queued packets.
     second: bool,
 }
 
 impl InterfaceQdiscs {
-    /// Whether the interface has no qdisc of Splitbrain.
+    /// Returns `true` if Splitbrain has no qdisc installed on this interface.
     pub fn has_no_qdisc(&self) -> bool {
         self.bands.is_empty()
     }

@@ -50,7 +50,7 @@ pub struct Prober {
 struct Inbox {
     came: Vec<ProbeArrival>,
     damaged: u64,
-    /// Number of probes that were discarded, because [`MAX_ARRIVALS`] probes were already stored.
+    /// Number of probes discarded because the inbox was full (see [`MAX_ARRIVALS`]).
     lost: u64,
     /// Error that ended the receiving thread.
     failure: Option<String>,

@@ -6,8 +6,8 @@
 //! the messages is defined in linux/netfilter/nfnetlink_queue.h. This module does not use the existing crate for
 //! netfilter queues, because the crate provides no descriptor for `poll`.
 //!
-//! If the thread that reads the queue fails, the kernel drops all queued packets instead of delivering them without
-//! faults.
+//! If the thread that reads the queue fails, the kernel drops all queued packets. This ensures that no packet bypasses
+//! fault injection.
 use crate::netlink::{self, Attribute, HEADER_BYTES};
 use netlink_sys::{Socket, SocketAddr};
 use nix::sys::socket::{MsgFlags, recv, send, setsockopt, sockopt};
@@ -16,7 +16,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 /// Queue number (`--queue-num` in `iptables`) at which the search for an unused queue starts.
 const FIRST_NUMBER: u16 = 0x5b1d;
-/// Maximum number of queue numbers that [`NetfilterQueue::open`] tries.
+/// How many queues [`NetfilterQueue::open`] tries before it gives up.
 const NUMBERS: u16 = 16;
 /// Maximum number of packets in the kernel's queue, for all links together.
 const MAX_HELD: u32 = 100_000;
@@ -26,7 +26,7 @@ const ROOM: usize = 32 << 20;
 const BUFFER: usize = 65_536 + 4_096;
 
 const NETLINK_NETFILTER: isize = 12;
-/// Upper byte of the message types of netfilter queues.
+/// Netlink subsystem id of netfilter queues, shifted into the upper byte of a message type.
 const QUEUE: u16 = 3 << 8;
 const PACKET: u16 = QUEUE;
 const VERDICT: u16 = QUEUE | 1;

@@ -1,6 +1,6 @@
 //! Runs a command on the host with a timeout.
 //!
-//! Each command runs in a small shell, which prints the exit status after the output of the command. The exit status of
+//! Each command is wrapped in a shell script that appends the command's exit status to the output. The exit status of
 //! the shell itself is not used, because another thread of the agent may reap the shell. Input and output are files in
 //! memory, because a full pipe would block the command.
 use super::commands::Command;

@@ -1,13 +1,14 @@
 //! Applies link faults (delay, loss and others) to received packets. A separate thread reads packets from a netfilter
 //! queue and delays them with [`DelayQueues`].
 //!
-//! This module is used if the sender's kernel has no netem. The receiver queues the packets, because TCP sends fewer
-//! packets if it detects a queue on the sender.
+//! This module is used if the sender's kernel has no netem. Packets are delayed on the receiving host. On the sending
+//! host, TCP would notice the queue and slow down.
 //!
 //! **Measurements** (2 busy cores, Linux 6.18, debug build, `tests/network_real`): TCP reaches 613 Mbit/s.
 //!
-//! Caveats: a program that is bound to one interface does not receive duplicates. Multicast packets are never
-//! duplicated. If the thread is too slow, the kernel drops packets ([`Shaper::count_overflows`]).
+//! Caveats: when a fault duplicates a packet, the copy does not reach sockets that are bound to a specific interface.
+//! Multicast packets are never duplicated. If the thread is too slow, the kernel drops packets
+//! ([`Shaper::count_overflows`]).
 use super::commands::IpFamily;
 use super::delay_queues::{DelayQueues, PacketAction};
 use super::duplicator::Duplicator;

@@ -89,7 +89,7 @@ pub fn verify_disk_fault(members: &ProcessTable, host: Name, disk: Disk) -> Resu
 }
 
 /// Simulates a power cut on `hosts`, which also kills all their processes. `patience` is the timeout for the processes
-/// to end. If `sabotage` is true, no power cut happens, and the function fails after this timeout.
+/// to end. Tests of the harness set `sabotage` to skip the power cut, which makes this function time out.
 pub fn cut_power(
     members: &mut ProcessTable,
     hosts: &[Name],
@@ -129,7 +129,7 @@ pub fn cut_power(
     Ok(proofs)
 }
 
-/// Returns the working directories on these hosts that support disk faults. Fails if a host has none.
+/// Returns all working directories on `hosts` in which disk faults can be injected. Fails if a host has none.
 fn targets(
     members: &ProcessTable,
     hosts: &[Name],
@@ -234,7 +234,7 @@ impl Target {
     }
 
     /// Waits until the disk layer has confirmed the command. `asked` lists the hosts whose processes are expected to
-    /// exit. Their exits during the wait are added to `ended`.
+    /// exit. If one of these processes exits during the wait, it is added to `ended`.
     fn await_proof(
         &self,
         members: &mut ProcessTable,

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// A process that was started and not yet reaped. The process leads its own session and process group.
+/// A process that was started and not yet reaped. Each such process has its own Unix session and process group.
 #[derive(Clone, Debug)]
 pub struct ChildProcess {
     pub host: Name,
@@ -48,7 +48,7 @@ pub struct ProcessTable {
     pub running: Vec<ChildProcess>,
     /// Unexpected exits that were not reported to the runner yet.
     pub unexpected_exits: Vec<UnexpectedExit>,
-    /// Isolation of new processes.
+    /// How newly started processes are isolated from the machine.
     pub isolation: ProcessIsolation,
     /// Working directory of each process that was ever started.
     dirs: BTreeMap<(Name, String), PathBuf>,
@@ -155,8 +155,8 @@ impl ProcessTable {
         Ok(pid)
     }
 
-    /// Reaps all child processes that have ended. `asked` lists the hosts whose processes are expected to exit. Exits
-    /// on these hosts are returned, and all other exits are added to `unexpected_exits`.
+    /// Reaps all child processes that have ended. `asked` lists the hosts whose processes are expected to exit. Returns
+    /// the reaped processes of these hosts. An exit on any other host is added to `unexpected_exits`.
     pub fn reap(&mut self, asked: &[Name]) -> Result<Vec<KilledProcess>, String> {
         let mut ended = Vec::new();
         loop {

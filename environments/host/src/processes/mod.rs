@@ -27,7 +27,7 @@ pub struct SpawnSpec {
     pub host: Name,
     /// Name of the process, unique on its host.
     pub process: String,
-    /// Incarnation of the host: 1 after the first start of its processes, 2 after the first restart.
+    /// Number of times that the processes of this host have been started, beginning at 1.
     pub incarnation: u32,
     /// Program and arguments.
     pub argv: Vec<String>,
@@ -47,7 +47,7 @@ pub struct UnexpectedExit {
     pub host: Name,
     /// Name of the process, unique on its host.
     pub process: String,
-    /// Incarnation of the host: 1 after the first start of its processes, 2 after the first restart.
+    /// Number of times that the processes of this host have been started, beginning at 1.
     pub incarnation: u32,
     /// Description of the exit, for example `exit status 1` or `signal 11 (SIGSEGV)`.
     #[serde(rename = "how")]

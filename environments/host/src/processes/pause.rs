@@ -1,8 +1,8 @@
 //! Pauses and resumes all processes of a host, and verifies that each action took effect.
 //!
 //! SIGSTOP takes effect late if a thread is in an uninterruptible wait (for example a disk flush). To verify a pause,
-//! this module waits until the kernel reports each child process as stopped. For the descendants of these children,
-//! `/proc` must show that every thread is stopped.
+//! this module waits until the kernel reports each child process as stopped. It also checks in `/proc` that all threads
+//! of all other descendants are stopped.
 //!
 //! The kernel reports each stop only once, so the module remembers which processes are stopped.
 use super::members::{ChildProcess, ProcessTable};
@@ -14,8 +14,8 @@ use splitbrain_core::{Name, Proof};
 use std::fs;
 use std::time::{Duration, Instant};
 
-/// Stops all processes on `hosts` (SIGSTOP) and waits until they have stopped. If `sabotage` is true, no signal is
-/// sent.
+/// Stops all processes on `hosts` (SIGSTOP) and waits until they have stopped. If `sabotage` is `true`, no signal is
+/// sent, which tests that the harness notices a failed pause.
 pub fn pause(
     members: &mut ProcessTable,
     hosts: &[Name],

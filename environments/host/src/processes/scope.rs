@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-/// Method that finds the processes of a host.
+/// Strategy for finding the processes that belong to a host.
 pub enum ProcessLookup {
     /// Maps the inode of each network namespace to the name of its host. No processes are found if `/proc` belongs to
     /// another pid namespace.

@@ -58,7 +58,7 @@ pub fn signal_process(
     Ok(Proof::new(host, format!("{process} (pid {pid}) {effect} by {number}")))
 }
 
-/// Checks that a killed process does not run, or that a paused process is still stopped.
+/// Checks that a signal is still in effect: a killed process is still gone, and a paused process is still stopped.
 pub fn verify_signal(
     members: &ProcessTable,
     host: Name,

@@ -3,7 +3,7 @@
 //! The kernel can reuse a pid after the process was reaped. Therefore, a process is identified by its pid and its start
 //! time ([`Process`]).
 //!
-//! Reading `/proc` is not atomic. If the table contains a process without its parent, the table is read again.
+//! Reading `/proc` is not atomic. If the parent of a listed process is missing from the result, `/proc` is read again.
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};

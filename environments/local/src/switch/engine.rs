@@ -1,8 +1,8 @@
 //! Runs the switch in one thread.
 //!
-//! The thread waits for new frames, for jobs, and for the time at which the next delayed frame must be sent. In each
-//! round, the thread first runs all jobs and sends the delayed frames that are due. The thread then reads at most
-//! [`BATCH`] frames per port. A busy port therefore does not delay jobs or other ports for long.
+//! The thread sleeps until a frame arrives, a delayed frame is due, or another thread submits a task. When the thread
+//! wakes up, it first runs the submitted tasks and sends the frames that are due. The thread then reads at most
+//! [`BATCH`] frames per port. This limit keeps one busy port from starving the thread's other work.
 use super::fabric::Fabric;
 use super::pcap::Pcap;
 use super::{Port, socket};
@@ -20,7 +20,8 @@ use std::sync::mpsc::Receiver;
 
 /// Maximum number of frames that are read from one port before the next port is read.
 const BATCH: usize = 64;
-/// Size of the frame buffer in bytes. Frames are never larger, because offloads are disabled.
+/// Size of the frame buffer in bytes. Every frame fits, because segmentation offload is disabled on the network
+/// interfaces.
 const BUFFER: usize = 65_536 + 64;
 
 const WAKE: u64 = u64::MAX;
@@ -46,7 +47,7 @@ pub struct SwitchThread {
 }
 
 impl SwitchThread {
-    /// Creates the state before the switch's thread starts, so that the caller gets setup errors directly.
+    /// Sets up the switch without starting its thread. Setup errors are thus returned directly to the caller.
     pub fn new(
         ports: Vec<(Port, OwnedFd)>,
         seed: u64,
@@ -82,7 +83,7 @@ impl SwitchThread {
         })
     }
 
-    /// Runs the switch until a job sets `stop`.
+    /// Runs the switch until a task received from `orders` sets `self.stop`.
     pub fn run(&mut self, orders: &Receiver<SwitchTask>) -> io::Result<()> {
         let mut ready = Vec::new();
         loop {
@@ -204,7 +205,7 @@ fn deliver(now: Nanos, ports: &[OwnedFd], pcap: &mut [Pcap<File>], dst: usize, f
     taken
 }
 
-/// Reads the monotonic clock, which the timer also uses.
+/// Returns the current time of the monotonic clock. The switch's timer uses the same clock.
 pub fn now() -> Nanos {
     let t = clock_gettime(Clock::CLOCK_MONOTONIC).expect("Linux has a monotonic clock");
     Nanos(t.tv_sec() as u64 * 1_000_000_000 + t.tv_nsec() as u64)

@@ -1,8 +1,8 @@
 //! Disables the offloads of a network interface.
 //!
-//! With offloads, a veth pair transfers TCP segments of up to 64 KiB, and packets without checksums. The switch must
-//! receive frames that fit into the MTU and have valid checksums. Without valid checksums, receivers would accept
-//! corrupted packets.
+//! If offloads are enabled, a veth pair skips checksums and passes TCP segments as large as 64 KiB. The switch must
+//! receive frames that fit into the MTU and have valid checksums. Receivers need the checksums to detect packets that a
+//! fault has corrupted.
 //!
 //! The kernel interface is `SIOCETHTOOL` (linux/ethtool.h). Features are selected by name, because their numbers differ
 //! between kernels.

@@ -4,8 +4,9 @@
 //! delayed frames. The caller provides the function `emit`, which sends a frame to a port. Each link sends its frames
 //! in the order of their release times.
 //!
-//! After a fault is healed, it must not affect any frame. When a link is blocked, its delayed frames are dropped. When
-//! the delay of a link is reduced, the new delay also applies to frames in the queue.
+//! After a fault is healed, it must not affect any frame. Blocking a link drops its queued frames, so they cannot
+//! arrive after the link is unblocked. When the delay of a link is reduced, the new delay also applies to frames in the
+//! queue.
 //!
 //! The port at which a frame arrives identifies the sender, so a false source address has no effect. Frames for unknown
 //! addresses are dropped.

@@ -1,15 +1,15 @@
-//! User-space switch that connects the hosts of a `local` cluster and injects link faults.
+//! User-space Ethernet switch that injects link faults when all hosts run on the local machine.
 //!
 //! **Problem.** Each direction of a link needs its own faults, for example a block, a delay or packet loss. The switch
-//! must work without root access, netem, iptables and tc. The number of dropped packets must be exact.
+//! must work without root access, netem, iptables and tc. It must also count exactly how many packets it drops.
 //!
-//! **Mechanism.** Each host is a network namespace with one veth pair. One end is the host's `eth0`, and the other end
-//! is a [`Port`] of the switch with a packet socket ([`open_port`]). One thread reads frames from all ports, applies
-//! the faults of the link and sends the frames to the receiver. The module `splitbrain_host::link_shaper` decides
-//! whether a frame is lost, delayed or changed. The module [`fabric`] contains the state of the switch, and [`engine`]
-//! connects this state to the sockets. The thread changes faults only between two frames. After [`Switch::block`] has
-//! returned, the switch delivers no more frames of the blocked link. However, a process can still read older frames
-//! from its socket buffers.
+//! **Mechanism.** Each host is a network namespace with one veth pair. One end of the pair is the host's `eth0`. The
+//! other end is a switch [`Port`], which the switch accesses through a packet socket ([`open_port`]). One thread reads
+//! frames from all ports, applies the faults of the link and sends the frames to the receiver. The module
+//! `splitbrain_host::link_shaper` decides whether a frame is lost, delayed or changed. The module [`fabric`] contains
+//! the state of the switch, and [`engine`] connects this state to the sockets. The faults of a link never change while
+//! the switch is processing a frame. After [`Switch::block`] has returned, the switch delivers no more frames of the
+//! blocked link. However, a process can still read older frames from its socket buffers.
 //!
 //! Offloads must be disabled at both ends of each veth pair ([`disable_offloads`]), because frames would otherwise be
 //! too large and have wrong checksums.
@@ -73,11 +73,11 @@ pub struct Health {
     pub pcap_error: Option<String>,
 }
 
-/// A running switch. Dropping the switch stops the thread, and delayed frames are lost.
+/// A running switch. Dropping it stops the forwarding thread and discards all queued frames.
 ///
 /// All methods may be called from any thread. Each method waits until the switch has executed the request. All methods
-/// fail if the thread has ended. If a link does not connect two different ports, a method returns an error and changes
-/// nothing.
+/// fail if the thread has ended. If a method is given an invalid link, such as one from a host to itself, it fails and
+/// changes nothing.
 pub struct Switch {
     orders: Sender<SwitchTask>,
     wake: Arc<EventFd>,
@@ -123,7 +123,7 @@ impl Switch {
     }
 
     /// Sets the faults (delay, loss and others) of these links. If the new delay is shorter than the old delay, it also
-    /// applies to frames that are already in the queue. If `shape` equals the current faults, nothing changes.
+    /// applies to frames that are already in the queue. Setting the same faults again has no effect.
     pub fn set_shape(&self, links: &[Link], shape: TrafficShape) -> io::Result<()> {
         let links = links.to_vec();
         self.ask(move |e| e.fabric.set_shape(engine::now(), &links, shape))?
@@ -135,7 +135,7 @@ impl Switch {
         self.ask(|e| e.fabric.disable_link_faults())
     }
 
-    /// Returns for each link whether it is blocked, and its other faults.
+    /// Returns the state of each link: whether it is blocked, and its settings for delay, loss and so on.
     pub fn link_faults(&self, links: &[Link]) -> io::Result<BTreeMap<Link, (bool, TrafficShape)>> {
         let links = links.to_vec();
         self.ask(move |e| {

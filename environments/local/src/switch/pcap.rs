@@ -1,8 +1,9 @@
-//! Writes a capture file in the classic libpcap format: little-endian, nanoseconds, Ethernet.
+//! Writes Ethernet frames to a capture file in the classic libpcap format. The file is little-endian and has nanosecond
+//! timestamps.
 //!
 //! The format is described in pcap-savefile(5). The switch writes the two files [`CAPTURE_FILES`]. The file of the
-//! delivered frames does not contain lost or blocked frames. It contains a duplicated frame twice, and a broadcast
-//! frame once per receiver.
+//! delivered frames does not contain lost or blocked frames. In that file, a duplicated frame appears twice, and a
+//! broadcast frame appears once per receiver.
 //!
 //! Records are buffered. The caller must flush the buffer at least every [`FLUSH_EVERY`] and at the end. If the process
 //! is killed, the last frames are missing, and the file may end with an incomplete record. If the disk fails, the

@@ -10,7 +10,8 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 const RECEIVE_BUFFER: libc::c_int = 4 << 20;
 
 /// Opens a non-blocking packet socket on interface `ifname`, in the network namespace of the calling thread. If the
-/// thread changes its namespace later, the socket stays in the old namespace. Errors name the interface.
+/// thread changes its namespace later, the socket stays in the old namespace. Error messages include the interface
+/// name.
 pub fn open_port(ifname: &str) -> io::Result<OwnedFd> {
     let failed = |what: &'static str| {
         move |e: io::Error| {
@@ -74,7 +75,8 @@ pub fn receive<'b>(port: &OwnedFd, buffer: &'b mut [u8]) -> Option<&'b mut [u8]>
     }
 }
 
-/// Returns the number of frames that the kernel has dropped since the last call, because the switch was too slow.
+/// Returns the number of frames that the kernel has dropped since the last call. The kernel drops frames when the
+/// switch reads them too slowly.
 pub fn kernel_drops(port: &OwnedFd) -> u64 {
     // The fields of `struct tpacket_stats` are `packets` and `drops`.
     let mut stats = [0_u32; 2];
@@ -92,7 +94,7 @@ pub(super) fn control_socket() -> io::Result<OwnedFd> {
     socket(libc::AF_INET, libc::SOCK_DGRAM | libc::SOCK_CLOEXEC)
 }
 
-/// Converts an interface name to the format of an ioctl.
+/// Converts an interface name to the NUL-terminated array that `ioctl` expects.
 pub(super) fn ifname_bytes(ifname: &str) -> io::Result<[libc::c_char; libc::IFNAMSIZ]> {
     let mut bytes = [0; libc::IFNAMSIZ];
     if ifname.is_empty() || ifname.len() >= bytes.len() || ifname.contains('\0') {

@@ -23,7 +23,8 @@ pub struct Stream {
     delivered: Progress,
 }
 
-/// Growth of a stream. Each entry is a length in bytes and the Unix time at which the stream reached that length.
+/// Length of a TCP stream over time. Each entry is a length in bytes and the Unix time at which the stream reached that
+/// length.
 type Progress = Vec<(usize, Nanos)>;
 
 impl Stream {

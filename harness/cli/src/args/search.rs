@@ -12,8 +12,8 @@ fn jobs() -> clap::builder::RangedI64ValueParser<u32> {
 #[command(next_help_heading = "Repetition")]
 #[command(group = ArgGroup::new("repeated").conflicts_with_all(["summary", "baseline"]))]
 pub struct RepeatArgs {
-    /// Execute N runs, and store the first run with each kind of anomaly; each run has a new seed; exception: on real
-    /// hosts, a seed from --seed or from the plan is used for all runs
+    /// Execute N runs, and store one example run for each kind of anomaly. Each run gets a new seed. On real hosts,
+    /// however, an explicitly given seed is reused for all runs
     #[arg(long, value_name = "N", group = "repeated", value_parser = clap::value_parser!(u64).range(1..))]
     pub repeat: Option<u64>,
     /// Execute up to N runs, and stop at the first violation; with --fail-on hazard, also stop at the first hazard
@@ -33,7 +33,8 @@ pub struct SearchArgs {
     /// Maximum number of runs
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
-    /// Stop after the first anomaly that causes exit code 1; with a value, stop after the first anomaly of this checker
+    /// Stop at the first anomaly that causes exit code 1. With --first=CHECKER, stop at the first anomaly that CHECKER
+    /// reports
     #[arg(long, value_name = "CHECKER", num_args = 0..=1, require_equals = true)]
     pub first: Option<Option<String>>,
     /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
@@ -48,11 +49,12 @@ pub struct SearchArgs {
     /// Neither read nor write the corpus (the fault schedules that earlier searches have saved)
     #[arg(long)]
     pub no_corpus: bool,
-    /// Folder of the corpus; shards with the same folder exchange their schedules every 30 s [default: STORE/corpus]
+    /// Folder in which the search saves fault schedules. Parallel searches (--shard) exchange schedules through this
+    /// folder every 30 s [default: STORE/corpus]
     #[arg(long, value_name = "DIR", conflicts_with = "no_corpus")]
     pub corpus: Option<PathBuf>,
-    /// Split the search into N parts and execute only part I, as in `matrix`; each part has its own seed and its share
-    /// of --runs
+    /// Split the search into N parts and execute only part I. Each part has its own seed, and --runs is divided among
+    /// the parts
     #[arg(long, value_name = "I/N", requires = "seed", value_parser = Shard::from_flag)]
     pub shard: Option<Shard>,
 }
@@ -60,7 +62,7 @@ pub struct SearchArgs {
 /// Value of the flag `--strategy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum StrategyChoice {
-    /// Faults follow the timers and events of the system; schedules that reach new states are mutated
+    /// Time the faults to match the system's timeouts and events, and mutate fault schedules that reached new states
     Guided,
     /// Random faults, as in `run`
     Random,
@@ -71,21 +73,21 @@ pub struct ShrinkArgs {
     /// Folder of a run, or a plan file such as the schedule.toml of a run
     #[arg(value_name = "RUN|SCHEDULE")]
     pub path: PathBuf,
-    /// Checker whose anomaly must still occur [default: the first violation, otherwise the first hazard]
+    /// Preserve the anomaly that this checker reports [default: the first of the most severe anomalies]
     #[arg(long, value_name = "NAME")]
     pub checker: Option<String>,
     /// Maximum number of runs [default: 6000 in the simulator, otherwise 60]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(20..))]
     pub runs: Option<u32>,
-    /// On real hosts, a smaller schedule must reproduce the anomaly in at least this percentage of a few test runs; the
-    /// rate of the final schedule can be lower
+    /// On real hosts, accept a shrunk schedule only if at least this percentage of trial runs reproduce the anomaly.
+    /// There are only a few trial runs, so the true rate may be lower
     #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_RATE)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=65))]
     pub min_rate: u8,
     /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
     #[arg(long, value_name = "N", value_parser = jobs())]
     pub jobs: Option<u32>,
-    /// Folder in which the run of the minimal schedule is stored
+    /// Folder in which to store the run that replays the shrunk schedule
     #[arg(long, value_name = "DIR", default_value = "store")]
     pub store: PathBuf,
     /// Print the result as one JSON object
@@ -104,7 +106,7 @@ pub struct MutantsArgs {
     /// Maximum number of runs in each search
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: u64,
-    /// Number of searches for each mutant; the table shows medians; with 10 or more searches, it also shows a p-value
+    /// Number of searches for each mutant. The report shows the median result, and adds a p-value if N is at least 10
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub repeats: u32,
     /// Seed from which the seeds of all searches are derived
@@ -113,13 +115,13 @@ pub struct MutantsArgs {
     /// Skip the comparison with random faults
     #[arg(long)]
     pub no_random: bool,
-    /// Measure only the random faults, and write the result to this file
+    /// Run only the baseline searches, which use random faults, and write their results to this file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["no_random", "baseline", "shrink", "html", "json"])]
     pub write_baseline: Option<PathBuf>,
-    /// Read the result of the random faults from a file that --write-baseline has written
+    /// Read the baseline results from this file (see --write-baseline)
     #[arg(long, value_name = "FILE", conflicts_with = "no_random")]
     pub baseline: Option<PathBuf>,
-    /// Shrink the first schedule that catches each mutant, and show how many faults remain
+    /// For each mutant, shrink the first fault schedule that exposes its bug, and show how many faults remain
     #[arg(long)]
     pub shrink: bool,
     /// Write a page with a plot of all results to this file

@@ -1,8 +1,9 @@
-//! The flag `--shard`, which selects one part of a matrix or a search.
+//! The flag `--shard`, which splits the runs of the `matrix` and `search` commands among machines.
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One part of a matrix or a search. For example, the third of eight parts has `number` 3 and `count` 8.
+/// One machine's part of the work of a `matrix` or `search` command. For example, the third of eight parts has `number`
+/// 3 and `count` 8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Shard {
@@ -11,7 +12,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// The only part of an undivided matrix or search.
+    /// Shard 1 of 1, which executes all runs.
     pub const WHOLE: Shard = Shard { number: 1, count: 1 };
 
     /// Parses the value of the flag: `I/N`, `auto` or `auto/N`.

@@ -1,4 +1,4 @@
-//! Flags of the commands that read or change a store, and flags for the output of a run.
+//! Command line flags for managing stored runs and for controlling the output of a run.
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::PossibleValuesParser};
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_linear::models::ModelKind;
@@ -23,7 +23,7 @@ pub struct SingleRunArgs {
     /// Open the report in the browser
     #[arg(long, conflicts_with = "repeated")]
     pub open: bool,
-    /// Print each fault and each change of the leader, even on a terminal and in the simulator
+    /// Always print each fault and each change of the leader
     #[arg(short, long, conflicts_with_all = ["repeated", "quiet"])]
     pub verbose: bool,
     /// Print no progress
@@ -45,14 +45,14 @@ pub struct CiArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BaselineCommand {
-    /// Add the anomalies of stored runs to a baseline
+    /// Add the anomalies of stored runs to a baseline (a file of known anomalies)
     ///
-    /// An entry matches all anomalies with the same system, mutant, checker and severity, even if their causes differ.
+    /// The baseline matches anomalies by system, planted bug, checker and severity. It does not compare their causes.
     Add {
         /// Folders of runs
         #[arg(required = true, value_name = "RUN")]
         runs: Vec<PathBuf>,
-        /// Baseline that is created or extended
+        /// File of known anomalies to create or extend
         #[arg(long, value_name = "FILE", default_value = "baseline.toml")]
         baseline: PathBuf,
     },
@@ -91,13 +91,13 @@ pub struct PruneArgs {
     /// Keep the runs that started within this time, for example 30d
     #[arg(long, value_name = "TIME", group = "selection")]
     pub older_than: Option<Nanos>,
-    /// Delete only the disks of the hosts, for every verdict; histories, logs and reports remain
+    /// Delete only the hosts' disks, whether or not the run passed; keep histories, logs and reports
     #[arg(long, group = "selection")]
     pub hosts_only: bool,
     /// Also delete runs with anomalies, unknown verdicts or failures
     #[arg(long, conflicts_with = "hosts_only")]
     pub all: bool,
-    /// Print the folders, and delete nothing
+    /// Print the folders that would be deleted, without deleting them
     #[arg(long)]
     pub dry_run: bool,
     /// Folder in which the runs are stored
@@ -123,7 +123,7 @@ pub struct RunFilterArgs {
     /// Checker that has found an anomaly
     #[arg(long)]
     checker: Option<String>,
-    /// Earliest day in UTC
+    /// Only runs from this day (UTC) or later
     #[arg(long, value_name = "YYYY-MM-DD", value_parser = day)]
     since: Option<String>,
 }

@@ -16,10 +16,10 @@ pub struct StudyArgs {
 pub enum Study {
     /// Count the messages of one election, and compare the counts with the theoretical formulas
     ///
-    /// The election has no faults and no timeouts. The exit code is 1 if a count differs from its formula. An average
-    /// over 100 seeds may differ by 5 %.
+    /// The election has no faults and no timeouts. The exit code is 1 if a count differs from its formula. A count that
+    /// is averaged over 100 seeds may deviate from its formula by up to 5 %.
     Complexity(MessageComplexityArgs),
-    /// Run one plan with an unfenced storage, with a fenced storage, and with each STONITH device
+    /// Compare fencing methods on the same plan: no fencing, fencing tokens, and each STONITH device
     ///
     /// Example: splitbrain study fencing -- --system etcd-election --faults pause --targets leader
     Fencing {
@@ -38,10 +38,11 @@ pub struct MessageComplexityArgs {
     #[arg(long, value_delimiter = ',', default_value = "3,5,10,50,100,1000")]
     #[arg(value_parser = clap::value_parser!(u32).range(2..=1000))]
     pub sizes: Vec<u32>,
-    /// Environments, comma separated: sim, local; local runs only the sizes up to 10
+    /// Environments, comma separated: `sim` or `local`. The `local` environment skips clusters with more than 10
+    /// members
     #[arg(long, value_delimiter = ',', default_value = "sim")]
     pub env: Vec<Environment>,
-    /// Number of elections to average when the members of a ring are in random order
+    /// Number of random member orders to test for each ring algorithm. The message counts are averaged
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub seeds: u32,
 }

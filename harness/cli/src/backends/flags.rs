@@ -21,8 +21,8 @@ pub struct Flag {
     pub help: &'static str,
 }
 
-/// Describes which values a flag accepts. The string of a variant is the placeholder in the help text, for example
-/// `FILE`.
+/// Describes which values a flag accepts. Most variants contain the placeholder that the help text shows for the value,
+/// for example `FILE`.
 #[derive(Clone, Copy, Debug)]
 pub enum FlagValueKind {
     /// The flag has one value.
@@ -33,11 +33,11 @@ pub enum FlagValueKind {
     List(&'static str),
     /// The flag has one value and may be repeated.
     Repeated(&'static str),
-    /// The flag has no value on the command line, and always sets this string in the plan.
+    /// The flag takes no value. Passing the flag writes the contained string to the plan.
     Fixed(&'static str),
 }
 
-/// Flags of the environments from the command line, with their values.
+/// The environment-specific flags that the user passed, with their values.
 #[derive(Debug, Default)]
 pub struct EnvironmentArgs(Vec<(&'static Flag, Vec<String>)>);
 

@@ -80,7 +80,8 @@ impl RunStartInput<'_> {
         fault_inputs::plan_after_server_upgrade(self.plan, self.system).expect("the plan was checked")
     }
 
-    /// Returns the requirements of the system, before and after an upgrade.
+    /// Returns the programs and connections that the system needs. If the plan upgrades the servers, the new program
+    /// versions are included.
     fn requirements(&self) -> Requirements {
         let mut all = self.system.requirements(self.plan);
         let mut upgraded =
@@ -137,8 +138,9 @@ impl RunStartInput<'_> {
     }
 }
 
-/// Returns the error for a host that does not answer during the start of a run. Pods are known to run at this time, so
-/// the cluster has failed. In other environments, the usual cause is a wrong address, user or image.
+/// Returns the error for a host that does not answer during the start of a run. On Kubernetes, the pods have already
+/// started, so the error counts as a temporary failure of the cluster. Outside Kubernetes, it counts as a usage error,
+/// because the usual cause is a wrong address, user name or image.
 fn connection_failure(plan: &Plan, message: String) -> Failure {
     match plan.environment {
         Environment::Kubernetes => Failure::transient_error(message),

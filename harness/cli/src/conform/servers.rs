@@ -24,13 +24,14 @@ pub(super) struct Servers {
     processes: Vec<(String, Server)>,
     /// Value of the variable `SPLITBRAIN_SERVERS`.
     pub list: String,
-    /// Process and folder of the first candidate of the plan.
+    /// How to start the program under test, and the folder in which it runs. Both are those of the plan's first
+    /// candidate host.
     pub candidate: (ProcessSpec, PathBuf),
     _folder: TempDir,
 }
 
 impl Servers {
-    /// Starts a built-in service. `selection` is the value of `--servers`.
+    /// Starts the servers of a supported service, such as etcd. `selection` is the value of `--servers`.
     pub(super) fn start_service(selection: &str) -> Result<Servers, Failure> {
         let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
         plan.deploy.server_system = Some(selection.to_string());

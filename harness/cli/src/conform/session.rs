@@ -29,7 +29,8 @@ pub(super) struct Session {
     pub ready: bool,
     /// Current leadership of the candidate, according to its events. `None` if the candidate does not lead.
     pub leadership: Option<Leadership>,
-    /// Highest `reign` in the candidate's `elected` events. A candidate numbers its periods of leadership with `reign`.
+    /// Highest value of the counter `reign` that the candidate has reported so far. A candidate numbers its periods of
+    /// leadership with `reign`.
     highest_reign: Reign,
     pending: BTreeSet<u64>,
     answers: BTreeMap<u64, Outcome>,

@@ -17,7 +17,8 @@ pub enum Reader {
 }
 
 impl Reader {
-    /// `memory` is the maximum number of bytes that are decompressed or sorted.
+    /// Opens a history file or the folder of a run. If the history must be decompressed or sorted, its size is limited
+    /// to `memory` bytes.
     pub fn open(path: &Path, mut choice: FormatChoice, order: Option<OrderBy>, memory: u64) -> Result<Reader, Failure> {
         let jepsen_file = || {
             JEPSEN_FILES

@@ -13,7 +13,8 @@ pub struct LinearizationPage<'a> {
     pub history: &'a History,
     /// Index of the key that has a violation, and the explanation of the violation.
     pub explanation: Option<&'a (usize, Explanation)>,
-    /// Linearization of the operations on the first key. Used only if `explanation` is `None`.
+    /// A valid sequential order of the operations. If the history has several keys, the order covers only the first
+    /// key. Used only if `explanation` is `None`.
     pub order: &'a [u32],
 }
 

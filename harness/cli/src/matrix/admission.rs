@@ -1,9 +1,11 @@
-//! Decides when a matrix may start its next run on real hosts. This module is used only if `--jobs` is not set.
+//! Decides when `splitbrain matrix` may start another run on real hosts, based on the load of this machine. This module
+//! is used only if `--jobs` is not set.
 //!
 //! Runs on real hosts mostly wait for timers, so many runs fit on one processor. On an overloaded machine, however,
 //! even a correct system can miss its promised recovery time. A run therefore starts only if the machine has idle
-//! processor time and free memory. In addition, the recent scheduling delay must be at most half of the delay that each
-//! run tolerates. The starts are spread over time, so that each measurement includes the load of the previous run.
+//! processor time and free memory. Each run also has a limit for the CPU scheduling delay. A new run starts only if the
+//! measured delay is at most half of the lowest limit. After starting a run, this module waits briefly, so that the
+//! next load measurement includes that run.
 //!
 //! Caveat: only this machine is measured, and not the nodes of a Kubernetes cluster.
 use super::plan::{CpuDemand, PlannedCell};
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// Minimum time between two measurements.
 pub const LOAD_SAMPLE_INTERVAL: Duration = Duration::from_millis(400);
-/// Share of the processor time that must be idle. Elections and restarts need this reserve.
+/// Share of the processor time that must be idle. This leaves room for load spikes during elections and restarts.
 const MIN_IDLE: f64 = 0.3;
 const MAX_RUNS_PER_PROCESSOR: usize = 16;
 

@@ -1,10 +1,10 @@
 //! Implements `matrix --merge`, which combines the results of shards in a new matrix.
 //!
-//! The merge does not change the shards, so the shards may still be running. The new matrix gets hard links to their
-//! files, or copies if the shards are on another file system.
+//! It is safe to merge shards that are still running, because the merge only reads them. The new matrix gets hard links
+//! to their files, or copies if the shards are on another file system.
 //!
-//! Several shards can contain the same run. A result with a verdict is then preferred to a failed attempt. If two
-//! verdicts for the same run differ, the merge fails.
+//! Several shards can contain the same run. If the run failed in one shard but reached a verdict in another, the merge
+//! keeps the verdict. If two verdicts for the same run differ, the merge fails.
 use super::plan::{MatrixPlan, PlannedCell};
 use super::record::{self, FinishedRunRecords};
 use crate::exit::Failure;
@@ -113,9 +113,9 @@ impl<'a> MergedShards<'a> {
     }
 }
 
-/// Recursively hard-links or copies `source` to `target`. Folders keep their permissions. A missing source, symbolic
-/// links and special files are skipped. The disks of the hosts are also skipped, because the tested programs can make
-/// them unreadable.
+/// Recursively hard-links or copies `source` to `target`. Folders keep their permissions. Does nothing if `source` does
+/// not exist. Symbolic links and special files are skipped. The hosts' data folders are also skipped, because the
+/// tested programs can make them unreadable.
 fn link_tree(source: &Path, target: &Path) -> io::Result<()> {
     match source.symlink_metadata() {
         Ok(found) if found.is_dir() && !source.ends_with(HOSTS_FOLDER) => {

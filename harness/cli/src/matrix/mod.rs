@@ -14,8 +14,9 @@
 //! ```
 //!
 //! - [`plan`] creates the list of runs, and checks all runs before the first run starts.
-//! - [`variants`] lists the values of an option that differs between the runs.
-//! - [`pool`] executes several runs at the same time. [`admission`] measures how many runs fit on the machine.
+//! - [`variants`] implements `--vary`, which repeats each run with several values of one option.
+//! - [`pool`] executes several runs at the same time. [`admission`] decides whether the machine has the capacity for
+//!   another run.
 //! - [`merge`] combines the results of shards.
 //! - [`record`] converts the output of each run to a line of `cells.jsonl`.
 //!
@@ -24,8 +25,8 @@
 //!
 //! **Interrupts.** If the user interrupts the matrix, the active runs heal their faults and exit. If the process of the
 //! matrix is killed, the kernel stops the active runs with SIGTERM, and each run heals its faults. `--continue` starts
-//! all runs that have no line in `cells.jsonl`. Each active run locks the file `lock`, and `--continue` waits until
-//! this file is unlocked.
+//! all runs that have no line in `cells.jsonl`. Active runs hold a lock file named `lock`, so that `--continue` can
+//! wait for them to exit.
 mod admission;
 mod merge;
 mod plan;
@@ -58,7 +59,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Maximum time that `--continue` waits for the active runs of a killed matrix.
+/// Maximum time that `--continue` waits for runs left over from a killed `splitbrain matrix` process.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `splitbrain matrix`.
@@ -127,7 +128,8 @@ fn conclude(
     Ok(code)
 }
 
-/// Returns the number of runs that a matrix has when it is complete, or `None` if `dir` has no readable plan.
+/// Returns the number of runs that the matrix in `dir` is planned to execute. Returns `None` if the plan cannot be
+/// read.
 pub fn planned_runs(dir: &Path) -> Option<usize> {
     let plan = MatrixPlan::read(dir).ok()?;
     Some(plan.cells_of_shard().filter(|cell| cell.skip_reason.is_none()).count())
@@ -173,7 +175,7 @@ fn resume(path: &Path) -> Result<(RunDir, MatrixPlan, File), Failure> {
     Ok((RunDir { path }, plan, lock))
 }
 
-/// Locks the folder of a matrix. If runs of a killed matrix still hold the lock, waits until these runs have ended.
+/// Locks the folder of a matrix. Waits if runs from an earlier `splitbrain matrix` process still hold the lock.
 fn lock(dir: &Path) -> Result<File, Failure> {
     let path = dir.join(MATRIX_LOCK_FILE);
     let failed =

@@ -1,6 +1,6 @@
 //! Plan of a matrix. The plan lists the runs of the matrix with their complete command lines.
 //!
-//! Before the first run starts, this module checks all command lines with the code of `splitbrain run`.
+//! All command lines are validated before the first run starts. The checks are the same as in `splitbrain run`.
 use super::variants::{self, Variant};
 use crate::args::{Args, Command, MatrixArgs, RunArgs, Shard};
 use crate::backends::backend_for_environment;
@@ -39,7 +39,7 @@ pub struct MatrixPlan {
     /// determines the maximum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jobs: Option<u32>,
-    /// Part of the runs that this matrix executes. `None` selects all runs.
+    /// Subset of the runs to execute, as selected by `--shard`. `None` selects all runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard: Option<Shard>,
     /// Results that cause exit code 1.
@@ -56,7 +56,7 @@ pub struct MatrixPlan {
 pub struct PlannedCell {
     /// Unique name of the run and of its folder.
     pub id: String,
-    /// Name of the system. With `--vary`, a label for the option's value follows, for example `etcd 3.6.16`.
+    /// Name of the system. With `--vary`, the name ends with a label for the variant, for example `etcd 3.6.16`.
     pub system: String,
     /// Kinds of faults, separated by commas.
     pub faults: String,
@@ -72,8 +72,8 @@ pub struct PlannedCell {
     /// Number of processors that the run requires.
     #[serde(rename = "weight")]
     pub cpu_demand: CpuDemand,
-    /// Longest scheduling delay that the run tolerates, in milliseconds. With a longer delay, the checks of promised
-    /// time bounds are unreliable.
+    /// Longest scheduling delay that the run tolerates, in milliseconds. A longer delay makes the checks of time limits
+    /// unreliable.
     #[serde(default)]
     pub max_delay_ms: u64,
     /// Reason why the run is skipped.
@@ -86,9 +86,9 @@ pub struct PlannedCell {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CpuDemand {
-    /// One processor, for a simulation.
+    /// The run is a simulation, which keeps one processor busy.
     Simulated,
-    /// A small share of a processor, for real processes that mostly wait.
+    /// The run needs only a fraction of a processor, because its processes are mostly idle.
     Real,
     /// Like `Real`, but the JVM needs all processors for several seconds after its start.
     Java,
@@ -381,7 +381,7 @@ fn parse(words: &[String]) -> Result<RunArgs, Failure> {
     }
 }
 
-/// Checks the plan of a run, but not the hosts.
+/// Validates the plan of a run without contacting any host.
 fn check(plan: &Plan, seed: u64) -> Result<(), Failure> {
     let system = plan_check::system_for_plan(plan)?;
     let hosts = system.hosts(plan);

@@ -1,8 +1,8 @@
 //! Executes the runs of a matrix.
 //!
 //! For each run, a separate thread starts the process and waits for its exit. If the thread ends before the process,
-//! the kernel sends SIGTERM to the process (see [`splitbrain_host::subprocess`]). If a run exceeds its time limit, it
-//! is interrupted and heals its faults.
+//! the kernel sends SIGTERM to the process (see [`splitbrain_host::subprocess`]). A run that exceeds its time limit is
+//! interrupted. An interrupted run heals its faults before it exits.
 use super::admission::{self, LoadLimiter};
 use super::plan::{CpuDemand, MatrixPlan, PlannedCell};
 use super::progress::Progress;

@@ -158,7 +158,7 @@ pub fn unfinished_cell(planned: &PlannedCell) -> Cell {
     }
 }
 
-/// Returns the exit code of a run if this code reports a verdict.
+/// Returns the exit code of a run, or `None` if the run ended without a verdict.
 fn verdict_code(status: ExitStatus) -> Option<u8> {
     [0, exit::PROMISE_VIOLATED, exit::UNKNOWN_VERDICT]
         .into_iter()
@@ -272,7 +272,8 @@ impl FinishedRunRecords {
         })
     }
 
-    /// Returns the runs of the plan that have no result yet. For a shard, the list also includes the failed runs.
+    /// Returns the runs of the plan that have no result yet. If the plan is one shard of a larger matrix, failed runs
+    /// are also returned, so that they are retried.
     pub fn pending<'a>(&self, plan: &'a MatrixPlan) -> Vec<&'a PlannedCell> {
         let is_pending = |planned: &&PlannedCell| match self.get(planned).result {
             MatrixRunResult::NotRun => true,

@@ -6,7 +6,7 @@ use crate::exit::Failure;
 pub(super) struct Variant {
     /// Argument for the flag `-o`.
     pub option: String,
-    /// Part of the value that differs from the other values, for example the version in a path.
+    /// Short text that distinguishes this variant from the others, for example a version number.
     pub label: String,
 }
 

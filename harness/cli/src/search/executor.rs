@@ -126,8 +126,8 @@ impl RunExecutor {
         results.into_iter().map_while(OnceLock::into_inner).collect()
     }
 
-    /// Stores a run permanently. A simulated run has no files yet, so it is executed again to write them. Returns
-    /// `None` if the run has no history.
+    /// Stores a run permanently. A simulated run is executed a second time, because its first execution wrote no files.
+    /// Returns `None` if the run has no history.
     pub fn persist_run(&self, plan: &Plan, folder: Option<TempStore>) -> Result<Option<RunDir>, Failure> {
         let folder = match folder {
             None if plan.environment == Environment::Sim => self.start_child(plan)?.0,
@@ -202,7 +202,8 @@ impl RunExecutor {
     }
 }
 
-/// Creates the history header and the nemesis for `plan`. Returns an error if the plan contains an impossible fault.
+/// Creates the history header and the nemesis for `plan`. Returns an error if the nemesis cannot inject one of the
+/// plan's faults.
 pub fn create_header_and_nemesis(plan: &Plan) -> Result<(Header, Nemesis), Failure> {
     let seed = plan.seed.unwrap_or(0);
     let header = run::create_history_header(plan, seed, plan_check::find_system(&plan.system)?.as_ref());

@@ -59,7 +59,8 @@ impl CorpusFiles {
         Ok(())
     }
 
-    /// Saves `corpus` to this search's own file. With `--shard`, then merges the files of all shards into `corpus`.
+    /// Saves `corpus` to this search's own file. If `--shard` is set, the files of all shards are then merged into
+    /// `corpus`.
     pub fn save_and_merge_shards(&self, corpus: &mut Corpus) -> Result<(), Failure> {
         let shard = self.shard.map(|shard| format!("shard-{}.", shard.number));
         save_json(

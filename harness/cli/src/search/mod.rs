@@ -1,8 +1,8 @@
 //! Implements `splitbrain search`, and `splitbrain run` with `--repeat` or `--until-fail`.
 //!
-//! Both commands execute many runs. For each kind of anomaly, they store the first run that shows it. The crate
-//! `splitbrain-search` selects the plans. A search saves useful fault schedules (its corpus) in `STORE/corpus/`, in one
-//! file for each plan. The summary of a search is stored in `STORE/searches/`.
+//! Searching and repeating both execute many runs. For each kind of anomaly, they store the first run that shows it.
+//! The crate `splitbrain-search` selects the plans. A search saves useful fault schedules (its corpus) in
+//! `STORE/corpus/`, in one file for each plan. The summary of a search is stored in `STORE/searches/`.
 mod baseline;
 mod executor;
 mod files;
@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 use summary::{Outcome, StoredFinding};
 
-/// The corpus is written at this interval, so that a killed search loses little.
+/// How often a search saves its fault schedules, so that little work is lost if the process is killed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
@@ -131,8 +131,8 @@ pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
     Ok(exit_code(flags, &outcome, &runs, search.summary.unknown_runs > 0))
 }
 
-/// Executes runs until the budget is spent. Returns the summary and, for each kind of anomaly, the run that needed the
-/// fewest faults to cause it.
+/// Executes runs until a limit in `budget` is reached. Returns a summary and one example run for each kind of anomaly.
+/// The example is the run with the fewest faults before the anomaly.
 fn explore(
     plan: &Plan,
     search: &mut Search,

@@ -1,8 +1,8 @@
 //! Implements `splitbrain mutants`, which measures how many simulated runs are necessary to catch each mutant.
 //!
 //! A mutant is a protocol with a planted bug. The mutant is caught when the checker that should detect this bug reports
-//! an anomaly. The guided search and the random faults use the same kinds of fault. Clock faults are omitted, because
-//! many promises do not hold with skewed clocks.
+//! an anomaly. The command compares the guided search with random fault injection. Both strategies use the same kinds
+//! of fault. Clock faults are omitted, because many promises do not hold with skewed clocks.
 use super::baseline::{self, MutantSearchResults};
 use super::executor::RunExecutor;
 use super::session::{Budget, prepare_plan, start_search};
@@ -48,8 +48,8 @@ struct Shrunk {
 }
 
 impl MutantSearchResults {
-    /// Returns how many runs each search needed. A search that did not catch the mutant within the given budget counts
-    /// as `budget + 1`.
+    /// Returns how many runs each search needed to find the planted bug. A search that did not catch the mutant within
+    /// the given budget counts as `budget + 1`.
     fn values(&self, budget: u64) -> Vec<u64> {
         let value = |runs: &Option<u64>| runs.unwrap_or(u64::MAX).min(budget.saturating_add(1));
         self.runs.iter().map(value).collect()

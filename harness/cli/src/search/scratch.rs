@@ -1,4 +1,4 @@
-//! Temporary stores for the runs of a search.
+//! Temporary output folders for the runs of a search.
 //!
 //! Each folder contains a lock file. The search and its child process hold the lock. If the search is killed with
 //! `kill -9`, the child heals its faults and exits, which releases the lock. The next search removes all unlocked

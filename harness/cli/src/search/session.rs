@@ -13,8 +13,7 @@ use std::time::{Duration, Instant};
 /// Maximum number of simulated runs in one batch.
 const MAX_BATCH: u64 = 256;
 
-/// Creates and checks the plan. If `is_search` is true, the environment and the fault kinds get the defaults of
-/// `search` instead of the defaults of `run`.
+/// Creates and checks the plan. `is_search` selects the default environment and default faults of the `search` command.
 pub fn prepare_plan(flags: &RunArgs, is_search: bool) -> Result<Plan, Failure> {
     if flags.pcap || flags.stop_on.is_some() || flags.sabotage.is_some() {
         return Err(Failure::usage_error(
@@ -58,7 +57,7 @@ pub fn start_search(plan: &Plan, choice: StrategyChoice) -> Result<Search, Failu
     Search::new(plan, &create_header_and_nemesis(plan)?.0, strategy).map_err(Failure::usage_error)
 }
 
-/// Callback for each finished run. The last argument lists the kinds of anomaly that this run was the first to show.
+/// Callback for each finished run. The last argument lists the newly discovered kinds of anomaly.
 pub type RunFinishedCallback<'a> =
     dyn FnMut(&mut Search, &RunExecutor, &Plan, FinishedRun, Vec<FindingKind>) -> Result<(), Failure> + 'a;
 
@@ -115,7 +114,7 @@ impl Budget<'_> {
         Ok(())
     }
 
-    /// Moves the results of a batch to the search. Returns `true` if the search must end.
+    /// Drains `batch` and records the result of each run in `search`. Returns `true` if the search must end.
     fn evaluate(
         &self,
         batch: &mut Vec<(Plan, FinishedRun)>,

@@ -1,4 +1,5 @@
-//! Implements `splitbrain shrink`, which reduces the schedule of a run and writes `minimal.toml`.
+//! Implements `splitbrain shrink`, which looks for the fewest faults that still reproduce an anomaly. The result is
+//! written to `minimal.toml`.
 use super::executor::{RunExecutor, analyze_stored_run, create_header_and_nemesis};
 use super::scratch::TempStore;
 use super::session::check_plan;
@@ -17,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 const MINIMAL_FILE: &str = "minimal.toml";
-/// If the input is a plan file, its anomaly must first be reproduced. This is the maximum number of tries on real
-/// hosts.
+/// Maximum number of attempts to reproduce an anomaly on real hosts before shrinking starts. These attempts are needed
+/// only if the input is a plan file rather than a recorded run.
 const FIRST_TRIES: usize = 12;
 
 /// A minimal schedule. `--json` prints this struct.
@@ -31,8 +32,8 @@ pub struct ShrunkSchedule {
     faults: Vec<MinimalFault>,
     faults_before: usize,
     time_limit: String,
-    /// Whether the schedule always reproduces the anomaly with its stored seed, as in the simulator. If so, `rate` is
-    /// measured with other seeds.
+    /// Whether the schedule always reproduces the anomaly with its stored seed, as in the simulator. In that case,
+    /// `rate` shows how often other seeds reproduce the anomaly.
     exact: bool,
     rate: ReproductionRate,
     /// Number of runs that shrinking has executed.
@@ -263,7 +264,7 @@ pub fn minimize(
     }))
 }
 
-/// Shrinks a simulated run, and stores nothing.
+/// Shrinks the fault schedule of a simulated run, and returns the resulting plan without saving it.
 pub fn minimal_plan(
     plan: &Plan,
     observation: Observation,

@@ -10,7 +10,8 @@ use splitbrain_search::statistics::failure_rate_bound;
 use splitbrain_search::{FindingGroup, Summary};
 use std::path::PathBuf;
 
-/// One kind of anomaly that was found, with its first run and its minimal schedule.
+/// One kind of anomaly that a search found. Includes the first run that showed the anomaly, and a minimal fault
+/// schedule that reproduces it.
 #[derive(Serialize)]
 pub struct StoredFinding {
     #[serde(flatten)]
@@ -22,22 +23,22 @@ pub struct StoredFinding {
     pub minimal: Option<ShrunkSchedule>,
 }
 
-/// Result of all runs. `--json` prints this struct.
+/// Combined result of a search or of a series of repeated runs. `--json` prints this struct.
 #[derive(Serialize)]
 pub struct Outcome {
     pub system: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
     pub seed: u64,
-    /// Duration of the runs in seconds, without shrinking.
+    /// Seconds spent on the runs, excluding the time spent minimizing fault schedules.
     pub seconds: f64,
     #[serde(flatten)]
     pub summary: Summary,
     pub findings: Vec<StoredFinding>,
     /// Error message and folder of the first failed run. A run fails if the harness or a host fails.
     pub first_failure: Option<(String, Option<PathBuf>)>,
-    /// Upper bound (95 % confidence) for the probability that a run has an anomaly that causes exit code 1. Set only if
-    /// repeated runs showed no such anomaly.
+    /// Upper bound, at 95 % confidence, on the probability that a run has an anomaly that causes exit code 1. Set only
+    /// if repeated runs showed no such anomaly.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure_rate_below: Option<f64>,
 }

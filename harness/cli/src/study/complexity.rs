@@ -1,4 +1,5 @@
-//! Counts the messages of one election, for each protocol, start condition and cluster size.
+//! Measures how many messages an election needs. The study varies the protocol, the cluster size and the start
+//! condition (for example, which nodes start the election).
 //!
 //! The nodes count their own messages ([`splitbrain_protocols::complexity`]). The study first asks all nodes how many
 //! messages they have received, and then how many they have sent. If the two sums are equal, no message is in transit,
@@ -85,7 +86,7 @@ pub(super) fn run(args: &MessageComplexityArgs, store: &Path) -> Result<ExitCode
     Ok(ExitCode::from(if mismatches == 0 { 0 } else { exit::PROMISE_VIOLATED }))
 }
 
-/// Returns the start conditions of `systems`, or of all protocols if the list is empty.
+/// Returns the election scenarios to measure for each protocol in `systems`. An empty list selects all protocols.
 fn start_conditions(systems: &[String]) -> Result<Vec<(ProtocolKind, &'static StartCondition)>, Failure> {
     let known = ProtocolKind::ALL
         .iter()

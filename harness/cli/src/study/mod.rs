@@ -18,7 +18,7 @@ pub fn run_study(args: &StudyArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Stores the page of a study, and prints its table and its summary.
+/// Writes `page` to `report.html`, and prints the result table and the summary.
 fn present(dir: &RunDir, page: &str, rows: Vec<Vec<String>>, summary: &str) -> Result<(), Failure> {
     dir.write("report.html", page)
         .and_then(|()| dir.update_latest_link())

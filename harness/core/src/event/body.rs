@@ -80,7 +80,7 @@ pub enum Body {
     Next {
         /// Host that received the operation.
         host: Name,
-        /// Id that the leader issued. Only `ok` events contain the id.
+        /// Id that the leader generated in response to this request. Only `ok` events contain the id.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<u64>,
     },
@@ -102,8 +102,8 @@ pub enum Body {
     Acquire {
         /// Host that received the operation.
         host: Name,
-        /// Sequence number of the period of leadership in which the candidate holds the lock. Only `ok` events contain
-        /// this number.
+        /// Identifies the period of leadership that began when the candidate acquired the lock. Only `ok` events
+        /// contain this number.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         reign: Option<Reign>,
         /// Fencing token of the lock, if the system has fencing tokens. Only `ok` events contain the fencing token.
@@ -158,7 +158,7 @@ pub enum Body {
         /// Fencing token that the leader sends with its writes.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         token: Option<Token>,
-        /// Counts the host's periods of leadership: 1 for the first period.
+        /// Sequence number of this period of leadership on this host, starting at 1.
         reign: Reign,
     },
     /// A host stopped believing that it is the leader.
@@ -170,8 +170,8 @@ pub enum Body {
         /// Short reason why the leadership ended.
         why: String,
     },
-    /// A cluster member granted its vote. Members report votes only if the plan needs votes to trigger or target a
-    /// fault.
+    /// A cluster member granted its vote. Votes are reported only if a planned fault depends on them, for example a
+    /// fault that targets a voter.
     Voted {
         /// Host of the member.
         host: Name,
@@ -180,7 +180,8 @@ pub enum Body {
         /// Epoch of the election.
         epoch: Epoch,
     },
-    /// A process wrote a log line that the plan needs to trigger or target a fault.
+    /// A process logged a line that the nemesis is watching for. Such a line triggers a fault or identifies the target
+    /// of a fault.
     Logged {
         /// Host of the process.
         host: Name,
@@ -211,10 +212,11 @@ pub enum Body {
     Expired {
         /// Host that sent the event.
         host: Name,
-        /// Milliseconds since the candidate sent the last acknowledged renewal, measured by the candidate.
+        /// Age of the lease in milliseconds, on the candidate's clock. The age counts from when the last successful
+        /// renewal request was sent.
         age_ms: u64,
     },
-    /// The candidate was elected, although its election key (for example, in etcd) did not exist at that time.
+    /// The candidate was told that it had won the election, but its key (for example, in etcd) no longer existed.
     KeyMissing {
         /// Host that sent the event.
         host: Name,
@@ -312,20 +314,20 @@ pub enum Body {
     Heal(FaultStep),
     /// Result of a check that an injected fault is still active. The event has the type `ok` or `fail`.
     Verify(FaultStep),
-    /// A step of STONITH.
+    /// Reports the progress of STONITH, which stops an old leader before the new leader may write.
     Stonith {
-        /// The host to stop, or the new leader in the step `released`.
+        /// Host that is being stopped. If `step` is `released`, this is the new leader instead.
         host: Name,
-        /// Step that has occurred.
+        /// Stage that STONITH has reached, such as `requested` or `stopped`.
         step: StonithStep,
-        /// Observations that prove the step `stopped`.
+        /// Evidence that the host has stopped, if `step` is `stopped`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         proofs: Vec<Proof>,
     },
     /// Longest scheduling delay on the control machine since the setup phase. This event is recorded at the end of a
     /// run on real hosts.
     SchedulingDelay {
-        /// Time by which a sleeping thread woke up too late.
+        /// How much later than requested a sleeping thread woke up.
         duration: Nanos,
     },
     /// The control process did not run for some time, for example because it was stopped by a signal.

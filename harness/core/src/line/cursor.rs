@@ -9,7 +9,8 @@ pub(super) struct Cursor<'a> {
     pub(super) rest: &'a [u8],
 }
 
-/// Finds the first of eight bytes that is not an ASCII digit. The lowest set bit of the returned mask is in that byte.
+/// Searches eight bytes for the first byte that is not an ASCII digit. The lowest set bit of the returned mask is in
+/// that byte.
 #[inline(always)]
 fn non_digits(bytes: u64) -> u64 {
     let digits = bytes ^ 0x3030_3030_3030_3030;
@@ -39,7 +40,8 @@ impl<'a> Cursor<'a> {
         Some(())
     }
 
-    /// Calls a function with a copy of the cursor. The compiler can then keep `rest` in registers, which is faster.
+    /// Runs a parsing function on a temporary copy of the cursor, and then advances `self` to the position of the copy.
+    /// Using a copy lets the compiler keep the original cursor in CPU registers.
     #[inline(always)]
     pub(super) fn call<T>(&mut self, call: impl FnOnce(&mut Cursor<'a>) -> Option<T>) -> Option<T> {
         let mut copy = Cursor { rest: self.rest };
@@ -125,7 +127,8 @@ impl<'a> Cursor<'a> {
         self.packed().map(Packed::name)
     }
 
-    /// Parses `key` and a number. Returns `Some(None)` if the line does not continue with `key`.
+    /// Consumes the text `key` and parses the number that follows it. Returns `Some(None)` if the line does not
+    /// continue with `key`.
     #[inline(always)]
     pub(super) fn optional<const N: usize>(&mut self, key: &[u8; N]) -> Option<Option<u64>> {
         if self.literal(key).is_none() {
@@ -134,7 +137,7 @@ impl<'a> Cursor<'a> {
         self.number().map(Some)
     }
 
-    /// Parses `key` and a number.
+    /// Consumes the text `key` and parses the number that follows it.
     #[inline(always)]
     pub(super) fn field<const N: usize>(&mut self, key: &[u8; N]) -> Option<u64> {
         self.literal(key)?;

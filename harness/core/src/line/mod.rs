@@ -6,7 +6,7 @@
 //! - `writer` implements [`Event::write_line`].
 //! - `reader` parses lines that have the same key order as the lines of `writer`.
 //!
-//! `reader` does not support all events, for example fault events. Serde parses the lines that `reader` does not
+//! `reader` cannot parse some kinds of events, such as fault events. Serde parses the lines that `reader` does not
 //! support. Tests with random events check that this module and serde produce the same results.
 mod cursor;
 mod reader;

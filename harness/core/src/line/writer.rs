@@ -97,8 +97,8 @@ impl LineWriter<'_> {
         }
     }
 
-    /// Appends a name. A copy of fixed length is fast, so the method always copies 15 bytes. The next write overwrites
-    /// the bytes after the end of the name.
+    /// Appends a name. The method always copies 15 bytes (the maximum length of a name), because a fixed-size copy is
+    /// fast. The next write overwrites the bytes after the end of the name.
     #[inline(always)]
     fn name(&mut self, name: Name) {
         let (bytes, len) = name.parts();
@@ -234,7 +234,8 @@ impl LineWriter<'_> {
         true
     }
 
-    /// Writes `body` if it is an event of a host and contains no free text. Returns `true` if the body was written.
+    /// Writes `body` if it is a host's event without free text, such as `elected` or `applied`. Returns `true` if the
+    /// body was written.
     fn event(&mut self, body: &Body) -> bool {
         match *body {
             Body::Elected {
@@ -331,8 +332,8 @@ impl LineWriter<'_> {
 }
 
 impl Event {
-    /// Appends the event as one history line without the newline. The output is identical to the output of
-    /// `Serialize`.
+    /// Appends the event to `out` as one line of JSON, without a trailing newline. The output is identical to the
+    /// output of `Serialize`.
     pub fn write_line(&self, out: &mut Vec<u8>) {
         if matches!(
             self.body,

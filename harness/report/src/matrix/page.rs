@@ -204,8 +204,8 @@ fn totals(matrix: &Matrix) -> Markup {
     }
 }
 
-/// Creates the list of runs with problems: runs that are not valid, and runs with hazards. The run with the worst
-/// result is the first entry.
+/// Creates the list of runs that have an anomaly or a result other than `valid`. The run with the worst result is the
+/// first entry.
 fn problems(matrix: &Matrix) -> Markup {
     let valid = MatrixRunResult::Judged(Validity::Valid);
     let told = |cell: &&Cell| cell.result != valid || cell.hazards > 0;

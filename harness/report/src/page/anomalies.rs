@@ -11,7 +11,8 @@ use maud::{Markup, html};
 use splitbrain_core::{Anomaly, Body, Event, Kind, Nanos, Process, Severity};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Number of hazards whose details are visible when the page opens. For all other hazards, only the title is visible.
+/// Number of hazards (anomalies that are only warnings) that are expanded when the page opens. For all other hazards,
+/// only the title is visible.
 const OPEN_HAZARDS: usize = 3;
 
 /// Creates the section about anomalies.
@@ -41,8 +42,8 @@ pub fn anomalies_section(run: &Run, timeline: &Timeline, attachments: &Attachmen
     }
 }
 
-/// For each anomaly, finds the first anomaly in `all` that has the same related faults, and returns its
-/// `anomaly_number`. The entry is `None` if no earlier anomaly in the list has these faults.
+/// Finds anomalies that involve the same faults. Returns one entry per anomaly: the number of the first anomaly with
+/// the same faults. The entry is `None` if no earlier anomaly in the list has these faults.
 fn first_with_same_faults(run: &Run, timeline: &Timeline, all: &[NumberedAnomaly]) -> Vec<Option<usize>> {
     let mut firsts = BTreeMap::new();
     let first = |n: &NumberedAnomaly| {

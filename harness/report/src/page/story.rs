@@ -57,8 +57,8 @@ pub fn explorer_link(anomaly: &Anomaly) -> String {
     format!("#t={from}-{to}{}", selected.unwrap_or_default())
 }
 
-/// Returns the log lines that were written near the events of `anomaly`. Only servers and the hosts of the anomaly are
-/// considered. Each line is paired with its time difference from the closest event.
+/// Returns the log lines that were written near the events of `anomaly`. Only the logs of the servers and of the hosts
+/// involved in the anomaly are searched. Each line is paired with its time difference from the closest event.
 fn nearby_lines<'a>(run: &Run, logs: &'a Logs, anomaly: &Anomaly) -> Vec<(&'a LogLine, Nanos)> {
     let evidence = anomaly.evidence.iter().filter_map(|n| run.events.get(*n as usize));
     let times = Vec::from_iter(evidence.map(|event| event.time).chain([anomaly.from, anomaly.to]));
@@ -77,8 +77,8 @@ fn nearby_lines<'a>(run: &Run, logs: &'a Logs, anomaly: &Anomaly) -> Vec<(&'a Lo
         .collect()
 }
 
-/// Shows the log lines near an anomaly. If there are too many, the lines about the election are preferred,
-/// followed by the lines of the anomaly's hosts.
+/// Shows the log lines near an anomaly. If there are too many lines, those about the election have the highest
+/// priority. Lines from the hosts involved in the anomaly have the next highest priority.
 pub fn nearby_logs_html(run: &Run, logs: &Logs, n: &NumberedAnomaly) -> Markup {
     let mut lines = nearby_lines(run, logs, n.anomaly);
     let total = lines.len();

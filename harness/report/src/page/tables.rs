@@ -50,8 +50,8 @@ fn found(verdicts: &[Verdict], guarantee: Guarantee, promised: bool) -> Found {
     }
 }
 
-/// Formats the condition of a promise, for example `unless clock was injected`. If the promise does not apply to this
-/// run, the text states the reason.
+/// Describes when the system promises a guarantee, for example `always` or `unless pause was injected`. If the promise
+/// does not apply to this run, the text states the reason.
 fn holds(promise: &Promise, tried: &[FaultKind]) -> Markup {
     let names = |kinds: &[FaultKind]| kinds.iter().map(|k| k.name()).collect::<Vec<_>>().join(" or ");
     html! {
@@ -68,7 +68,8 @@ fn holds(promise: &Promise, tried: &[FaultKind]) -> Markup {
     }
 }
 
-/// Returns the kinds of faults that the run tried to inject. A process that exits also counts as [`FaultKind::Kill`].
+/// Returns the kinds of faults that the run tried to inject. An unexpected process exit is treated as a
+/// [`FaultKind::Kill`] fault.
 fn tried(run: &Run) -> Vec<FaultKind> {
     let mut kinds: Vec<FaultKind> = Vec::new();
     for event in run.events {

@@ -28,8 +28,8 @@ impl DetailLimit {
         self.sample_up_to(self.max_items, items)
     }
 
-    /// Like [`Self::sample`], but with a limit that is 30 times as high. Use this method for items that the page's
-    /// script draws, because they need no HTML elements.
+    /// Like [`Self::sample`], but with a limit that is 30 times as high. Use this method for items that are drawn by
+    /// JavaScript. Such items are cheaper, because they need no HTML elements.
     pub fn sample_for_script<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
         self.sample_up_to(self.max_items.saturating_mul(30), items)
     }

@@ -12,11 +12,11 @@ pub struct TargetingResult {
     pub target: Target,
     /// Whether the affected host had the intended role when the fault took effect.
     pub target_match: TargetMatch,
-    /// Explanation, for example that the leader changed before the fault took effect.
+    /// Why the fault hit or missed its target. For example, the leader may have changed before the fault took effect.
     pub why: String,
 }
 
-/// Fault of a run, with its times, targets and proofs.
+/// One fault on the timeline: when it was active, which hosts it affected, and how it was verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
     /// Id of the fault, counted from 1.
@@ -41,7 +41,8 @@ pub struct FaultSpan {
     pub heal_proofs: Vec<Proof>,
     /// Errors that occurred when the fault was injected or healed.
     pub errors: Vec<String>,
-    /// Whether the fault affected the intended host. `None` if the target of the fault does not depend on the leader.
+    /// Whether the fault affected the intended host. `None` unless the fault was aimed at the leader or at a
+    /// non-leader.
     pub targeting_result: Option<TargetingResult>,
 }
 
@@ -88,7 +89,8 @@ fn entry(faults: &mut Vec<FaultSpan>, number: u32, new: impl FnOnce() -> FaultSp
     &mut faults[at]
 }
 
-/// Stores whether a fault affected the intended host. If `faults` has no entry for this fault, a new entry is added.
+/// Records in `faults` whether a fault hit the host that it was aimed at. If `faults` has no entry for this fault, a
+/// new entry is added.
 pub(super) fn aim(faults: &mut Vec<FaultSpan>, time: Nanos, number: u32, aimed: TargetingResult) {
     let fault = entry(faults, number, || FaultSpan {
         description: format!("planned for target {target}, but not injected", target = aimed.target),

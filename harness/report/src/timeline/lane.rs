@@ -25,7 +25,7 @@ pub struct ReignSpan {
 }
 
 impl ReignSpan {
-    /// Converts a period of leadership for the timeline. `end` is the time of the last event in the history.
+    /// Creates the timeline entry for a period of leadership. `end` is the time of the last event in the history.
     pub(super) fn new(reign: &ReignInterval, end: Nanos) -> ReignSpan {
         ReignSpan {
             from: reign.first_evidence.time,

@@ -1,7 +1,7 @@
 //! Computes the throughput and the latency of operations, and the number of possible leaders at each time. A possible
 //! leader is a host that may believe that it is the leader.
 //!
-//! The function [`possible_leaders`] also counts paused leaders, unlike the module [`splitbrain_core::availability`].
+//! [`possible_leaders`] counts a paused leader as a leader. The module [`splitbrain_core::availability`] does not.
 use super::{Completion, OperationSpan, Timeline, WRITE_OPERATION_INDEX};
 use splitbrain_core::Nanos;
 
@@ -33,8 +33,8 @@ pub struct OperationBins {
 /// Maximum number of bars in a chart. With this maximum, each bar is at least three pixels wide.
 const MAX_BINS: u64 = 240;
 
-/// Returns the operations for the charts, and their name (`operations` or `writes`). If the run has writes, the charts
-/// show only writes. If the run has no writes, the charts show the other operations of the workload, except `observe`.
+/// Returns the operations to plot, and a label for the chart (`operations` or `writes`). If the run has writes, the
+/// charts show only writes. Otherwise, they show all operations except control requests such as `observe` and `resign`.
 pub fn operations_to_chart(timeline: &Timeline) -> (Vec<&OperationSpan>, &'static str) {
     let writes: Vec<&OperationSpan> = timeline
         .ops

@@ -1,7 +1,7 @@
 //! Injects, verifies and heals faults.
 //!
-//! Other programs on a host can end a fault. For example, a firewall manager can remove a rule. The loop therefore
-//! verifies each active fault periodically, and once more directly before its healing.
+//! Other programs on a host can end a fault. For example, a firewall manager can remove a rule. The runner therefore
+//! checks periodically that each fault is still in effect. It checks once more just before it heals the fault.
 //!
 //! Caveat: if a rule is removed and restored between two verifications, the change is not detected.
 use super::Loop;

@@ -1,4 +1,4 @@
-//! Acts as the fencing device of a system with its own cluster manager, such as Pacemaker.
+//! Lets the runner act as a fencing device for cluster managers such as Pacemaker.
 //!
 //! A host sends the event `fence-request`. The runner stops the target host, and then sends the operation `fenced` to
 //! the requesting host as confirmation. The stopped host is restarted like a crashed host.
@@ -32,7 +32,7 @@ impl FenceRequests {
 }
 
 impl Loop<'_> {
-    /// Confirms the previous request, or starts the next request.
+    /// Confirms the fence request that has just finished, if any. Then tries to start the next queued request.
     pub(super) fn advance_fence_requests(&mut self, now: Nanos) {
         if self.stonith.is_stopping() || self.failure.is_some() || self.interrupted || self.phase() >= RunPhase::Final {
             return;

@@ -3,15 +3,15 @@
 //! **Problem.** A membership change needs a leader and a quorum, and other faults are active at the same time. The
 //! outcome of a request is therefore often unknown.
 //!
-//! **Mechanism.** The requests are idempotent. The loop repeats a request at different hosts until it succeeds. Before
-//! the loop sends the next request, it waits for the response to the previous request, even if that request has timed
-//! out. Otherwise, a paused host could execute an old request after a newer change. A resignation is requested only
-//! once.
+//! **Mechanism.** Membership requests are idempotent. The runner retries a request on different hosts until one attempt
+//! succeeds. The runner always waits for the response to one request before it sends the next, however late that
+//! response is. Otherwise, a paused host could execute an old request after a newer change. A resignation is requested
+//! only once.
 //!
-//! Kafka can add a server only if the server is already running ([`Op::START_BEFORE_JOIN_ERROR`]). The request to add
-//! the server is then postponed to the step `Await`, which follows the start of the server.
+//! Kafka is a special case: a server must be running before it can be added ([`Op::START_BEFORE_JOIN_ERROR`]). For
+//! Kafka, the runner therefore starts the server first and adds it later, in the `Await` step.
 //!
-//! Caveat: the loop does not verify later that a removed server is still outside the configuration.
+//! Caveat: after removing a server, the runner does not check that the server stays out of the configuration.
 use super::Loop;
 use crate::run_state::PendingAction;
 use splitbrain_core::action::Reconfiguration;
@@ -21,7 +21,8 @@ use splitbrain_core::{
 
 const RETRY_DELAY: Nanos = Nanos::millis(100);
 
-/// Step of a membership change or a resignation. The step has not succeeded yet.
+/// One step of a reconfiguration, such as adding a server or asking the leader to resign. The step has not succeeded
+/// yet.
 pub(super) struct PendingStep {
     action: PendingAction,
     server: Name,
@@ -64,7 +65,7 @@ impl PendingStep {
         })
     }
 
-    /// Returns `true` if only the affected server can answer the requests.
+    /// Returns `true` if the request must be sent to `self.server` rather than to any host.
     fn asks_own_server(&self) -> bool {
         let Action::Reconfigure { step, .. } = self.action.fault_step.action else {
             unreachable!("only this action has a pending step")
@@ -80,7 +81,7 @@ impl PendingStep {
         self.request.take_if(|(_, host)| has_ended(*host));
     }
 
-    /// Explains why the step has not succeeded.
+    /// Describes what has not happened yet, for example `n1 was not added`, followed by the last error.
     pub(super) fn describe(&self) -> String {
         let goal = match self.op {
             Op::Reconfigure { is_member: true, .. } => "was not added",
@@ -94,7 +95,8 @@ impl PendingStep {
 }
 
 impl Loop<'_> {
-    /// Sends the next request of the pending step. Ends the step if the run was aborted.
+    /// Sends the next request of the reconfiguration that is in progress. Abandons the reconfiguration if the run was
+    /// aborted.
     pub(super) fn advance_reconfiguration(&mut self, now: Nanos) {
         let is_aborted = self.failure.is_some() || self.interrupted;
         if let Some(step) = self.reconfiguration.take_if(|_| is_aborted) {

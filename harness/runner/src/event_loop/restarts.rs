@@ -1,8 +1,9 @@
 //! Restarts crashed processes of the tested system, like a process supervisor.
 //!
 //! The delay before a restart doubles each time. If a host still crashes after [`MAX_RESTARTS`] restarts, the runner
-//! gives up and records an `abandoned` event. However, a fault may have caused the crashes. The runner therefore resets
-//! the restart counters whenever a fault is healed, and at the start of the recovery phase.
+//! gives up and records an `abandoned` event. A process that keeps crashing during a fault may work again after the
+//! fault ends. The runner therefore resets the restart counters whenever a fault is healed, and at the start of the
+//! recovery phase.
 use super::Loop;
 use splitbrain_core::event::{RunPhase, StonithStep};
 use splitbrain_core::{Action, Body, Event, Kind, Name, Nanos, Process, SmallMap};
@@ -11,7 +12,8 @@ const MAX_RESTARTS: u32 = 3;
 const FIRST_DELAY: Nanos = Nanos::millis(250);
 /// Additional delay before the restart of a host that STONITH has stopped.
 const STONITH_DELAY: Nanos = Nanos::secs(1);
-/// Minimum uptime of a restarted process. The final phase waits this long to see whether the process crashes again.
+/// How long a restarted process must stay up for the restart to count as successful. The final phase waits this long to
+/// see whether the process crashes again.
 const MIN_UPTIME: Nanos = Nanos::secs(3);
 
 #[derive(Default)]

@@ -3,15 +3,17 @@
 //! Fencing tokens work only if the storage checks them. STONITH also protects a storage that does not check tokens. The
 //! runner has the role of a cluster manager such as Pacemaker:
 //!
-//! 1. The runner does not ask a new leader to write yet. The old leader writes while it believes that it leads.
-//! 2. The fencing device stops the old leader, even if that leader has stepped down. A failed request is repeated.
-//! 3. After the device has confirmed the stop, the runner waits for [`DRAIN_TIME`].
+//! 1. When a new leader is elected, the runner does not let it write at first. The old leader keeps writing for as long
+//!    as it believes that it leads.
+//! 2. The fencing device stops the old leader, even if that leader has stepped down. If the device reports an error,
+//!    the runner tries again.
+//! 3. Once the fencing device confirms that the old leader has stopped, the runner waits for [`DRAIN_TIME`].
 //! 4. The new leader reads the storage again, because the old leader may have written after the election.
 //! 5. The new leader is *released*: it may write. The stopped host is restarted like a crashed host.
 //!
-//! Caveats: a write that the network delays for longer than [`DRAIN_TIME`] still reaches the storage. After a leader is
-//! released, no leader with a lower epoch is released. The leaders on two sides of a partition may fence each other
-//! repeatedly.
+//! Caveats: if the network delays a write of the old leader for longer than [`DRAIN_TIME`], the write can arrive after
+//! the new leader has taken over. Once a leader has been allowed to write, no leader with a lower epoch gets that
+//! permission. The leaders on two sides of a partition may fence each other repeatedly.
 use super::Loop;
 use crate::run_state::ActionPurpose;
 use splitbrain_core::event::{RunPhase, StonithStep};
@@ -170,7 +172,8 @@ impl Loop<'_> {
         self.input.world.start_action(action, &Action::Fence { host });
     }
 
-    /// Handles the result of the action `id`, if this action stops an old leader.
+    /// Handles the result of an attempt to stop an old leader. Does nothing if `id` does not identify the current
+    /// attempt.
     pub(super) fn complete_stonith(&mut self, time: Nanos, id: u64, result: &Result<Vec<Proof>, String>) {
         let State::Stopping { host, since, action } = self.stonith.state else {
             return;

@@ -1,4 +1,4 @@
-//! Finds the runs and the matrices in the store folder. A matrix is a set of runs that `splitbrain matrix` creates.
+//! Finds the stored runs and test matrices on disk. A matrix is a set of runs that `splitbrain matrix` creates.
 use super::{COMPRESSED_HISTORY_FILE, history_file};
 use splitbrain_core::history::Header;
 use std::fs::{self, File};
@@ -36,8 +36,8 @@ fn state(folder: &Path, file: &Path) -> RunStatus {
     }
 }
 
-/// Returns the folders that may contain a run, including those in matrices. Symbolic links are not followed. The list
-/// is empty if the store does not exist.
+/// Returns all folders that may contain a run, including those created by `splitbrain matrix`. Symbolic links are not
+/// followed. The list is empty if the store does not exist.
 pub fn run_folders(store: &Path) -> Result<Vec<PathBuf>, String> {
     if let Some(e) = fs::read_dir(store)
         .err()

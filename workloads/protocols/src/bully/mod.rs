@@ -5,13 +5,15 @@
 //! sends COORDINATOR to all members. The leader repeats COORDINATOR as its heartbeat. A recovered member takes over
 //! from a leader with a lower id.
 //!
-//! The variant `invitation` adds the group numbers of the Invitation algorithm in the same paper. Each leader has a
-//! unique, durable epoch, and COORDINATOR invites the members to its group. A member with a higher epoch rejects the
-//! invitation. The leader then forms a new group with a higher epoch, so that the groups merge after a partition.
+//! The same paper also describes the Invitation algorithm. The variant `invitation` borrows that algorithm's group
+//! numbers and uses them as epochs. Each leader has a unique epoch, which is stored on disk. A COORDINATOR message
+//! invites the members to join the sender's group. A member with a higher epoch rejects the invitation. The leader then
+//! forms a new group with a higher epoch, so that the groups merge after a partition.
 //!
-//! Caveats: each side of a partition elects its own leader. Unlike the paper, the variant `invitation` selects its
-//! leaders with ELECTION and OK, and invites all members directly. A member starts at most one election per timeout in
-//! response to ELECTION. Without this limit, late messages would start elections again and again.
+//! Caveats: each side of a partition elects its own leader. The variant `invitation` differs from the paper in two
+//! ways. It elects leaders with Bully's ELECTION and OK messages, and a leader invites all members directly. A member
+//! starts at most one election per timeout in response to ELECTION. Without this limit, late messages would start
+//! elections again and again.
 mod definition;
 
 pub use definition::DEFINITION;

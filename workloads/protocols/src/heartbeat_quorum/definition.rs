@@ -5,7 +5,7 @@ use crate::election::{self, Context, Timers};
 use crate::{ProtocolDefinition, codec};
 use splitbrain_core::HostRole;
 
-/// Description of the protocol for the registry.
+/// Entry for `heartbeat-quorum` in the list of built-in protocols.
 pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "a majority elects a leader, which steps down if no majority answers its heartbeats",
     nodes: &[(HostRole::Member, 5)],

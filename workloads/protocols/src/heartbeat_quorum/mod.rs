@@ -7,8 +7,8 @@
 //! The leader groups its heartbeats into *rounds*. Each round lasts one election timeout. If less than a majority has
 //! answered in a round, the leader steps down.
 //!
-//! Caveats: an old leader continues for up to two rounds. The protocol has no pre-vote, so a member that returns from
-//! a partition causes an election.
+//! Caveats: a leader that has lost its majority keeps leading for up to two election timeouts. The protocol has no
+//! pre-vote, so a member that returns from a partition causes an election.
 mod definition;
 
 pub use definition::DEFINITION;
@@ -62,7 +62,8 @@ struct Member {
     durable: Record,
     /// Leader of the current epoch. A candidate stores its own id.
     leader: Option<NodeId>,
-    /// Members that have voted for this candidate, or have answered this leader in the current round.
+    /// During an election, the members that have voted for this node. While this node leads, the members that have
+    /// answered a heartbeat in the current round.
     supporters: BTreeSet<NodeId>,
     /// Sequence number of the leader's current heartbeat round, counted from 1. A round lasts one election timeout.
     round: u64,

@@ -4,8 +4,8 @@
 //! last [`TIMEOUT`]. The protocol is a simplified bully algorithm (Garcia-Molina, 1982).
 //!
 //! Two nodes never lead in the same epoch, because each node uses different epoch numbers. For example, the first of
-//! three nodes uses the epochs 1, 4, 7 and so on. A new leader chooses its next epoch number above all epochs that it
-//! has seen.
+//! three nodes uses the epochs 1, 4, 7 and so on. A new leader picks one of its own numbers that is higher than every
+//! epoch it has seen.
 //!
 //! Caveats: during a partition, each side has its own leader. The epoch is not stored on disk, so a node that restarts
 //! during a partition may lead twice in the same epoch.

@@ -1,18 +1,18 @@
-//! Manages the reigns of a node and its writes to the storage. A *reign* is a period in which the node believes that it
-//! is the leader.
+//! Tracks whether a node is the leader, and manages the node's writes to the storage. A *reign* is a period in which
+//! the node believes that it is the leader.
 //!
 //! All protocols of this crate use this module. A protocol calls [`Leadership::begin_reign`] after an election, and
 //! [`Leadership::end_reign`] when the node steps down. A leader writes to the storage **without contacting its peers**,
-//! so an old leader may still write. A run therefore tests whether fencing tokens prevent damage by an old leader. The
-//! epoch of the leader is its fencing token.
+//! so an old leader may still write. Such late writes test whether fencing tokens protect the storage. The epoch of the
+//! leader is its fencing token.
 //!
-//! **Base of a write.** Each write contains `base`, the sequence number of the newest write that the leader knows. A
-//! new leader first reads the newest write from the storage, so that it knows `base`. New requests wait in a queue
-//! until the first read is complete.
+//! **Base of a write.** Each write has a field `base`: the sequence number of the latest write that the leader has
+//! seen. A new leader reads the storage once to initialize `base`. New requests wait in a queue until the first read is
+//! complete.
 //!
-//! **Outcomes.** The outcome `fail` means that the operation definitely had no effect. Reads, requests that were never
-//! sent, and rejected writes can have the outcome `fail`. A write without a reply has the outcome `info`, because the
-//! storage may still accept it.
+//! **Outcomes.** The outcome `fail` means that the operation definitely had no effect. This outcome is used for failed
+//! reads, unsent requests and rejected writes. A write without a reply has the outcome `info`, because the storage may
+//! still accept it.
 //!
 //! **Ids and jobs.** The operation `next` returns a new id, and the operation `run` runs a job. The leader writes each
 //! new id and each job number to the storage. A new id is higher than all values that the leader has read or tried to
@@ -20,10 +20,10 @@
 //!
 //! Before the leader runs a job, it reads the newest job number from the storage. The job may already have run, because
 //! the reply to an earlier request can be lost. The job runs only if its number is higher than the newest job number.
-//! Each node writes increasing job numbers, so the newest job number is also the highest.
+//! This comparison is sufficient, because each node writes job numbers in increasing order.
 //!
-//! **Request ids** start at a random number, so that a late reply to an old process matches no new request. Each
-//! process therefore needs a different random seed.
+//! **Request ids** start at a random number. Otherwise, a restarted node would reuse ids, and could match a late reply
+//! to the wrong request. A node therefore needs a new random seed for each restart.
 #[cfg(test)]
 mod tests;
 
@@ -37,7 +37,7 @@ use splitbrain_core::{
 };
 use std::collections::VecDeque;
 
-/// Maximum number of requests in the queue of a new leader.
+/// Maximum number of requests that can wait while a new leader first reads the storage.
 const QUEUE: usize = 64;
 
 /// Leadership state of one node: whether it leads, and its pending requests to the storage.
@@ -152,8 +152,8 @@ impl Leadership {
         self.current.is_some()
     }
 
-    /// Returns the answer to [`Op::Observe`]. `epoch` is the current epoch of the node. `leader` is the current leader,
-    /// if it is known.
+    /// Returns the node's election status, which is the answer to [`Op::Observe`]. `epoch` is the current epoch of the
+    /// node. `leader` is the current leader, if it is known.
     pub fn status(&self, role: Role, epoch: Epoch, leader: Option<Name>) -> Status {
         Status {
             role,

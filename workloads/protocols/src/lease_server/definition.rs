@@ -9,7 +9,7 @@ use splitbrain_core::seed::Rng;
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Promise};
 use std::collections::BTreeMap;
 
-/// Description of the protocol for the registry.
+/// Definition of the lease server protocol.
 pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "one server grants a lease, and the candidate that holds the lease leads",
     nodes: &[(HostRole::Server, 1), (HostRole::Candidate, 3)],

@@ -4,11 +4,11 @@
 //! The server's clock decides when the lease expires. Each new lease has a higher fencing token, which is also the
 //! epoch.
 //!
-//! The holder measures the lease duration from the time at which it *sent* its request, and subtracts the allowed clock
+//! The leader assumes that its lease began when it *sent* the request. It also shortens the lease to allow for clock
 //! drift. With correct clocks, the holder therefore steps down before the lease expires on the server.
 //!
-//! Caveats: no candidate can acquire or renew the lease while the server is down. A holder that is paused after
-//! checking its clock still writes, so the storage must compare tokens.
+//! Caveats: no candidate can acquire or renew the lease while the server is down. A leader that is paused just before a
+//! write may send that write after its lease has expired. The storage must therefore check fencing tokens.
 mod candidate;
 mod definition;
 mod server;

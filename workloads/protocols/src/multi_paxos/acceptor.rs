@@ -59,8 +59,8 @@ impl Acceptor {
             .map(|(_, proposal)| *proposal)
     }
 
-    /// Applies the slots up to `chosen`. Stops at the first slot without a proposal of this `ballot`. A proposal
-    /// of another ballot may differ from the chosen command.
+    /// Applies the slots up to `chosen`. Stops at the first slot without a proposal of this `ballot`. Proposals from
+    /// other ballots are not safe to apply, because a different command may have been chosen.
     pub fn learn(&mut self, cx: &mut Context, ballot: u64, chosen: u64) {
         while let Some(next) = self.accepted.get(&(self.applied.index + 1))
             && next.slot <= chosen

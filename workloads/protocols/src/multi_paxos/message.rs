@@ -34,7 +34,7 @@ pub(super) enum Message {
     Reject {
         promised: u64,
     },
-    /// All slots up to `chosen` are chosen.
+    /// Heartbeat of the leader. It announces that all log slots up to the index `chosen` are decided.
     Heartbeat {
         ballot: u64,
         chosen: u64,

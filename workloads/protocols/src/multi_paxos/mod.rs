@@ -1,9 +1,10 @@
 //! Multi-Paxos (Lamport, "Paxos Made Simple", 2001). Each member is a proposer, an acceptor and a learner.
 //!
-//! A member that receives no heartbeat runs phase 1 with a new ballot, for all slots (log positions) that it has not
-//! applied yet. With the promises of a majority, the member leads. The promises list the commands that the acceptors
-//! have already accepted. The new leader proposes these commands again, and fills gaps with no-ops. Each further
-//! command needs only phase 2. The ballot is the epoch and the fencing token.
+//! A member that receives no heartbeat starts phase 1 with a new ballot. Phase 1 covers all slots (log positions) that
+//! the member has not applied yet. The member becomes the leader when a majority of the acceptors have replied with a
+//! promise. The promises list the commands that the acceptors have already accepted. The new leader proposes these
+//! commands again, and fills gaps with no-ops. Each further command needs only phase 2. The ballot number serves as
+//! both the leader's epoch and its fencing token.
 //!
 //! An acceptor writes each promise and each accepted proposal to disk before it replies. Heartbeats tell the learners
 //! which slots are chosen. A learner that has missed a proposal receives a snapshot of the register.
@@ -46,7 +47,7 @@ struct Member {
     acceptor: Acceptor,
     /// `Some` while this member campaigns or leads. The proposer's ballot equals `acceptor.promised`.
     proposer: Option<Proposer>,
-    /// Leader of the promised ballot. A candidate stores its own id.
+    /// Leader of the promised ballot. While this member campaigns, the field contains its own id.
     leader: Option<NodeId>,
     deadline: Nanos,
     next_quorum_check: Nanos,

@@ -117,8 +117,8 @@ impl Proposer {
         }
     }
 
-    /// Answers all pending requests. The outcome of a write is unknown, because a later leader may still commit the
-    /// write.
+    /// Answers all pending requests with an error. The outcome of a write is unknown, because a later leader may still
+    /// commit the write.
     pub fn abandon_pending_requests(self, cx: &mut Context) {
         for pending in self.pending {
             match (pending.request, pending.proposal.command) {

@@ -1,5 +1,5 @@
-//! Configuration of a Raft member: timeouts, boolean options and mutants. A *mutant* is a member with a planted bug,
-//! which the checkers must detect.
+//! Configuration of a Raft member: timeouts, optional features and deliberate bugs. A *mutant* is a member with a
+//! planted bug, which the checkers must detect.
 use crate::mutants::mutants;
 use crate::{NodeSpec, options};
 use splitbrain_core::{Name, Nanos};
@@ -12,12 +12,12 @@ pub struct Config {
     pub name: Name,
     /// Names of all members, including this one.
     pub members: Vec<Name>,
-    /// Sequence number of the membership change that added this member to replace a removed member. The value is 0 for
-    /// a member of the initial cluster.
+    /// Sequence number of the membership change that added this member to the cluster. The value is 0 for a member of
+    /// the initial cluster.
     pub generation: u32,
     /// Timeouts and boolean options of the member.
     pub tuning: Tuning,
-    /// Planted bug of the member. `None` if the member is correct.
+    /// Deliberate bug that this member has, for testing the checkers. `None` if the member is correct.
     pub mutant: Option<Mutant>,
 }
 

@@ -41,7 +41,7 @@ pub(super) struct LeaderState {
     pub proposals: BTreeMap<u64, u64>,
     pub reads: Vec<PendingRead>,
     pub transfer: Option<Transfer>,
-    /// Time of the last contact with a quorum: each member of some quorum has responded at or after this time.
+    /// Time of the last contact with a quorum. A quorum of members has responded since then.
     pub quorum_response: Nanos,
 }
 
@@ -466,8 +466,8 @@ impl Raft {
         self.emit(Effect::Completed { id, result });
     }
 
-    /// Adds an effect to the result of the current step. If the term or the vote has changed, first adds an effect that
-    /// writes them to disk, because `effect` may depend on them.
+    /// Adds an effect to the result of the current step. Any unsaved change of the term or vote is persisted first,
+    /// because `effect` may depend on that change.
     #[inline(always)]
     pub(super) fn emit(&mut self, effect: Effect) {
         self.save_vote();

@@ -1,4 +1,4 @@
-//! Elections (thesis 3.4 and 3.6.1), with pre-vote (9.6) and leader stickiness (4.2.3).
+//! Raft elections, with pre-vote and leader stickiness. See sections 3.4, 3.6.1, 4.2.3 and 9.6 of the Raft thesis.
 //!
 //! A candidate repeats each vote request until it receives an answer. Without retries, one lost request could delay the
 //! election by an election timeout. Repeated requests are safe, because a member always gives the same answer to the

@@ -8,7 +8,7 @@ use splitbrain_core::Name;
 pub enum Event {
     /// The process has started. This is the first event of each process.
     Start,
-    /// The time from [`Raft::deadline`](crate::raft::Raft::deadline) has been reached.
+    /// The deadline returned by [`Raft::deadline`](crate::raft::Raft::deadline) has been reached.
     Tick,
     /// A message from another member has arrived.
     Message {
@@ -19,8 +19,8 @@ pub enum Event {
     },
     /// Start an election immediately. Leaders and candidates ignore this event.
     Campaign,
-    /// Transfer the leadership to the follower with the most up-to-date log. The transfer is complete when this member
-    /// no longer leads.
+    /// Transfer the leadership to the follower with the most up-to-date log. The request completes as soon as this
+    /// member has stepped down.
     Transfer {
         /// Id of the request. [`Effect::Completed`] reports the result with this id.
         id: u64,

@@ -1,8 +1,10 @@
-//! Methods of a follower. A follower stores the log entries and snapshots that the leader sends (thesis 3.5 and 5.2).
+//! Methods of a follower. A follower stores the log entries and snapshots that the leader sends (Raft thesis, sections
+//! 3.5 and 5.2).
 //!
 //! This module checks two invariants: a term has at most one leader, and committed entries are never overwritten.
 //!
-//! With a planted bug ([`Mutant`]), these checks are disabled, and a follower may delete committed entries.
+//! If a planted bug ([`Mutant`]) is enabled, the invariants are not checked. A follower may then delete committed
+//! entries.
 use crate::raft::Mutant;
 use crate::raft::core::Raft;
 use crate::raft::log::{AppliedState, Entry, Log};
@@ -63,8 +65,8 @@ impl Raft {
         AppendResult::Matched(end)
     }
 
-    /// Returns the index that the leader must compare next after a conflict at `index`. All entries of the conflicting
-    /// term are skipped (thesis 3.5).
+    /// Handles a log mismatch at `index`. Returns the earlier index at which the leader should retry. All entries of
+    /// the conflicting term are skipped (Raft thesis, section 3.5).
     fn resolve_conflict(&mut self, index: u64) -> u64 {
         self.invariant(index > self.commit, "no leader contradicts a committed entry");
         let first = self.log.snapshot().index;
@@ -81,8 +83,8 @@ impl Raft {
         hint
     }
 
-    /// Adds the leader's entries to the follower's log. If an entry differs from the leader's entry, removes this entry
-    /// and all later entries.
+    /// Adds the leader's entries to the follower's log. If the logs conflict, the follower's log is truncated at the
+    /// first conflicting entry.
     fn merge(&mut self, prev: u64, entries: &[Entry]) {
         let known = (prev + 1..)
             .zip(entries)

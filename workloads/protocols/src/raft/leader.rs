@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 /// Maximum number of entries per message.
 const MAX_ENTRIES: usize = 64;
-/// Maximum number of pending proposals, and of pending reads.
+/// Maximum number of pending proposals. The same limit applies separately to pending reads.
 const MAX_PENDING: usize = 1024;
 
 impl Raft {

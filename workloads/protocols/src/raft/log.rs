@@ -91,8 +91,8 @@ impl Log {
         }
     }
 
-    /// Replaces the start of the log with the leader's snapshot. The later entries stay in the log only if the log also
-    /// contained the last entry of the snapshot (thesis 5.2).
+    /// Replaces the start of the log with the leader's snapshot. If the log contains the snapshot's last entry, the
+    /// entries after it are kept. Otherwise, all entries are discarded (Ongaro's thesis, section 5.2).
     pub fn install_snapshot(&mut self, snapshot: AppliedState) {
         let kept = match self.term(snapshot.index) {
             Some(term) if term == snapshot.term => self.entries_after(snapshot.index).to_vec(),

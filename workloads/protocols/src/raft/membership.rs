@@ -4,10 +4,11 @@
 //! only after it has committed the previous change and an entry of its own term. A leader that removes itself does not
 //! count itself in a quorum, and steps down when the change is committed (4.2.2).
 //!
-//! **Replacement.** A new server has the name of a removed server, but not its votes and entries. Members with an old
-//! configuration would mistake the new server for the removed server, so the new server must not count in their
-//! quorums. The new server is *joining* until it receives a snapshot that includes the change which added it. A joining
-//! member does not vote and stores no entries.
+//! **Replacement.** A new server reuses the name of a removed server, but starts with no recorded vote and an empty
+//! log. Members with an outdated configuration cannot tell the new server from the removed one. These members must not
+//! count the new server towards a quorum. The new server therefore starts in the state *joining*. It leaves this state
+//! when it receives a snapshot that records its addition to the cluster. A joining member does not vote and stores no
+//! entries.
 //!
 //! Caveats: the set of hosts is fixed, and at most one of them is outside the configuration. A new server counts in the
 //! quorum before it has caught up (4.2.1).

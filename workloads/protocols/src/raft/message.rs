@@ -15,8 +15,8 @@ impl Encoded for Record {
 /// A message between Raft members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Current term of the sender. In a pre-vote, the request and a granted reply contain the term of the planned
-    /// election.
+    /// Current term of the sender. Pre-vote requests instead carry the term that the candidate wants to start. A reply
+    /// that grants a pre-vote repeats the term of the request.
     pub term: u64,
     /// Content of the message.
     pub body: Body,

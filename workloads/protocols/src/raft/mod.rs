@@ -16,13 +16,13 @@
 //! **Layers.** [`Raft`] implements the algorithm with typed messages and records. [`Member`] adds the binary encoding,
 //! the handling of the runner's requests, and the writes to the storage.
 //!
-//! **Durability.** A changed term or vote is written to disk before any other effect. A member writes new entries to
-//! disk before it replies to the leader. The commit index is not persistent. After a restart, a member learns the
-//! commit index from the leader, and applies the entries after the last snapshot again.
+//! **Durability.** A member writes a new term or vote to disk before acting on it. A member writes new entries to disk
+//! before it replies to the leader. The commit index is not persistent. After a restart, a member learns the commit
+//! index from the leader, and applies the entries after the last snapshot again.
 //!
-//! **Caveats.** A snapshot is sent in one message, because it contains only one register. Reads do not use leases
-//! (6.4.1), because leases are unsafe if a clock is wrong. A leader counts itself in a quorum only after it has written
-//! the entry to its own disk.
+//! **Caveats.** Snapshots are not split into chunks, because the state machine is a single register. Reads do not use
+//! leases (6.4.1), because leases are unsafe if a clock is wrong. A leader counts itself in a quorum only after it has
+//! written the entry to its own disk.
 //!
 //! The options `pre-vote` and `check-quorum` should be set together. If neither option is set, a partitioned member
 //! increases its term and disrupts the cluster when the partition ends. If only `pre-vote` is set, a leader that can

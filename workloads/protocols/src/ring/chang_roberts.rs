@@ -2,8 +2,8 @@
 //! configurations of processes", 1979).
 //!
 //! An ELECTION message contains one id. If this id is higher than the receiver's id, the receiver forwards the message.
-//! If the id is lower, the receiver sends its own id instead. A receiver that already takes part in an election drops a
-//! lower id, which suppresses duplicate elections. A member that receives its own id leads.
+//! If the id is lower, the receiver sends its own id instead. To suppress duplicate elections, a member that is already
+//! taking part in an election drops messages with a lower id. A member that receives its own id leads.
 use super::definition::definition;
 use super::{Member, Message, build};
 use crate::ProtocolDefinition;

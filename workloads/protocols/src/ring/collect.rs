@@ -11,7 +11,7 @@ use crate::election::{Context, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Description of the protocol for the registry.
+/// Entry for this protocol in the list of all protocols.
 pub static DEFINITION: ProtocolDefinition = definition(
     "a ring algorithm: one message collects all ids, and the highest id leads",
     &[

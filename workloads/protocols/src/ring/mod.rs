@@ -1,18 +1,19 @@
 //! Elections in a unidirectional ring: [`chang_roberts`] and [`collect`].
 //!
 //! The member with the highest id must lead. Each member sends election messages only to its successor. The two
-//! algorithms differ in their first round, which finds the highest id. In the second round, COORDINATOR announces
-//! the leader.
+//! algorithms differ in their first round, which finds the highest id. In the second round, a COORDINATOR message
+//! announces the leader.
 //!
-//! The textbooks do not specify failure detection. Here, the leader repeats COORDINATOR as its heartbeat. A member that
-//! receives no COORDINATOR in time starts an election. The same timeout restarts an election if a message is lost or
-//! the initiator crashes. A message travels around the ring until it returns to its *origin*, the member that created
-//! it. If the ring bypasses an unresponsive origin, the message is dropped, because it would otherwise circulate
-//! forever.
+//! The textbooks do not specify failure detection. In this implementation, the leader periodically resends the
+//! COORDINATOR message as a heartbeat. A member that receives no COORDINATOR in time starts an election. This rule also
+//! restarts an election that is stuck because of a lost message or a crash. A message travels around the ring until it
+//! returns to its *origin*, the member that created it. If the ring bypasses an unresponsive origin, the message is
+//! dropped, because it would otherwise circulate forever.
 //!
 //! Caveats: if one member or link is down, a ring with fixed successors (`ring=naive`) loses its leader and cannot
 //! elect a new leader. With `ring=repaired`, members skip unresponsive successors, so each side of a partition elects
-//! its own leader. The algorithms have no epochs, so fencing tokens cannot help.
+//! its own leader. The algorithms have no epochs to use as fencing tokens, so the storage cannot reject the writes of
+//! an old leader.
 pub mod chang_roberts;
 pub mod collect;
 mod definition;
@@ -72,7 +73,7 @@ struct Member {
     is_repaired: bool,
     mutant: Option<Mutant>,
     successors: Successors,
-    /// Last announced leader, or the id of this member during an election.
+    /// Leader that was announced most recently. During an election, the field holds this member's own id.
     leader: NodeId,
     is_participant: bool,
     election_deadline: Nanos,
@@ -114,8 +115,8 @@ impl Member {
         }
     }
 
-    /// Sends a message to the successor. `origin` is the member that created the message. Drops the message if this
-    /// member skips `origin`, because the message could never return there.
+    /// Sends a message to the successor. `origin` is the member that created the message. If the ring bypasses
+    /// `origin`, the message is dropped, because it would otherwise circulate forever.
     fn forward(&mut self, cx: &mut Context, origin: NodeId, message: Message) {
         match self.successors.current() {
             _ if self.successors.is_skipped(origin) => {}

@@ -1,4 +1,4 @@
-//! Order of the ring, and the successor of one member.
+//! Tracks which member comes next in the ring.
 //!
 //! In a *naive* ring, the successor never changes. In a *repaired* ring, a member pings its successor, and skips it
 //! after [`MAX_UNANSWERED`] unanswered pings. The member also pings all skipped members. The nearest member that
@@ -19,7 +19,8 @@ pub(super) struct Successors {
 }
 
 impl Successors {
-    /// Creates the list of successors for the member `id`. `order` is the value of the option `order`.
+    /// Creates the list of successors for the member `id`. `order` arranges the ids around the ring: `ascending` (the
+    /// default), `descending`, or a seed for a random order.
     pub fn new(id: NodeId, members: usize, order: Option<&str>) -> Result<Successors, String> {
         let mut ids: Vec<NodeId> = (1..=members).collect();
         match order {

@@ -2,8 +2,9 @@
 //! describes its keys.
 //!
 //! Time bounds depend on options, so the file contains *time expressions* such as `2 * ttl + 5s`. An expression is a
-//! sum. Each term is a duration (`5s`) or a name (`ttl`), and may have a factor (`2 * ttl`). A name is an option of the
-//! candidate, a timer of the service, or `server-recovery`.
+//! sum. Each term is a duration (`5s`) or a name (`ttl`), and may have a factor (`2 * ttl`). A name usually refers to
+//! one of the candidate's options or to a timer setting of the servers. The special name `server-recovery` stands for
+//! the recovery time of the servers.
 use serde::Deserialize;
 use splitbrain_core::deploy::HoldsText;
 use splitbrain_core::{Guarantee, Nanos, Plan};
@@ -26,11 +27,12 @@ pub(super) struct Definition {
     /// Default value of `--servers`. The value is empty for a Raft library, whose members need no servers.
     #[serde(default)]
     pub servers: String,
-    /// Source of the epoch and the fencing token. `None` if the election has neither an epoch nor a token.
+    /// Text that describes which value the library uses as its epoch and fencing token. `None` if the election has
+    /// neither an epoch nor a token.
     pub token: Option<String>,
     /// Text that describes when a candidate considers itself the leader.
     pub belief: String,
-    /// Time expression for the time to live of the lease or session.
+    /// TTL of the lease or session, as an expression such as `2 * ttl`.
     pub failure_timeout: String,
     /// Whether the members of a Raft library support the operation `reconfigure`.
     #[serde(default)]
@@ -65,9 +67,9 @@ pub(super) struct ClientOption {
     /// All valid values.
     #[serde(default)]
     values: Vec<String>,
-    /// Time expression for the lowest valid duration.
+    /// Minimum value of the option, as an expression such as `1s` or `2 * ttl`.
     min: Option<String>,
-    /// Time expression for the highest valid duration.
+    /// Maximum value of the option, as an expression such as `60s` or `2 * ttl`.
     max: Option<String>,
     /// The value of the option must be a multiple of this duration. The default is 1 ms.
     step: Option<String>,
@@ -77,7 +79,7 @@ pub(super) struct ClientOption {
 #[serde(deny_unknown_fields)]
 pub(super) struct ClientPromise {
     pub holds: HoldsText,
-    /// Time expression for the time bound.
+    /// Time limit of the guarantee, as an expression such as `2 * ttl + 5s`.
     pub within: Option<String>,
     pub source: String,
 }

@@ -5,13 +5,13 @@
 //! finds these differences.
 //!
 //! **Mechanism.** Each folder in `workloads/clients` contains a program that uses one library, and a manifest
-//! ([`definition`]). The script `environments/versions/fetch` builds the program. A run deploys the program like a
-//! user's own program ([`crate::custom`]), but with the options and promises of the manifest.
+//! ([`definition`]). The script `environments/versions/fetch` builds the program. The program is deployed in the same
+//! way as a user-supplied program ([`crate::custom`]). The manifest declares the program's options and guarantees.
 //!
-//! If the manifest names no servers, the program is a cluster member that uses a Raft library ([`raft_library`]).
+//! A program that embeds a Raft library forms its own cluster, so its manifest lists no servers ([`raft_library`]).
 //!
-//! Caveat: the `splitbrain` binary contains the manifests, but not the programs. After you change a folder, run `fetch`
-//! again.
+//! Caveat: only the manifests are compiled into the `splitbrain` binary. The programs are built separately. After you
+//! change a folder, run `fetch` again.
 mod definition;
 mod raft_library;
 
@@ -41,7 +41,7 @@ const PROGRAM_OPTION: (&str, &str) = (
     "path of the candidate program on every host (default: the fetched program)",
 );
 
-/// A program that uses one library.
+/// A library under test, and the program that exercises it.
 pub(crate) struct Library {
     definition: &'static Definition,
     /// Service to which the candidates connect, for example etcd. `None` for a Raft library.
@@ -57,7 +57,7 @@ struct ClientSystem {
     service: &'static CoordinationService,
 }
 
-/// All libraries. The manifests contain static references, so their data is never freed.
+/// All libraries. The parsed definitions are leaked on purpose, because `Manifest` needs `'static` references.
 pub(crate) static ALL: LazyLock<Vec<Library>> = LazyLock::new(|| {
     let load = |(name, text): &(&'static str, &str)| {
         let library = toml::from_str(text)

@@ -60,7 +60,7 @@ impl<'a> Deployment<'a> {
         (self.processes(part, self.candidates[0], "candidate", Stdio::Protocol, &[])).swap_remove(0)
     }
 
-    /// Returns the addresses at which the servers accept candidates.
+    /// Returns the server addresses to which the candidates connect.
     pub fn server_addresses(&self) -> Vec<SocketAddr> {
         let ports = match (built_in_servers(self.plan), &self.plan.deploy.server) {
             (Some(selection), _) => selection.service.ports.client,
@@ -106,8 +106,8 @@ impl<'a> Deployment<'a> {
         common.into_iter().chain(env).chain(lists).collect()
     }
 
-    /// Returns the specifications of the processes on `host`: one process for the program that `part` describes, and
-    /// one `tail` process for each log file of the program. The first start of the program is delayed until all
+    /// Returns the processes that run a user's program on `host`. The first process is the program itself. Each log
+    /// file of the program gets an additional `tail` process. The first start of the program is delayed until all
     /// `servers` accept connections.
     pub(super) fn processes(
         &self,

@@ -2,7 +2,7 @@
 //!
 //! The program communicates with the runner over its standard input and output, as described in
 //! `workloads/examples/PROTOCOL.md`. The section `[deploy]` of the plan defines the program, its files and its servers.
-//! The servers are a built-in service (module `services`), or the user provides a server program.
+//! The servers run either a built-in service such as etcd (module `services`) or a program that the user provides.
 //!
 //! **Promises** are the guarantees that the checkers verify. The plan can change the promises. By default, the checkers
 //! verify that each epoch has at most one leader, and that each period of leadership has its own fencing token. After

@@ -1,5 +1,5 @@
-//! Helper process that waits until all servers accept connections. The helper runs on a candidate host before the
-//! first start of the user's program.
+//! Helper process that waits until all servers accept connections. The helper runs on each candidate's host before the
+//! user's program starts for the first time.
 //!
 //! After a successful wait, the helper creates a marker file. If the marker file exists, the helper ends immediately.
 //! If a server does not accept connections in time, the run ends with an error that contains the address of the server.

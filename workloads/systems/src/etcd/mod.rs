@@ -3,15 +3,15 @@
 //! **Detection of the leader.** etcd logs each change of its Raft state. Each log line contains the role and the term,
 //! for example "became leader at term 2". After a state change, etcd first writes the log line and then sends messages
 //! to the other members. The status API of etcd is not sufficient, because it may return the current leader together
-//! with an older term. The observer supports the JSON logs of etcd 3.4 and later, and the text logs of older versions.
+//! with an older term. This module parses the JSON logs of etcd 3.4 and later, and the text logs of older versions.
 //!
 //! **Followers.** The log of a follower contains the member id of the current leader.
 //!
 //! Caveats. The logger of etcd may drop a line that is logged more than 100 times in one second. Lines about elections
 //! are never dropped, because they do not repeat: each line contains a new term or a new state.
 //!
-//! If a new leader is paused before it logs its election, the observer reports this leader late. Two leaders with
-//! different terms do not violate a promise of Raft.
+//! If a new leader is paused before it logs its election, the harness learns of the election late. Raft allows two
+//! leaders at the same time if their terms differ.
 mod membership;
 mod register;
 pub(crate) mod server;

@@ -1,5 +1,5 @@
-//! The workload `register` uses one etcd key as its register. Each observer sends its requests to the etcd member on
-//! the same host.
+//! The workload `register` uses one etcd key as its register. On each host, a helper process sends the requests to the
+//! local etcd member.
 //!
 //! The operation `get` sends a range request, which is linearizable by default. The operation `cas` sends one
 //! transaction. The client never repeats a request. If a write request has no reply, the outcome of the operation is

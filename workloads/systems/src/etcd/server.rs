@@ -34,7 +34,8 @@ pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
 }];
 
 const ELECTION_TIMEOUT: Nanos = Nanos::secs(1);
-/// Log line of a new leader. The leader holds the timers of all leases.
+/// Log line of a new leader. The line also signals that the lease timers have moved, because etcd runs them on the
+/// leader.
 const LEADER_LINE: &str = "became leader at term";
 pub(crate) const VOTE_LINE: (Trigger, &str) = (Trigger::Vote, "cast MsgVote for");
 
@@ -104,7 +105,7 @@ async fn hash_kv(client_url: &str) -> Result<(u64, u64)> {
         .with_context(|| format!("invalid reply {reply}"))
 }
 
-/// Returns the promise that all etcd servers have the same data.
+/// Returns etcd's documented guarantee that servers at the same revision have the same data.
 pub(crate) fn replica_promise() -> Promise {
     let source = "members with the same revision have the same hash (etcd documentation, Data Corruption)";
     Promise::new(Guarantee::ReplicaAgreement, Holds::Always, source)
@@ -129,7 +130,8 @@ pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Nam
 }
 
 /// Shell script that starts a server. A server that replaces a removed member joins the existing cluster. A joining
-/// server exits if it cannot reach any member, so the script restarts it until its write-ahead log exists.
+/// server exits if it cannot reach any member. The script therefore retries until the server has created its
+/// write-ahead log.
 const JOIN: &str = r#"[ -n "$SPLITBRAIN_GENERATION" ] || exec "$@"
 set -- "$@" --initial-cluster-state existing
 until [ -d "$0/member/wal" ]; do

@@ -19,14 +19,14 @@ pub(super) const RETRY: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Held {
     pub key: String,
-    /// Create revision of the key. The leader uses this revision as its epoch and as its fencing token.
+    /// Revision at which the key was created. The leader uses this revision as its epoch and as its fencing token.
     pub revision: u64,
 }
 
 /// Properties of a key that exists in etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Found {
-    /// Create revision of the key.
+    /// Revision at which the key was created.
     pub revision: u64,
     /// Id of the lease to which the key is attached.
     pub lease: u64,

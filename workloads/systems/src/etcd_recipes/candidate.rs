@@ -10,8 +10,8 @@
 //! its key, it revokes its lease, so that etcd deletes the key.
 //!
 //! **Detached campaigns.** In etcd's Go client, `Campaign` continues after its session has ended. The call can then
-//! succeed although the candidate's key no longer exists. The option `campaign=detached` has the same effect. The
-//! candidate then steps down directly after its election.
+//! succeed although the candidate's key no longer exists. With the option `campaign=detached`, this candidate imitates
+//! the Go client. The candidate then steps down directly after its election.
 //!
 //! **Timers.** If a timer expires during a pause of the process, it fires immediately after the pause, as in Go.
 use super::calls::{self, Held};

@@ -4,9 +4,9 @@
 //! A candidate creates a key whose name contains its lease id. The *create revision* of the key defines the
 //! candidate's position in the queue. The candidate leads when no key of the election has a lower create revision.
 //!
-//! A waiting candidate watches the key directly before its own key in the queue. When the watched key is deleted, the
-//! candidate checks its position again. Like the Go client, the candidate does not check whether its own key still
-//! exists. A candidate can therefore become the leader even if its own key was deleted.
+//! A waiting candidate watches the key of its predecessor in the queue. When the watched key is deleted, the candidate
+//! checks its position again. Like the Go client, the candidate does not check whether its own key still exists. A
+//! candidate can therefore become the leader even if its own key was deleted.
 use super::calls::{self, Held, TIMEOUT, missing};
 use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 use serde_json::json;
@@ -28,8 +28,8 @@ pub(super) async fn campaign(client: &EtcdClient, lease: u64, name: &str) -> Res
     }
 }
 
-/// Returns `true` if etcd confirms that `key` did not exist at `revision`. This check is only reported to the runner,
-/// and does not affect the election.
+/// Returns `true` if etcd confirms that `key` did not exist at `revision`. The result is used only for reporting and
+/// does not affect the election.
 pub(super) async fn was_missing(client: &EtcdClient, key: &str, revision: u64) -> bool {
     let body = json!({"key": encode_base64(key), "revision": revision});
     client

@@ -4,13 +4,13 @@
 //! documentation of the lock API recommends transactions "to safely ensure updates to etcd only occur while holding
 //! lock ownership". The transactions check the same condition as `Mutex.IsOwner` in the Go client.
 //!
-//! For comparison, Splitbrain's own storage server accepts the writes of an old leader until a *newer* leader has sent
-//! its token. The guarded storage rejects the writes of an old leader as soon as the key of this leader is deleted.
+//! Splitbrain's own storage server is less strict: it accepts an old leader's writes until it sees a newer fencing
+//! token. In contrast, etcd rejects an old leader's writes as soon as that leader's key is deleted.
 //!
-//! **Order.** The guarded storage stores the newest write in one key. The version of this key is the sequence number of
-//! the write, because each write increases the version by one. The value of the key contains the written data, the
-//! fencing token, the name of the writer, and `base`. `base` is the highest sequence number that the writer has
-//! received. The mirror process ([`super::mirror`]) reports each write.
+//! **Order.** The guarded storage stores the newest write in one key. etcd increments the version of this key on each
+//! write, so the version serves as the write's sequence number. The value of the key contains the written data, the
+//! fencing token and the name of the writer. The value also contains `base`, the highest sequence number that the
+//! writer has seen. The mirror process ([`super::mirror`]) reports each write.
 //!
 //! **Errors.** If the condition of a transaction is false, the transaction has no effect. If a transaction has no
 //! reply, etcd may still execute it. The client never repeats a transaction.
@@ -32,7 +32,7 @@ use std::rc::Rc;
 /// Key that contains the newest write.
 pub(super) const DATA: &str = "splitbrain/data";
 
-/// Maps each fencing token of this candidate to the etcd key that the candidate owned while it led with this token.
+/// Maps each fencing token that this candidate has held to the corresponding leader key in etcd.
 pub(super) type Keys = Rc<RefCell<BTreeMap<Token, String>>>;
 
 /// One write to the guarded storage. The etcd key [`DATA`] contains the newest write as JSON.

@@ -1,6 +1,6 @@
 //! Timing of a lease. This module decides when the client sends a keepalive and when it must end its session.
 //!
-//! The rules are the same as in the Go client of etcd (`clientv3/lease.go`, equal in 3.4 and 3.5):
+//! The rules are those of etcd's Go client (`clientv3/lease.go` in versions 3.4 and 3.5):
 //!
 //! - The client checks every 500 ms whether a keepalive is due. A keepalive is due when one third of the time to live
 //!   has passed since the last *reply*. Until a reply arrives, the client sends another keepalive every 500 ms
@@ -18,9 +18,10 @@ use splitbrain_core::Nanos;
 pub(super) const SEND_INTERVAL: Nanos = Nanos::millis(500);
 /// Interval at which the client checks the deadline of its lease.
 pub(super) const CHECK_INTERVAL: Nanos = Nanos::secs(1);
-/// Time of the first check of the deadline. This offset puts the checks halfway between two keepalives. Without the
-/// offset, a reply that is a few milliseconds late would move the deadline just past a check, and the session would end
-/// 1 s later. The machine's load would then decide how often two leaders overlap.
+/// Delay before the client first checks whether its lease has expired. With this delay, each check falls halfway
+/// between two keepalives. Without it, the lease would expire at almost the same instant as a check. A few milliseconds
+/// of jitter could then extend the session by a full second. Overlaps between leaders would then depend on the load of
+/// the machine.
 pub(super) const FIRST_CHECK: Nanos = Nanos::millis(250);
 /// Time to live that the client assumes before the first keepalive reply (`defaultTTL` in the Go client).
 const INITIAL_TTL: Nanos = Nanos::secs(5);

@@ -1,12 +1,12 @@
 //! The system `etcd-lease`: one key with a lease. The candidate that creates the key is the leader. The other
 //! candidates wait until the key is deleted.
 //!
-//! The transaction that creates the key fails if the key already exists. The reply contains the store revision, which
-//! is the create revision of the new key. When the key is deleted, all waiting candidates try to create it at the same
-//! time.
+//! The transaction that creates the key fails if the key already exists. If the transaction succeeds, the revision in
+//! etcd's reply is the `create_revision` of the new key. When the key is deleted, all waiting candidates try to create
+//! it at the same time.
 //!
-//! If the existing key has the lease of the candidate, an earlier transaction of the candidate has created the key. The
-//! candidate leads as soon as it knows the create revision of its key.
+//! A candidate may find that the key already exists with the candidate's own lease. This means that one of its earlier
+//! attempts has succeeded. The candidate leads as soon as it knows the create revision of its key.
 use super::calls::{self, Held};
 use crate::etcd_json::{CallError, EtcdClient};
 

@@ -7,16 +7,16 @@
 //!
 //! **The fencing token** is the create revision of the lock's key. The reply to the `Lock` request does not contain the
 //! create revision. The candidate reads the create revision from the key before it starts to lead. If the key does not
-//! exist, the candidate requests the lock again. If the lease expires during the wait, etcd 3.4 still grants the lock,
-//! although the key no longer exists (Jepsen's analysis of etcd 3.4.3; etcd issue 11456).
+//! exist, the candidate requests the lock again. etcd 3.4 grants the lock even if the client's lease expired while the
+//! client was waiting. The key then no longer exists. See Jepsen's analysis of etcd 3.4.3, and etcd issue 11456.
 //!
 //! **Lost lock requests.** A lock request is lost if the connection to the server breaks, or if the server does not
 //! reply to keepalives. By default, the candidate repeats a lost lock request with the same lease, as the documentation
 //! of etcd allows.
 //!
-//! It is not safe to repeat a lost lock request, because the new request uses the same key. The server that received
-//! the lost request later detects the broken connection. That server then deletes the key, and the client loses the
-//! lock. With the option `lost-call = new-lease`, the candidate does not repeat a lost request, but starts a new
+//! Retrying a lock request is unsafe, because both attempts share one etcd key. The server that handles the first
+//! attempt eventually notices that the client has disconnected. That server then deletes the key, and the client loses
+//! the lock. With the option `lost-call = new-lease`, the candidate does not repeat a lost request, but starts a new
 //! session with a new key.
 use super::calls::{self, Held, TIMEOUT, missing};
 use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64};

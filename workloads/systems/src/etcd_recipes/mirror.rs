@@ -1,9 +1,9 @@
-//! The mirror is a helper process that reports every write to the guarded storage, in order. With the guarded storage,
-//! leaders write their data to etcd itself.
+//! The mirror is a helper process that watches etcd and reports every write of a leader, in order. It is used with
+//! `--storage guarded`, where leaders write to etcd instead of a separate storage server.
 //!
-//! The runner needs a `stored` event for each write, but etcd does not write such events. The mirror therefore runs on
-//! the storage host and watches the etcd key that contains the data. If the mirror is partitioned or paused, it reports
-//! the writes late, but it reports all of them.
+//! The history must contain a `stored` event for each write, but etcd itself cannot produce these events. To produce
+//! them, the mirror watches the etcd key that leaders write to. The mirror runs on the storage host. If the mirror is
+//! partitioned or paused, it reports the writes late, but it reports all of them.
 //!
 //! **Each write is reported once.** After a lost watch, the mirror opens a new watch at the revision after the last
 //! reported write. If the etcd store was compacted, events may be missing, so the run ends with an error.
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
-/// Time without events after which the mirror reads the key to check the server.
+/// If the watch is silent for this long, the key is read to check that the server still works.
 const SILENCE: Duration = Duration::from_millis(250);
 /// Timeout of the read that checks the server.
 const READ_TIMEOUT: Duration = Duration::from_millis(750);
@@ -37,7 +37,7 @@ pub(super) struct Settings {
     pub servers: Vec<String>,
 }
 
-/// Helper process that runs the mirror.
+/// Definition of the helper process that reports the writes to etcd.
 pub(super) const HELPER: Helper = Helper {
     kind: "etcd-mirror",
     run: |settings, stdio| helper::run(settings, stdio, serve),
@@ -79,8 +79,8 @@ impl Mirror {
         }
     }
 
-    /// Reports the writes that arrive on one watch stream. Returns when the stream ends, fails or falls behind, or when
-    /// a read from the server fails.
+    /// Reports the writes that arrive on one watch stream. Returns when the stream ends, fails or falls behind. Also
+    /// returns if a read from the server fails.
     async fn watch(&mut self, replies: &mut ReplyStream) -> Result<()> {
         let mut behind = false;
         loop {

@@ -2,25 +2,26 @@
 //!
 //! - [`etcd-election`](election): the election recipe of the official Go client;
 //! - [`etcd-lock`](lock): the lock API of etcd, in which the server waits for the lock on behalf of its client;
-//! - [`etcd-lease`](lease_key): one key with a lease. The candidate that creates the key is the leader.
+//! - [`etcd-lease`](lease_key): all candidates try to create the same key, which expires with its lease. The candidate
+//!   that creates the key is the leader.
 //!
 //! The leader is a *client* that holds a lease and a key attached to the lease. The modules [`candidate`] and [`lease`]
 //! describe when a client leads and how it renews its lease. The fencing token is the create revision of the leader's
 //! key.
 //!
 //! **Two types of storage** can reject the writes of old leaders. The storage server of this project compares fencing
-//! tokens. The guarded storage is etcd itself, which checks the leader's key before each write ([`guarded`]).
+//! tokens. Alternatively, leaders write to etcd itself, which checks the leader's key before each write ([`guarded`]).
 //!
-//! **Promises** are based on the documentation of etcd. Create revisions are unique, because the etcd store is
-//! linearizable. Exclusion (at most one leader at any time) is never promised: "the lease mechanism itself doesn't
-//! guarantee mutual exclusion". If the reply to a keepalive is slow, the lease expires at the server before the client
-//! steps down.
+//! **Guarantees.** The guarantees that the harness checks come from the etcd documentation. The `create_revision` of
+//! each leader's key is unique, because etcd is linearizable. Two leaders may exist at the same time: "the lease
+//! mechanism itself doesn't guarantee mutual exclusion". If the reply to a keepalive is slow, the lease expires at the
+//! server before the client steps down.
 //!
 //! **Clock faults** increase the probability of two leaders at the same time. Servers and clients measure a lease with
 //! their monotonic clocks. If the clock of a server is too fast, the lease expires too early. If the clock of a
 //! candidate is too slow, the candidate steps down too late. Epochs and tokens are revisions and do not depend on
-//! clocks. **Disk faults** affect only the servers, because candidates do not use their disks. A server syncs its Raft
-//! log to disk before it replies.
+//! clocks. **Disk faults** affect only the servers, because candidates do not use their disks. A slow disk delays a
+//! server's replies, because the server syncs its Raft log before it replies.
 mod calls;
 mod candidate;
 mod election;
@@ -63,7 +64,7 @@ const CAMPAIGN_OPTION: (&str, &str) = (
      client (default: session)",
 );
 
-/// A recipe for leader election. Each recipe is available as a separate system.
+/// An algorithm (*recipe*) with which clients of etcd elect a leader. Each recipe is available as a separate system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Recipe {
@@ -108,7 +109,7 @@ struct Settings {
     ttl: u64,
     /// What to do if a lock request has no reply. Only [`Recipe::Lock`] uses this field.
     lost_call: LostCall,
-    /// Whether a campaign continues after the end of its session.
+    /// Whether a candidate keeps campaigning for leadership after its etcd session has ended.
     #[serde(default)]
     is_detached: bool,
 }

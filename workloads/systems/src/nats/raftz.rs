@@ -1,7 +1,8 @@
 //! Reads the state of the Raft group `_meta_` from the page `/raftz` of nats-server 2.12.
 //!
-//! The server reads state, term and leader under one lock (`server/monitor.go`, `Raftz`). Unlike the log, the page
-//! therefore gives a term for every leader and follower. The server needs no debug log.
+//! To build `/raftz`, nats-server reads its role, term and leader under a single lock (`Raftz` in `server/monitor.go`).
+//! Unlike the server's log file, `/raftz` therefore reports a term for every leader and follower. Reading `/raftz`
+//! works without enabling debug logging.
 use super::MONITOR_PORT;
 use serde::Deserialize;
 use splitbrain_core::{Epoch, Name, Outcome, Plan, Role};

@@ -1,8 +1,8 @@
 //! The system `ovsdb`: the Raft leader election of a clustered OVSDB, observed at every server.
 //!
 //! **Detection of the leader.** `ovsdb-server` runs Raft and its control socket in one thread. The role, the term and
-//! the leader in a reply to `cluster/status` are therefore consistent. If the connection is lost, the observer reports
-//! the end of the leadership.
+//! the leader in a reply to `cluster/status` are therefore consistent. If the connection to the control socket is lost,
+//! the server is reported as no longer leading.
 //!
 //! If two replies show the server as the leader of the same term, it led without interruption between these replies. A
 //! leader that steps down must win a new election, and each election has a new term (Raft paper, 5.2).
@@ -12,8 +12,9 @@
 //! other servers. A server repeats its join request until the cluster accepts it.
 //!
 //! Before the first start, a shell creates the database under a temporary name, and then renames the file. A kill
-//! therefore never leaves an incomplete database. An observer becomes ready only after its server has joined the
-//! cluster. Faults start when all observers are ready, so faults never affect the cluster setup.
+//! therefore never leaves an incomplete database. The helper process that observes a server reports `ready` only after
+//! the server has joined the cluster. Faults start when all observers are ready, so faults never affect the cluster
+//! setup.
 //!
 //! Caveat: the servers have no clients, so their Raft logs are almost empty.
 mod control;

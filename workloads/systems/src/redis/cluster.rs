@@ -1,9 +1,10 @@
-//! The system `redis-cluster`: the master of one shard of a Redis Cluster, observed at every node.
+//! The system `redis-cluster` tests how a Redis Cluster elects the master of one shard. An observer process watches
+//! each node.
 //!
 //! The first three nodes are masters, and the other nodes are their replicas. The masters elect the successor of a
 //! failed master, and give the successor a new configuration epoch (Redis cluster specification, "Replica election and
-//! promotion"). Each shard has its own master, but a run checks only one election. The observers therefore report only
-//! the master of slot 0 (`n1` or its replica).
+//! promotion"). Each shard has its own master, but a run can check the leadership of only one shard. The observers
+//! therefore report only the master of slot 0 (`n1` or its replica).
 //!
 //! The workload inserts numbers (*rows*) into one Redis set in slot 0. Replication is asynchronous, so a failover can
 //! lose rows. All nodes write an append-only file, so a restart loses no rows. [`super::connection`] classifies the
@@ -140,8 +141,8 @@ impl ObservedSystem for RedisCluster {
 struct Node {
     settings: ObserverSettings,
     redis: Connection,
-    /// Whether the node has been a master or a synchronised replica. A replica that has never synchronised cannot be
-    /// promoted.
+    /// Whether the node has ever been a master or has ever synchronised with one. A replica that has never synchronised
+    /// cannot be promoted.
     has_joined: bool,
 }
 

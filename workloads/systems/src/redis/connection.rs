@@ -3,8 +3,8 @@
 //! The client never repeats a command. After a timeout, the client closes the connection, as most redis clients do. The
 //! next command opens a new connection.
 //!
-//! Caveat: if a command times out, the server may execute it after later commands. The redis locks tolerate commands in
-//! the wrong order, because each lock has a unique value.
+//! Caveat: if a command times out, the server may execute it after later commands. Such a late command cannot release a
+//! newer lock, because each lock has a unique value.
 use super::resp::{Command, Value, read_reply};
 use splitbrain_core::Outcome;
 use std::cell::RefCell;
@@ -24,8 +24,8 @@ pub(crate) enum CallError {
     /// The command was not sent, because the connection failed.
     #[error("{0}")]
     NotSent(String),
-    /// The server replied with an error, so the command had no effect. This is also true for the scripts of the locks,
-    /// because they change data only in their last step.
+    /// The server replied with an error, so the command had no effect. A failed Lua script has no effect either,
+    /// because our scripts change data only in their last step.
     #[error("{0}")]
     Refused(String),
     /// The command was sent, and its effect is unknown.

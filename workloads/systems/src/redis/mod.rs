@@ -1,8 +1,8 @@
-//! Redis: the locks from its documentation, and the failover of Redis Sentinel.
+//! Systems based on Redis: distributed locks, Redis Sentinel and Redis Cluster.
 //!
 //! - [`lock`]: the systems `redis-lock` and `redlock`, whose clients use the lock from the redis documentation;
-//! - [`sentinel`]: the system `redis-sentinel`, observed at every host;
-//! - `cluster`: the system `redis-cluster`, observed at every node;
+//! - [`sentinel`]: the system `redis-sentinel`, which tests failover with Redis Sentinel;
+//! - `cluster`: the system `redis-cluster`, which tests failover in Redis Cluster;
 //! - `server`, `connection` and `resp`: an installed redis server, and a client for it.
 pub(crate) mod cluster;
 mod connection;

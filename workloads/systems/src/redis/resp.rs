@@ -1,6 +1,7 @@
 //! Encodes commands and decodes replies of [RESP2](https://redis.io/docs/latest/develop/reference/protocol-spec/).
 //!
-//! Caveat: nested arrays and strings with invalid UTF-8 are errors. No command of this crate returns them.
+//! Caveat: nested arrays and strings with invalid UTF-8 are errors. The commands that this crate sends never produce
+//! such replies.
 use std::io;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 

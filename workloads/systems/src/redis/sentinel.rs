@@ -1,9 +1,9 @@
 //! The system `redis-sentinel`: the failover of a replicated redis server. An observer on every host reports the master
 //! and its configuration epoch.
 //!
-//! Each host runs a redis server, a sentinel and an observer. At the start of a run, the first redis server is the
-//! master, and the other redis servers are its replicas. If the master fails, the sentinels elect one sentinel, which
-//! promotes a replica.
+//! Each host runs a redis server, a sentinel, and a helper process that polls both (the *observer*). At the start of a
+//! run, the first redis server is the master, and the other redis servers are its replicas. If the master fails, the
+//! sentinels elect one sentinel, which promotes a replica.
 //!
 //! Redis servers and sentinels store their state in their configuration files. To keep this state after a restart, the
 //! start script creates a configuration file only if the file does not exist.
@@ -17,11 +17,11 @@
 //!
 //! **Uninterrupted masters.** A redis server creates a new replication id (`master_replid`) when it becomes a master,
 //! and a new `run_id` when it starts. If `master_replid` and `run_id` are unchanged, the redis server has been the
-//! master since the previous observation. When the first replica connects to the first master, the master also creates
-//! a new replication id, but the observer does not count this change as an interruption.
+//! master since the previous observation. The initial master also changes its replication id when its first replica
+//! connects. The observer ignores this one change.
 //!
-//! **Followers** report the master and the epoch from their sentinel. If the redis server and the sentinel of a host
-//! disagree on the master, the outcome is `info`.
+//! **Followers.** A follower reports the master and the epoch that its local sentinel knows. If a redis server and its
+//! sentinel disagree about who is master, the host's status is unknown (`info`).
 //!
 //! Caveats. The sentinels do not elect the first master, because the configuration names this master. If a timer of a
 //! sentinel fires more than 2 s late, the sentinel starts no failover for 30 s (TILT mode). If two of three sentinels
@@ -218,7 +218,7 @@ impl StatusSource for RedisHost {
 }
 
 impl RedisHost {
-    /// Combines the state of the redis server with the master that the sentinel reports.
+    /// Determines the host's role from the replies of its redis server and its sentinel.
     fn combine(&mut self, redis: Option<Master>, named: IpAddr, epoch: Epoch) -> Result<Observation, PollError> {
         let previous = std::mem::replace(&mut self.previous, redis.clone());
         let role = match (&redis, named == self.settings.ip()) {

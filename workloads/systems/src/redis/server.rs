@@ -1,8 +1,8 @@
 //! An installed redis server: its binary, address and command-line arguments.
 //!
-//! Redis runs with its default settings for persistence: it writes snapshots, but no append-only file. Redis writes
-//! the first snapshot at least one minute after the first change. A killed server therefore loses all locks that
-//! clients acquired in the last minute.
+//! Redis runs with its default settings for persistence: it writes snapshots, but no append-only file. With these
+//! settings, Redis writes at most one snapshot per minute. A killed server loses all locks that were acquired since its
+//! last snapshot.
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::options;
@@ -28,7 +28,7 @@ pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     path_option: BINARY_OPTION.0,
 }];
 
-/// The servers are independent. They do not replicate their data.
+/// Redis as a coordination service. The Redis servers are independent of each other. They do not replicate their data.
 pub(crate) const SERVICE: CoordinationService = CoordinationService {
     name: "redis",
     default_count: 1,

@@ -9,27 +9,27 @@
 //! `Expired` when its session has ended and the servers have deleted its znode. A plan option selects how a leader
 //! reacts to a lost connection:
 //!
-//! - `step-down`: the leader steps down after `Disconnected`. Curator recommends that a leader steps down in the state
-//!   `SUSPENDED` ("Error Handling"). If the client reconnects before the session ends, it deletes its znode and
-//!   campaigns again.
+//! - `step-down`: the leader steps down after `Disconnected`. The client library Apache Curator recommends the same
+//!   behaviour (see `SUSPENDED` in its "Error Handling" guide). If the client reconnects before the session ends, it
+//!   deletes its znode and campaigns again.
 //! - `stay`: the leader continues until `Expired`. During a partition, the client receives `Expired` late, so another
 //!   client may already lead.
 //!
 //! **Timing of a session.** The client measures all times with its own clock (zookeeper-client 0.11,
 //! `session/mod.rs`). The client and the servers use these time limits:
 //!
-//! - If the client has sent no request for 3/20 of the session timeout, it sends a ping.
-//! - If the client has received no reply for 8/20 to 9/20 of the session timeout, it closes the connection.
-//! - If the client has received no reply for 28/20 of the session timeout, it considers the session expired. The
-//!   official Java client waits until a server reports the end of the session.
+//! - If the client has sent no request for 15 % of the session timeout, it sends a ping.
+//! - The client closes the connection if the server is silent for 40 to 45 % of the session timeout.
+//! - The client considers its session expired if it receives no reply for 1.4 times the session timeout. The official
+//!   Java client waits until a server reports the end of the session.
 //! - The servers end a session when they have received no request for at least one full session timeout.
 //!
-//! With `step-down`, an old leader steps down after at most 9/20 of the session timeout. A new leader is elected
-//! after at least one full session timeout. Under the assumptions in [`super::recipes`], at most one client leads at
-//! any time.
+//! With `step-down`, a leader that loses contact with the servers steps down within 45 % of the session timeout. Its
+//! successor cannot be elected until the full session timeout has passed. Under the assumptions in [`super::recipes`],
+//! at most one client leads at any time.
 //!
-//! Before a write, the candidate checks neither its znode nor a clock. If a timer expires during a pause of the
-//! process, it fires immediately after the pause.
+//! Before a write, the leader does not check whether its znode still exists or its session has timed out. If a timer
+//! expires during a pause of the process, it fires immediately after the pause.
 use crate::zookeeper::errors::outcome;
 use crate::zookeeper::node::{RETRY, log_failure};
 use crate::zookeeper::{ephemeral, sequential, status};
@@ -136,11 +136,12 @@ async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings, writer: &Proto
 }
 
 /// Reports the renewals of a session. A reply to a ping is no proof of a renewal, because an isolated server also
-/// replies. This function therefore commits empty transactions.
+/// replies. Instead of relying on pings, this function commits empty transactions.
 ///
-/// A follower forwards renewals to the ZooKeeper leader only twice per tick, so a renewal can still be lost after the
-/// commit. A transaction therefore counts as a renewal only if the next transaction also succeeds, within half of the
-/// session timeout. The pause between the two is at least half a tick, because a session lasts at least two ticks.
+/// Even a committed transaction may fail to renew the session, because followers forward renewals to the ZooKeeper
+/// leader only every half tick. A renewal is therefore reported only after a second transaction has succeeded. Both
+/// transactions must finish within half of the session timeout. The function sleeps for a quarter of the session
+/// timeout between transactions. Session timeouts are at least two ticks, so this sleep lasts at least half a tick.
 async fn report_renewals(client: &Client, reporter: &LeaseReporter) -> Infallible {
     let (ttl, mut previous) = (client.session_timeout(), None::<Instant>);
     loop {
@@ -168,8 +169,8 @@ async fn log_server(servers: &[SocketAddr]) -> Infallible {
     }
 }
 
-/// Returns the server to which this host has an established connection, or `None` unless there is exactly one such
-/// server. `table` is the content of `/proc/net/tcp`.
+/// Returns the server to which this host is connected. Returns `None` if the host is connected to no server or to
+/// several. `table` is the content of `/proc/net/tcp`.
 pub(super) fn connected_server(table: &str, servers: &[SocketAddr]) -> Option<Name> {
     let is_connected = |server: &SocketAddr| {
         let SocketAddr::V4(server) = server else { return false };

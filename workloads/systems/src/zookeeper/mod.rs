@@ -16,14 +16,14 @@
 //! observer uses `srvr` only to confirm that the server still leads. A server replies `Mode: leader` only in the time
 //! between the log lines `Have quorum of supporters` and `Shutdown called`.
 //!
-//! **Log format.** The servers use slf4j-simple without thread names. The format is `LEVEL LOGGER - MESSAGE`.
-//! slf4j-simple has no buffer, so the observer receives each line immediately.
+//! **Log format.** The servers use slf4j-simple without thread names. The format is `LEVEL LOGGER - MESSAGE`. The
+//! logger is unbuffered, so the observer receives each line immediately.
 //!
-//! **Followers** report the leader to which they are connected. The observer reports no epoch for a follower, because
-//! the follower's log does not contain the epoch.
+//! **Followers** report the leader to which they are connected. A follower's epoch is not reported, because it does not
+//! appear in the follower's log.
 //!
-//! Caveat: a leader that has lost its quorum continues to lead for `syncLimit` ticks. A leader without a quorum does
-//! not violate a promise of Zab, because no quorum accepts its proposals.
+//! Caveat: a leader that has lost its quorum continues to lead for `syncLimit` ticks. This is safe, because a leader
+//! without a quorum cannot commit its proposals.
 mod candidate;
 mod ephemeral;
 mod errors;
@@ -154,7 +154,7 @@ impl ObservedSystem for ZookeeperSystem {
     }
 }
 
-/// Returns the promises that follow from the replicated and durable state of the servers.
+/// Returns ZooKeeper's guarantees about durability and agreement between replicas.
 fn durability_promises() -> [Promise; 3] {
     let durable = "servers store epochs and transactions before they acknowledge them (ZooKeeper Internals)";
     let equal = "servers with the same zxid have the same digest (Administrator's Guide, digest.enabled)";

@@ -8,18 +8,18 @@
 //! selects how a leader reacts to a lost connection. The promise of exclusion (at most one leader at any time)
 //! depends on this option:
 //!
-//! - `stay`: exclusion is never promised. During a partition, a leader does not notice the end of its session, so
-//!   another candidate may lead at the same time.
-//! - `step-down`: exclusion is promised if the only faults are partitions and kills. The client steps down when it
-//!   has received no reply for 9/20 of the session timeout. The servers end the session when they have received no
-//!   request for at least one full session timeout.
+//! - With `stay`, there is no guarantee that only one client leads at a time. During a partition, a leader does not
+//!   notice the end of its session, so another candidate may lead at the same time.
+//! - With `step-down`, at most one client leads at a time, provided that the only faults are partitions and kills. The
+//!   client steps down when it has received no reply for 45 % of the session timeout. The servers end the session when
+//!   they have received no request for at least one full session timeout.
 //!
-//! A server that loses its connections to the other servers still answers its clients for `syncLimit` ticks. These
-//! answers delay the step-down of a leading client, but do not renew its session. The promise of exclusion therefore
-//! requires a session timeout of at least `2 * syncLimit` ticks.
+//! A server that loses its connections to the other servers still answers its clients for `syncLimit` ticks. During
+//! this time, a client can keep leading although its session is no longer renewed. To rule out two simultaneous
+//! leaders, the session timeout must therefore be at least `2 * syncLimit` ticks.
 //!
-//! Exclusion is not promised during pauses, clock faults and packet faults, because an old leader may then step down
-//! too late. Fencing tokens still protect the storage from the writes of an old leader.
+//! Pauses, clock faults and packet faults can make an old leader step down too late, so two clients may lead at once.
+//! Fencing tokens still protect the storage from the writes of an old leader.
 //!
 //! **Disk faults** affect only the servers, because candidates do not use their disks. A server syncs each change to
 //! disk before it replies.

@@ -1,13 +1,14 @@
-//! Operations of the workload `register` on one znode. Each observer sends its requests to the ZooKeeper server on
-//! the same host.
+//! Operations of the workload `register` on one znode. Each client sends its requests to the ZooKeeper server on its
+//! own host.
 //!
 //! In ZooKeeper, writes are linearizable but reads are not, because a server answers reads from its own state. A `sync`
 //! request does not make the next read linearizable, because an old leader can answer `sync` without a quorum
-//! (ZooKeeper Internals, "Consistency Guarantees"). Each operation in this module therefore ends with a *transaction*.
+//! (ZooKeeper Internals, "Consistency Guarantees"). To be linearizable, each operation in this module ends with a
+//! *transaction*, which needs a quorum.
 //!
 //! A `get` reads the register and then checks with a transaction that the version is unchanged. If the check succeeds,
-//! the value was current at some time during the operation. A `cas` writes only if the version is unchanged. If the
-//! register does not have the expected value, the `cas` operation also checks the version before it fails.
+//! the value was current at some time during the operation. A `cas` writes only if the version is unchanged. Before a
+//! `cas` reports a mismatch, it checks the version to confirm that the value it read was not stale.
 //!
 //! The client never repeats a request that may have changed the register. If the version has changed, the operation
 //! reads the new value and tries again. If an operation has no reply, its outcome is `info`, because the request may
@@ -33,7 +34,8 @@ const RETRY: Duration = Duration::from_millis(100);
 /// time.
 const ATTEMPTS: u32 = 5;
 
-/// Client of the register at one server. The tasks of the client run on one thread in a `LocalSet`.
+/// Client that accesses the register through one ZooKeeper server. The tasks of the client run on one thread in a
+/// `LocalSet`.
 pub(super) struct Register {
     server: SocketAddr,
     connection: RefCell<Option<Rc<Connection>>>,

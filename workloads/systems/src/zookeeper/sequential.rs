@@ -6,8 +6,8 @@
 //! znode. When the watched znode is deleted, the candidate lists all znodes again. When a leadership ends, only one
 //! candidate is notified.
 //!
-//! **Lost replies.** If the create request has no reply, the candidate lists the znodes and searches for its GUID. The
-//! GUID consists of the session id and a counter of the election attempts.
+//! **Lost replies.** If a create request gets no reply, the candidate checks whether a znode with the candidate's GUID
+//! exists. The GUID consists of the session id and a counter of the election attempts.
 //!
 //! The **epoch** and the **fencing token** are the znode's sequence number plus one, because 0 is not a valid epoch.
 //! The numbers are unique and increase up to 2^31, unless the parent znode is deleted and created again (documentation,
@@ -15,9 +15,9 @@
 //!
 //! Caveats. This module implements the recipe exactly as documented, with its weaknesses:
 //!
-//! - If a create request has no reply, an outdated server may return a list without the new znode. If the candidate
-//!   does not find its znode, it creates a second znode. The second znode must wait until the servers delete the first
-//!   znode.
+//! - After a lost reply, the candidate may look for its new znode on a server that has not replicated the znode yet. If
+//!   the candidate does not find its znode, it creates a second znode. The candidate is then stuck in the queue behind
+//!   its own first znode, until the servers delete that znode.
 //! - The session of a candidate may end before the candidate learns that it was elected.
 use crate::zookeeper::node::{Node, create_parent, recover};
 use zookeeper_client::{Acls, Client, CreateMode, Error};

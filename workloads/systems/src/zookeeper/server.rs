@@ -9,8 +9,8 @@
 //! **Files.** Before the first start, a shell writes the configuration file and then the file `myid`. If `myid`
 //! exists, both files are complete, because the shell writes `myid` last.
 //!
-//! **Jars.** Debian's `zookeeper.jar` loads all required jars except a logger. This module adds the logger
-//! slf4j-simple, which writes complete lines without a buffer ([`super`]).
+//! **Jars.** Debian's `zookeeper.jar` puts all its dependencies on the class path, except for a logger. This module
+//! adds the logger slf4j-simple, which writes complete lines without a buffer ([`super`]).
 use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::log_pipe;
@@ -39,7 +39,7 @@ pub(crate) const CLIENT_PORT: u16 = 2181;
 const QUORUM_PORT: u16 = 2888;
 const ELECTION_PORT: u16 = 3888;
 const TICK: Nanos = Nanos::millis(200);
-/// Log line of a new leader.
+/// Text that a server logs when it has won an election.
 pub(super) const ELECTED_LINE: (Trigger, &str) = (Trigger::ServerElected, "LEADING - LEADER ELECTION TOOK");
 /// Number of ticks after which a leader disconnects a follower that is not synchronized.
 pub(crate) const SYNC_LIMIT: u64 = 5;
@@ -97,7 +97,8 @@ pub(crate) fn tick(plan: &Plan) -> Result<Nanos, String> {
 }
 
 /// Returns the maximum time for which a client may still lead after the servers have ended its session. A client
-/// gives up after 1.4 session timeouts without a reply. An isolated server still replies for `2 * syncLimit` ticks.
+/// considers its session expired if it receives no reply for 1.4 times the session timeout. The bound also includes
+/// `2 * syncLimit` ticks, during which an isolated server may still reply.
 pub(crate) fn client_step_down_bound(plan: &Plan, session_timeout: Nanos) -> Nanos {
     Nanos(session_timeout.0 / 10 * 14) + tick(plan).unwrap_or(TICK) * (2 * SYNC_LIMIT)
 }

@@ -1,10 +1,10 @@
 //! Runs a checker on a generated history and prints the duration of the check. The command is
 //! `peers CHECKER OPERATIONS CLIENTS`.
 //!
-//! The checker `linear` stands for the crate splitbrain-linear. The checker `todc` is the crate todc-utils with the
-//! algorithm of Wing, Gong and Lowe. The checker `stateright` is the consistency tester of the crate stateright. All
-//! checkers process the same valid history, in which all operations complete. The program has no limits for time and
-//! memory, so the script `benches/table.sh` sets these limits.
+//! The checker `linear` stands for the crate splitbrain-linear. The checker `todc` is the crate todc-utils, which
+//! implements the Wing-Gong-Lowe algorithm. The checker `stateright` is the consistency tester of the crate stateright.
+//! All checkers process the same valid history, in which all operations complete. The program has no limits for time
+//! and memory, so the script `benches/table.sh` sets these limits.
 #[path = "../../common/mod.rs"]
 mod common;
 

@@ -45,7 +45,7 @@ impl Zones<'_> {
         found.take(limit).collect()
     }
 
-    /// Returns the `cas` operations that replaced `value`, and the calls that observed their effect.
+    /// Returns the calls that prove that a `cas` has overwritten `value`.
     fn replacing(&self, value: u32) -> Vec<u32> {
         let mut calls = Vec::new();
         for n in self.find(|op| matches!(*op, Cas { from, .. } if from == value), usize::MAX) {
@@ -65,8 +65,8 @@ impl Zones<'_> {
         self.find(|op| matches!(*op, Write(v) | Cas { to: v, .. } if v == value), 1)
     }
 
-    /// Returns calls that prove that a value was written. If the write never completed, other calls must have observed
-    /// its value.
+    /// Returns calls that prove that a value was written. If the write never completed, the proof includes calls that
+    /// observed the value.
     fn evidence(&self, value: u32) -> Vec<u32> {
         let mut calls = Vec::new();
         let mut value = value;
@@ -106,7 +106,7 @@ impl Zones<'_> {
         )
     }
 
-    /// Returns two calls that use a value: the call with the first completion, and the call with the last invocation.
+    /// Among the calls that read or write `value`, returns the first to complete and the last to be invoked.
     fn bounding(&self, value: u32) -> Vec<u32> {
         let uses = |op: &RegisterOp| matches!(*op, Read(v) | Write(v) | Cas { to: v, .. } if v == value);
         let calls = self.find(uses, usize::MAX);
@@ -115,7 +115,8 @@ impl Zones<'_> {
         first.into_iter().chain(last).collect()
     }
 
-    /// Returns the calls that determine the first completion and the last invocation of a cluster (see `zones`).
+    /// Returns the calls that prove where a zone starts and ends. A *zone* is the interval between the first completion
+    /// and the last invocation in a group of related calls (see `zones`).
     fn zone(&self, head: u32) -> Vec<u32> {
         let mut values = vec![head];
         while let Some(next) = values.last().map(|v| self.values[*v as usize].replacement_value)

@@ -1,4 +1,4 @@
-//! Inserts the failed `cas` operations into a valid order of the other operations.
+//! Adds the failed `cas` operations to a linearization of all other operations.
 //!
 //! A failed `cas` can take effect only while the register does not hold the value that the `cas` expected. A *cluster*
 //! is a group of calls that are adjacent in every valid order (see `zones`).
@@ -29,8 +29,8 @@ impl Zones<'_> {
         }
     }
 
-    /// Returns whether all failed `cas` operations can be inserted into this order of clusters. The function inserts
-    /// each failed `cas` as early as possible, because this leaves the most positions for later operations.
+    /// Returns whether all failed `cas` operations fit into the linearization that `order` describes. Each failed `cas`
+    /// is placed as early as possible, to leave the most room for later operations.
     fn can_place_in(&self, clusters: &[CallCluster], order: &[u32]) -> bool {
         let (ranks, values) = self.rank(clusters, order);
         let Bounds {

@@ -3,7 +3,7 @@ use crate::{Call, Model};
 
 /// Number that represents nil, the initial value of the register.
 pub const NIL: u32 = 0;
-/// Number that stands for all values that no call reads or expects.
+/// Placeholder for any written value that is never observed by a read or a compare-and-set.
 pub const UNOBSERVED_VALUE: u32 = u32::MAX;
 
 /// Operation on a register, with its result. Each value is represented by a number.
@@ -68,11 +68,11 @@ impl Model for Register {
     }
 }
 
-/// Replaces a written value by [`UNOBSERVED_VALUE`] if no read returns the value and no `cas` expects it. The function
-/// does not change the outcome of a check.
+/// Replaces a written value by [`UNOBSERVED_VALUE`] if no read returns the value and no `cas` expects it. The
+/// replacement does not affect whether the history is linearizable.
 ///
-/// After a fault, many writes never complete. The check is much faster if all unobserved writes are equal. The function
-/// needs memory in proportion to the largest value, so values should be small numbers.
+/// After a fault, many writes never complete. Giving all unobserved writes the same value makes the linearizability
+/// check much faster. The function needs memory in proportion to the largest value, so values should be small numbers.
 pub fn merge_unobserved_values(calls: &mut [Call<RegisterOp>]) {
     let mut observed: Vec<bool> = Vec::new();
     for call in &*calls {

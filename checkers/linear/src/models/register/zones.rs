@@ -1,27 +1,26 @@
 //! Linear-time check of registers in which each value is written once.
 //!
-//! If values can be written several times, the check of a register is NP-complete. If no value is written twice, the
-//! result of each read shows which write the read observed (Gibbons and Korach, "Testing shared memories", 1997,
-//! section 4).
+//! If values can be written several times, the check of a register is NP-complete. If no value is written twice, each
+//! read can be matched to exactly one write (Gibbons and Korach, "Testing shared memories", 1997, section 4).
 //!
-//! **Clusters.** A *cluster* is a group of calls that are adjacent in every valid order. The cluster of a write also
-//! contains the reads of the written value, and the `cas` that replaces this value. The order inside a cluster is
-//! known, and must agree with the times of its calls. The initial value nil is treated like a value that was written
-//! before all other operations.
+//! **Clusters.** A *cluster* is a group of calls that are adjacent in every valid order. For example, `write(1)`, all
+//! reads of 1, and `cas(1, 2)` belong to the same cluster. The values determine the order of the calls in a cluster.
+//! This order must agree with the real-time order of the calls. The initial value nil is treated like a value that was
+//! written before all other operations.
 //!
 //! **Zones.** Cluster A must precede cluster B if a call of A completes before the invocation of a call of B. Two
 //! clusters conflict if each of them must precede the other. A history without any conflict has a valid order.
 //!
 //! The *zone* of a cluster is the interval between its first completion and its last invocation. A zone is *forward* if
-//! it starts with the first completion, and *backward* if it starts with the last invocation. Two clusters conflict if
-//! both zones are forward and overlap, or if a backward zone lies inside a forward zone.
+//! it starts with the first completion, and *backward* if it starts with the last invocation. Two forward zones
+//! conflict if they overlap. A backward zone conflicts with a forward zone that contains it.
 //!
 //! **Unknown outcomes.** If the outcome of a write or `cas` is unknown, the algorithm ignores the operation, unless
 //! another call observed its value.
 //!
-//! **Failed `cas` operations.** The algorithm first finds a valid order of all other operations. The module
-//! `failed_cas` then inserts the failed `cas` operations into this order. If a failed `cas` cannot be inserted, another
-//! order could still be valid, so the algorithm returns no result.
+//! **Failed `cas` operations.** The algorithm first ignores these operations, and finds a valid order for the rest of
+//! the history. The module `failed_cas` then inserts the failed `cas` operations into this order. If a failed `cas`
+//! cannot be inserted, another order could still be valid, so the algorithm returns no result.
 //!
 //! The algorithm does not support histories in which a value is written twice or nil is written.
 use super::model::RegisterOp::{self, Cas, FailedCas, Read, Write};
@@ -35,10 +34,10 @@ pub(super) struct ValueUses {
     pub first_completion: u32,
     /// Latest invocation of an operation that uses the value.
     pub last_invocation: u32,
-    /// Position at which the write or `cas` of this value was invoked. For a `cas`, the flag [`BY_CAS`] is also set.
+    /// Position in the history of the invocation that writes this value. For a `cas`, the flag [`BY_CAS`] is also set.
     /// The field is 0 if no operation writes the value.
     pub position_with_cas_flag: u32,
-    /// New value of the `cas` that replaces this value. The field is 0 if no `cas` replaces this value.
+    /// Value that a `cas` writes in place of this value. The field is 0 if no `cas` replaces this value.
     pub replacement_value: u32,
 }
 
@@ -56,7 +55,7 @@ impl ValueUses {
         self.position_with_cas_flag & !BY_CAS
     }
 
-    /// Returns whether an operation that took effect observed the value.
+    /// Returns whether a successful operation shows that the register held this value.
     pub fn is_observed(&self) -> bool {
         self.first_completion != NEVER_COMPLETED || self.replacement_value != 0
     }
@@ -66,24 +65,25 @@ impl ValueUses {
 pub(super) enum Conflict {
     /// An operation observed this value, but no operation wrote it.
     NotWritten(u32),
-    /// Two `cas` operations replaced this value, but only one of them can have succeeded.
+    /// Two successful `cas` operations replaced this value. That is impossible, because the value was written only
+    /// once.
     ReplacedTwice(u32),
-    /// The register must have held the first value before the second value. However, a call that used the second value
-    /// completed before a call that used the first value began.
+    /// The fields are two values, A and B. The register must have held A before B. However, the history shows the
+    /// opposite order: a call with B completed before a call with A began.
     WrongOrderInCluster(u32, u32),
     /// A cycle of `cas` operations: each `cas` expects the value that another `cas` writes. The field is one of the
     /// values in the cycle.
     CasCycle(u32),
-    /// Two clusters have conflicting zones. The fields are the first values of the clusters.
+    /// Two clusters have conflicting zones. Each field identifies one of the clusters by the first value written in it.
     ConflictingZones(u32, u32),
 }
 
-/// Calls of a history, indexed by the values that they use.
+/// The calls of a history, and a table of when each register value was used.
 pub(super) struct Zones<'a> {
     pub calls: &'a [Call<RegisterOp>],
     pub values: Vec<ValueUses>,
-    /// For each call with an unknown outcome: the written value and the expected value. A write has [`NEVER_COMPLETED`]
-    /// instead of an expected value.
+    /// For each call with an unknown outcome: the written value and the expected value. A plain write expects no value,
+    /// so [`NEVER_COMPLETED`] serves as a placeholder.
     pending: Vec<(u32, u32)>,
     /// Indices of the failed `cas` operations.
     pub failed_cas: Vec<u32>,
@@ -109,8 +109,8 @@ pub(super) fn check(calls: &[Call<RegisterOp>]) -> Option<FastResult> {
     })
 }
 
-/// Group of calls that are adjacent in every valid order. Only its time interval (*zone*) and its first value are
-/// stored.
+/// Group of calls that must be linearized together, with no other call between them. Only its time interval (*zone*)
+/// and its first value are stored.
 #[derive(Clone, Copy)]
 pub(super) struct CallCluster {
     first_end: u32,
@@ -311,7 +311,8 @@ impl<'a> Zones<'a> {
         }
     }
 
-    /// Returns the cluster whose first value is `head`, and the number of values in this cluster.
+    /// Builds the cluster of calls that starts with the write of the value `head`. Also returns the number of values in
+    /// the cluster.
     fn cluster(&self, head: u32) -> Result<(CallCluster, usize), Conflict> {
         let mut value = head;
         let mut first_end = if head == 0 { 0 } else { NEVER_COMPLETED };
@@ -344,8 +345,8 @@ impl<'a> Zones<'a> {
     }
 
     /// Returns an error if two zones conflict (see the module documentation). Zones are checked in the order of their
-    /// start. The forward zones that were already checked do not overlap, so only the last of them can conflict with
-    /// the next zone.
+    /// start. It is enough to compare each zone with the latest forward zone, because all earlier forward zones have
+    /// already ended.
     fn check_zones(&self, clusters: &[CallCluster]) -> Result<(), Conflict> {
         let mut end = 0;
         let mut last_forward = 0;

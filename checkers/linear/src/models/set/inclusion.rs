@@ -4,10 +4,11 @@
 //! therefore sorts the reads by size. Each element must be added after the last read without the element, and before
 //! the first read with the element.
 //!
-//! Each operation has a *rank*: its step in this required order. The additions before the first read have rank 0, the
-//! first read has rank 1, the additions before the second read have rank 2, and so on. Additions of elements that no
-//! read contains have the highest rank. The history is linearizable if and only if the ranks agree with real time: no
-//! operation completes before an operation with a lower rank is invoked.
+//! The algorithm sorts the operations into numbered groups, called *ranks*, which must take effect one after another.
+//! The additions before the first read have rank 0, the first read has rank 1, the additions before the second read
+//! have rank 2, and so on. Additions of elements that no read contains have the highest rank. The history is
+//! linearizable if and only if the ranks agree with real time: no operation completes before an operation with a lower
+//! rank is invoked.
 //!
 //! If an element is added several times, the algorithm uses the earliest invocation and the earliest completion. An
 //! addition that never completes is ignored if no read contains its element.
@@ -16,8 +17,8 @@ use crate::{Call, NEVER_COMPLETED};
 
 const NOT_READ: u32 = u32::MAX;
 
-/// Earliest completion and latest invocation among the operations of one rank. Each field is a pair: the position of
-/// the event in the history, and the index of the call.
+/// A group of operations that may take effect in any order. Only the group's earliest completion and latest invocation
+/// are stored. Each field is a pair: the position of the event in the history, and the index of the call.
 #[derive(Clone, Copy)]
 struct Rank {
     first_end: (u32, u32),
@@ -39,12 +40,12 @@ impl Rank {
 /// All additions of one element.
 #[derive(Clone, Copy)]
 struct Element {
-    /// Earliest invocation of an addition, and the index of this call.
+    /// Earliest invocation of an `Add` of this element, as `(history position, call index)`.
     begin: (u32, u32),
-    /// Earliest completion of an addition, and the index of this call.
+    /// Earliest completion of an `Add` of this element, as `(history position, call index)`.
     end: (u32, u32),
     rank: u32,
-    /// Call index of the smallest read that contains the element.
+    /// Index of a read that returned this element. If there are several, the read with the fewest elements is used.
     read: u32,
 }
 
@@ -112,7 +113,7 @@ impl Inclusion<'_> {
         Vec::new()
     }
 
-    /// Returns the earliest completion and the latest invocation for each rank. Returns an error if a read contains an
+    /// Sorts the operations into groups that must take effect one after another. Returns an error if a read contains an
     /// element that was never added, or if two reads contradict each other. The error contains the calls that prove the
     /// conflict.
     fn ranks(&self, elements: &mut Vec<Element>) -> Result<Vec<Rank>, Vec<u32>> {
@@ -150,8 +151,8 @@ impl Inclusion<'_> {
         Ok(ranks)
     }
 
-    /// Returns the indices of calls that prove a contradiction between two reads. The call with index `read` lacks an
-    /// element that another read returned, although the other read is not larger.
+    /// Returns the indices of calls that prove a contradiction between two reads. Two reads contradict each other if
+    /// neither result is a subset of the other. `read` is the index of one read. The other read is not larger.
     fn not_ordered(&self, elements: &[Element], read: u32) -> Vec<u32> {
         let list = self.list(read).expect("the call is a read");
         let is_missing = |e: &(u32, &Element)| e.1.rank != NOT_READ && list.binary_search(&e.0).is_err();
@@ -167,7 +168,8 @@ impl Inclusion<'_> {
         }
     }
 
-    /// Returns the given calls, and all additions of the elements that these calls add or read.
+    /// Returns `calls` together with the related `Add` calls. An `Add` is related if its element appears in one of
+    /// `calls`.
     fn with_additions(&self, calls: impl IntoIterator<Item = u32>) -> Vec<u32> {
         let mut calls: Vec<u32> = calls.into_iter().collect();
         let mut elements: Vec<u32> = Vec::new();

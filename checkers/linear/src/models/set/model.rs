@@ -20,7 +20,7 @@ use SetOp::{Add, Contains, Lacks, ReadAll, Remove};
 /// Model of a set. Each state is a sorted list of elements.
 pub(in crate::models) struct Set {
     pub(super) states: StateTable<Vec<u32>>,
-    /// Maps the id of each list that a read returned to the id of the state with the same elements.
+    /// For each list of elements that was read, the id of the matching state. The vector is indexed by list id.
     lists: Vec<u32>,
 }
 

@@ -1,11 +1,11 @@
 //! Handles threads in which a signal handler has interrupted a clock function. The function must not be overwritten
 //! until the handler has returned.
 //!
-//! In a running process, the handler returns soon, so the caller tries again later. In a paused process, the
-//! handler never returns. This module therefore single-steps the thread until the handler has returned.
+//! If the process is running, the signal handler will return soon, and the caller can simply retry later. In a paused
+//! process, the handler never returns. This module therefore single-steps the thread until the handler has returned.
 //!
-//! Caveat: if the handler makes a system call, the clock patch fails. This module does not execute the system call,
-//! because a paused process must not do anything that other processes can observe.
+//! Caveat: the clock of a paused process cannot be skewed if the signal handler makes a system call. Single-stepping
+//! stops before that call, because a paused process must have no visible side effects.
 use super::{BlockedSignals, Regs, STEPS, StoppedProcess, TraceError, failed};
 use std::os::unix::fs::FileExt;
 
@@ -13,8 +13,8 @@ use std::os::unix::fs::FileExt;
 const FRAME: usize = 32 * 1024;
 
 impl StoppedProcess {
-    /// Whether the stack contains an address in the code that will be replaced. When a signal handler interrupts a
-    /// thread, the kernel stores the return address on the stack.
+    /// Returns whether the stack holds an address inside the clock code that is about to be overwritten. When a signal
+    /// handler interrupts a thread, the kernel stores the return address on the stack.
     pub(super) fn returns_there(&self, stack: u64, stands: impl Fn(u64) -> bool) -> bool {
         let mut bytes = vec![0; FRAME];
         let got = self.memory.read_at(&mut bytes, stack).unwrap_or(0);

@@ -1,18 +1,18 @@
-//! Candidate for the systems `redis-lock` and `redlock`. The candidate leads while it holds the lock from the redis
-//! documentation.
+//! Candidate for the systems `redis-lock` and `redlock`. The candidate leads while it holds a distributed lock. The
+//! locking algorithm follows the Redis documentation.
 //!
 //! The candidate repeats these steps: it tries to acquire the lock, leads while the lock is valid, and waits for a
 //! random delay. A leader extends its lock at intervals of one third of the time to live. If an extension request has
 //! no reply, the leader sends another extension request. Only a successful extension changes the validity time of the
 //! lock.
 //!
-//! The leader steps down when its monotonic clock reaches the end of the validity time. It also steps down when an
+//! The leader steps down when the lock expires according to the leader's monotonic clock. It also steps down when an
 //! extension fails because the key belongs to another client. Finally, it steps down after a maximum number of
 //! extensions, as the documentation recommends.
 //!
-//! Before a write, the candidate checks only its clock. If the candidate is paused between the check of its clock and
-//! the write, it still writes after the pause. Fencing tokens would prevent late writes of old leaders, but the redis
-//! lock has no fencing tokens.
+//! Before a write, the candidate checks on its own clock that the lock is still valid. It does not ask Redis. If the
+//! candidate is paused between the check of its clock and the write, it still writes after the pause. Fencing tokens
+//! would prevent late writes of old leaders, but the redis lock has no fencing tokens.
 use super::Settings;
 use super::recipe::{Extension, Held, Lock};
 use anyhow::Result;

@@ -6,23 +6,23 @@
 //! storage therefore cannot distinguish a write of an old leader from a write of a new leader. For this reason, the
 //! documentation recommends: "You should implement fencing tokens."
 //!
-//! **Promises** are based on the page "Distributed Locks with Redis" (redis.io): "At any given moment, only one
-//! client can hold a lock". The documentation guarantees exclusion only during the validity time of the lock. A
-//! candidate leads until the validity time has passed on its own monotonic clock. The documentation does not
-//! guarantee exclusion (at most one leader at any time) after these faults:
+//! **Guarantees.** The page "Distributed Locks with Redis" (redis.io) promises mutual exclusion: "At any given moment,
+//! only one client can hold a lock". The documentation guarantees exclusion only during the validity time of the lock.
+//! A candidate considers itself the leader until the lock expires according to the candidate's monotonic clock. The
+//! following faults can break mutual exclusion:
 //!
-//! - *clock faults*: the documentation assumes that the local time of all processes "updates at approximately at the
-//!   same rate". Redis expires keys according to the system time, which a clock fault can change;
-//! - *pauses*: exclusion holds "only as long as the client holding the lock terminates its work within the lock
-//!   validity time";
-//! - *kills*: the documentation assumes that a single instance is "always available". With five instances, an instance
-//!   that restarts without persistence can grant a lock that another client still holds ("Performance, Crash Recovery
-//!   and fsync"). With the plan option `delayed-restarts`, an instance restarts after all old locks have expired. The
-//!   system then promises exclusion after kills too;
-//! - *disk faults*: a simulated power cut has the same effect as a kill of the redis process.
+//! - *Clock faults*: the documentation assumes that all clocks run at approximately the same rate. Redis expires keys
+//!   according to the system time, which a clock fault can change.
+//! - *Pauses*: a paused client may continue its work after its lock has expired. The documentation requires clients to
+//!   finish "within the lock validity time".
+//! - *Kills*: for the single-instance lock, the documentation assumes that Redis is "always available". With five
+//!   instances, an instance that restarts without persistence can grant a lock that another client still holds
+//!   ("Performance, Crash Recovery and fsync"). With the plan option `delayed-restarts`, an instance restarts after all
+//!   old locks have expired. With this option, kills do not break mutual exclusion.
+//! - *Disk faults*: a simulated power cut has the same effect as a kill of the redis process.
 //!
-//! Exclusion is also promised during partitions and on slow links, because the client subtracts the duration of its
-//! requests from the validity time.
+//! Partitions and slow links do not break mutual exclusion. The client accounts for network delays when it computes how
+//! long its lock is valid.
 mod candidate;
 mod recipe;
 

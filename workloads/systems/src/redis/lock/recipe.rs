@@ -3,16 +3,17 @@
 //! **Acquire.** The client creates the key if the key does not exist. The key has a time to live, and its value is
 //! unique (20 bytes from `/dev/urandom`). The client sends the command to all N independent instances concurrently
 //! ("multiplexing"). The timeout of a command is much shorter than the time to live of the key. The client holds the
-//! lock if a majority of the instances has set the key and the validity time is positive. The validity time is *time to
-//! live - time since the start of the first request - clock drift*. The clock drift is 1 % of the time to live plus 2
-//! ms. After a failed attempt, the client deletes its key on all instances, because some of them may have set the key.
+//! lock if a majority of the instances has set the key and the validity time is positive. The validity time is
+//! `ttl - elapsed - clock_drift`, where `elapsed` is the time since the first request began. The clock drift is 1 % of
+//! the time to live plus 2 ms. After a failed attempt, the client deletes its key on all instances, because some of
+//! them may have set the key.
 //!
 //! **Extend.** A script renews the time to live if the key still contains the value of this client. The extension
 //! succeeds if a majority of the instances has executed the script in time.
 //!
 //! **Release.** A script deletes the key if the key still contains the value of this client.
 //!
-//! With a single instance, the client does not release the lock after a failed attempt, as in the documentation.
+//! The single-instance lock does not delete its key after a failed attempt. This matches the Redis documentation.
 use crate::redis::connection::{CallError, Connection};
 use crate::redis::resp::{Command, Value};
 use splitbrain_core::{Answer, Nanos, Outcome};
@@ -29,7 +30,7 @@ const EXTEND: &str =
     r#"if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("pexpire",KEYS[1],ARGV[2]) else return 0 end"#;
 const RELEASE: &str =
     r#"if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end"#;
-/// Delay between two attempts to acquire the lock, in milliseconds: a fixed part, and the maximum of a random part.
+/// Delay between two attempts to acquire the lock, as `(minimum, maximum jitter)` in milliseconds.
 const RETRY: (u64, u64) = (50, 150);
 
 /// Client for a lock on one or more redis instances.
@@ -166,8 +167,8 @@ fn parse_reply(reply: Result<Value, CallError>) -> Reply {
     }
 }
 
-/// Combines the replies of all instances to a release request. The release succeeds even if an instance does not
-/// contain the key.
+/// Returns the overall outcome of releasing the lock, given the reply of each Redis instance. The release succeeds even
+/// if an instance does not contain the key.
 fn released(replies: Vec<Reply>) -> Outcome {
     let mut outcomes = replies.into_iter().map(|reply| match reply {
         Reply::Done | Reply::Refused => Outcome::Ok(Answer::Done),
