@@ -136,7 +136,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn hosts(n: usize) -> Vec<Name> {
-        (1..=n).map(|i| Name::with_number("n", i)).collect()
+        (1..=n).map(|i| Name::from_prefix_and_number("n", i)).collect()
     }
 
     fn reaches(cut: &Cut, src: Name, dst: Name) -> bool {

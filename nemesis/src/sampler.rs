@@ -30,7 +30,7 @@ impl FaultSampler {
 
     /// Returns a fault of the given kind with a random target and random parameters. The caller must set the start time
     /// and the duration of the fault. Panics if the plan has no random faults of this kind.
-    pub fn draw(&mut self, kind: FaultKind) -> ScheduledFault {
+    pub fn sample_fault(&mut self, kind: FaultKind) -> ScheduledFault {
         let (scope, target) = self.catalog.draw(kind, &[], self.streams.get(Streams::SCHEDULE));
         let mut entry = ScheduledFault::new(kind, Nanos::ZERO, Nanos::ZERO).with_target(target);
         entry.shape = scope.shape;
@@ -39,7 +39,7 @@ impl FaultSampler {
     }
 
     /// Returns `true` if the given fault can be injected in this cluster and has a target that the plan allows.
-    pub fn allows(&mut self, entry: &ScheduledFault) -> bool {
+    pub fn is_fault_allowed(&mut self, entry: &ScheduledFault) -> bool {
         let is_named = entry.target.is_some_and(|target| self.named_targets.contains(&target));
         (is_named || self.named_targets.is_empty())
             && PlannedFault::from_entry(entry, &self.topology, &mut self.streams).is_ok()

@@ -22,7 +22,7 @@ pub(crate) struct RecentRoles {
 
 impl RecentRoles {
     fn apply_event(&mut self, event: &Event, topology: &Topology) {
-        match Trigger::of_event(event) {
+        match Trigger::from_event(event) {
             Some((Trigger::Elected, &[host])) => {
                 let previous = self.leader.replace(host);
                 self.old_leader = previous.or(self.old_leader).filter(|old| *old != host);
@@ -34,9 +34,12 @@ impl RecentRoles {
             }
             Some((Trigger::Vote, &[host])) => self.voter = Some(host),
             _ => {
-                let dead = self.leader.take_if(|leader| event.dead_hosts().contains(leader));
+                let dead = self
+                    .leader
+                    .take_if(|leader| event.killed_or_exited_hosts().contains(leader));
                 self.old_leader = dead.or(self.old_leader);
-                self.raft_leader.take_if(|leader| event.dead_hosts().contains(leader));
+                self.raft_leader
+                    .take_if(|leader| event.killed_or_exited_hosts().contains(leader));
             }
         }
         let elected = matching_hosts(&Condition::Event(Trigger::ServerElected), event, topology);
@@ -152,7 +155,7 @@ impl Triggers {
             }
             _ => drop(
                 self.sessions
-                    .extract_if(|_, server| event.dead_hosts().contains(server)),
+                    .extract_if(|_, server| event.killed_or_exited_hosts().contains(server)),
             ),
         }
         let leader = self.roles.leader.or(self.roles.old_leader);

@@ -44,10 +44,10 @@ impl ActiveFaults {
             (Body::Heal(step), Kind::Ok) => drop(self.injections.remove(&step.fault)),
             (Body::Started { host, incarnation: 2.. }, _) => drop(self.dead.remove(host)),
             (Body::Exited { .. } | Body::Stalled { .. }, _) => {}
-            (Body::Stonith { .. }, _) if !event.dead_hosts().is_empty() => {}
+            (Body::Stonith { .. }, _) if !event.killed_or_exited_hosts().is_empty() => {}
             _ => return,
         }
-        self.dead.extend(event.dead_hosts());
+        self.dead.extend(event.killed_or_exited_hosts());
         self.last_change = Some(at);
     }
 

@@ -31,7 +31,7 @@ impl Topic {
     fn of_event(event: &Event, state: &State) -> Option<Topic> {
         Some(match (&event.body, &state.belief_from_event) {
             (Body::Observe { .. }, None) => Topic::Query,
-            (Body::Observe { .. }, Some(belief)) if belief.claim().is_none() => Topic::Follower,
+            (Body::Observe { .. }, Some(belief)) if belief.leadership_claim().is_none() => Topic::Follower,
             (Body::Observe { .. }, Some(_)) => Topic::Leader,
             (Body::Write { .. } | Body::Stored { .. }, _) => Topic::Write,
             (Body::Get { .. } | Body::Set { .. } | Body::Cas { .. }, _) => Topic::Register,

@@ -155,7 +155,10 @@ impl Checker for Coverage {
         self.rate.apply_event(event, &state.header.plan);
         self.may_end.apply_event(event);
         self.effects.apply_event(event);
-        self.upgrades += usize::from(matches!(event.reconfiguration(), Some((_, Reconfiguration::Upgrade))));
+        self.upgrades += usize::from(matches!(
+            event.completed_reconfiguration(),
+            Some((_, Reconfiguration::Upgrade))
+        ));
         let error = || event.error.as_deref().unwrap_or("no reason given");
         match &event.body {
             Body::Fault(step) => {

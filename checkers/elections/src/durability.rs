@@ -47,7 +47,7 @@ impl Checker for ReignPerEpoch {
 
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
-        let Some(epoch) = belief.claim().and_then(|claim| claim.epoch.to_option()) else {
+        let Some(epoch) = belief.leadership_claim().and_then(|claim| claim.epoch.to_option()) else {
             return;
         };
         let (host, at) = (belief.host, belief.recorded_at);
@@ -91,7 +91,7 @@ impl Checker for DurableEpochs {
     }
 
     fn process_event(&mut self, event: &Event, state: &State) {
-        if let Some((host, Reconfiguration::Replace(_))) = event.reconfiguration() {
+        if let Some((host, Reconfiguration::Replace(_))) = event.completed_reconfiguration() {
             self.highest.remove(&host);
         }
         let Some(belief) = &state.belief_from_event else { return };
@@ -116,7 +116,7 @@ impl Checker for DurableEpochs {
                 self.highest.remove(&host);
             }
             Some((high, ..)) if epoch < high => {}
-            _ if belief.claim().is_none() && is_server() => {}
+            _ if belief.leadership_claim().is_none() && is_server() => {}
             _ => drop(self.highest.insert(host, (epoch, belief.incarnation, at))),
         }
     }

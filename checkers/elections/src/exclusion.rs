@@ -98,7 +98,11 @@ impl Exclusion {
         else {
             return;
         };
-        let Some(&extended) = self.newest.get(&belief.host).filter(|_| belief.claim().is_some()) else {
+        let Some(&extended) = self
+            .newest
+            .get(&belief.host)
+            .filter(|_| belief.leadership_claim().is_some())
+        else {
             return;
         };
         for &other in self.newest.values().filter(|&&other| other != extended) {

@@ -66,7 +66,7 @@ fn disagreed(state: &State, why: &str, began: Position) -> Verdict {
     let (Some(waited), Some(bound)) = (waited, state.max_recovery_time()) else {
         return unknown("the system does not promise when all hosts agree");
     };
-    if let Some(excuse) = state.recovery_failure_reason() {
+    if let Some(excuse) = state.recovery_obstacle() {
         return unknown(&excuse);
     }
     if waited < bound {

@@ -50,7 +50,7 @@ impl Findings {
     pub fn take_new_anomalies(&mut self, state: &State) -> Vec<Anomaly> {
         let (guarantees, protocol) = self.taken;
         self.taken = (self.guarantees.len(), self.protocol.len());
-        let certain = |a: &&Anomaly| state.is_certain_violation(a.guarantee);
+        let certain = |a: &&Anomaly| state.is_promised_throughout_run(a.guarantee);
         let broken = self.guarantees[guarantees..].iter().filter(certain);
         broken.chain(&self.protocol[protocol..]).cloned().collect()
     }

@@ -36,7 +36,7 @@ impl Checker for LeaderPerEpoch {
 
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
-        let Some(claim) = belief.claim().filter(|claim| !claim.epoch.is_none()) else {
+        let Some(claim) = belief.leadership_claim().filter(|claim| !claim.epoch.is_none()) else {
             return;
         };
         self.claims += 1;

@@ -29,7 +29,9 @@ use std::collections::BTreeMap;
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Progress.name(),
     about: "a connected majority elects a leader within the promised time",
-    applies: |header| header.time_bound(Guarantee::Progress).is_some() && header.plan.workload != Workload::Lock,
+    applies: |header| {
+        header.guarantee_time_bound(Guarantee::Progress).is_some() && header.plan.workload != Workload::Lock
+    },
     new: || Box::<Progress>::default(),
 };
 
@@ -160,7 +162,7 @@ impl Checker for Progress {
         let at = event.position();
         self.is_outdated |= match (&event.body, event.kind) {
             // A fault is active from the start of its injection until its healing is confirmed.
-            (Body::Fault(_), Kind::Ok) | (Body::Heal(_), Kind::Invoke) => !event.dead_hosts().is_empty(),
+            (Body::Fault(_), Kind::Ok) | (Body::Heal(_), Kind::Invoke) => !event.killed_or_exited_hosts().is_empty(),
             (Body::Phase { .. }, _) => true,
             _ => state.faults.last_change == Some(at),
         };
@@ -183,8 +185,8 @@ impl Checker for Progress {
         if state.last_finished_restart([host].into_iter()) == Some((at, host)) && majority.candidates.contains(&host) {
             (self.last_startup, self.late_answers) = (Some(at), BTreeMap::new());
         }
-        let has_led =
-            belief.is_some_and(|belief| belief.claim().is_some()) || matches!(event.body, Body::Deposed { .. });
+        let has_led = belief.is_some_and(|belief| belief.leadership_claim().is_some())
+            || matches!(event.body, Body::Deposed { .. });
         if matches!(event.body, Body::Elected { .. }) || (belief.is_some() && !self.late_answers.is_empty()) {
             self.longest = self.longest.max(at.time - since.time);
         }
@@ -213,7 +215,10 @@ impl Checker for Progress {
         for found in &mut self.anomalies {
             found.severity = found.severity.min(state.severity(Guarantee::Progress));
         }
-        let bound = state.header.time_bound(Guarantee::Progress).unwrap_or(Nanos::MAX);
+        let bound = state
+            .header
+            .guarantee_time_bound(Guarantee::Progress)
+            .unwrap_or(Nanos::MAX);
         let summary = match self.anomalies.len() as u64 {
             0 => format!("no connected majority was leaderless for {bound}"),
             n => format!(

@@ -117,7 +117,7 @@ impl RealTime {
                 ..Incarnation::default()
             };
         }
-        let Some(claim) = belief.claim() else {
+        let Some(claim) = belief.leadership_claim() else {
             if let Some(invoked) = belief.invoked_at {
                 state.idle.truncate(IDLE - 1);
                 state.idle.push_front((invoked, belief.recorded_at));

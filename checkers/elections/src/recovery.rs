@@ -90,7 +90,7 @@ impl Recovery {
             return unknown("the run ended before the recovery phase");
         };
         if let Some(evidence) = self.leaderless(state) {
-            return match state.recovery_failure_reason() {
+            return match state.recovery_obstacle() {
                 Some(reason) => unknown(&format!("no leader was elected, but {reason}")),
                 None => self.violation(state, *began, evidence),
             };
@@ -116,7 +116,7 @@ impl Recovery {
                 let silent = "not every host answered that it does not lead".to_string();
                 unknown(&format!(
                     "no leader is known, but {}",
-                    state.recovery_failure_reason().unwrap_or(silent)
+                    state.recovery_obstacle().unwrap_or(silent)
                 ))
             }
         }
@@ -151,7 +151,7 @@ impl Checker for Recovery {
         let (Some(belief), Some(began)) = (&state.belief_from_event, state.phases.get(&RunPhase::Recovery)) else {
             return;
         };
-        if let Some(claim) = belief.claim() {
+        if let Some(claim) = belief.leadership_claim() {
             self.first_claim.get_or_insert(belief.recorded_at);
             self.claims
                 .entry((belief.host, claim.epoch))

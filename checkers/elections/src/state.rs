@@ -64,7 +64,7 @@ impl State {
             pauses: Pauses::default(),
             faults: ActiveFaults::default(),
             abandoned: BTreeMap::new(),
-            progress_bound: header.time_bound(Guarantee::Progress),
+            progress_bound: header.guarantee_time_bound(Guarantee::Progress),
             startups: SmallMap::default(),
             attempted: BTreeSet::new(),
             unhealed: BTreeSet::new(),
@@ -105,12 +105,15 @@ impl State {
         self.faults.apply_event(event, &self.beliefs, &self.header.hosts);
         self.belief_from_event = self.beliefs.apply_event(event);
         self.pauses.apply_event(event);
-        self.storage_died |= event.dead_hosts().iter().any(|dead| Some(*dead) == self.storage);
+        self.storage_died |= event
+            .killed_or_exited_hosts()
+            .iter()
+            .any(|dead| Some(*dead) == self.storage);
         if self.phases.contains_key(&RunPhase::Recovery) {
             match event.body {
                 Body::Stalled { .. } => self.recovery_disturbance = Some("the control process was stopped"),
                 Body::Exited { .. } => self.recovery_disturbance = Some("a process crashed"),
-                Body::Stonith { .. } if !event.dead_hosts().is_empty() => {
+                Body::Stonith { .. } if !event.killed_or_exited_hosts().is_empty() => {
                     self.recovery_disturbance = Some("STONITH stopped a host")
                 }
                 _ => {}
@@ -130,7 +133,7 @@ impl State {
             }
             Body::Heal(step) if event.kind == Kind::Ok => drop(self.unhealed.remove(&step.fault)),
             Body::Heal(step) => drop(self.unhealed.insert(step.fault)),
-            Body::Exited { .. } | Body::Stonith { .. } if !event.dead_hosts().is_empty() => {
+            Body::Exited { .. } | Body::Stonith { .. } if !event.killed_or_exited_hosts().is_empty() => {
                 self.attempted.insert(FaultKind::Kill);
             }
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
@@ -200,7 +203,7 @@ impl State {
     }
 
     /// Returns whether the system must uphold `guarantee` under all faults that can occur in this run.
-    pub fn is_certain_violation(&self, guarantee: Guarantee) -> bool {
+    pub fn is_promised_throughout_run(&self, guarantee: Guarantee) -> bool {
         let plan = &self.header.plan;
         let planned = |kind| plan.faults.kinds.contains(&kind) || plan.script.iter().any(|s| s.fault == kind);
         // A process may always exit without a fault, and this exit counts as a kill.
@@ -209,7 +212,7 @@ impl State {
     }
 
     /// Returns a reason why the system had no fair chance to recover, for example an unhealed fault or an aborted run.
-    pub fn recovery_failure_reason(&self) -> Option<String> {
+    pub fn recovery_obstacle(&self) -> Option<String> {
         if let Some(why) = &self.abort_reason {
             return Some(format!("the run was aborted: {why}"));
         }

@@ -19,7 +19,7 @@ use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, SmallMap, Verdict}
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
     about: "an old leader steps down within the promised time",
-    applies: |header| header.time_bound(Guarantee::StepDown).is_some(),
+    applies: |header| header.guarantee_time_bound(Guarantee::StepDown).is_some(),
     new: || Box::<StepDown>::default(),
 };
 
@@ -70,7 +70,7 @@ impl Checker for StepDown {
 
     fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
-        let Some(claim) = belief.claim() else { return };
+        let Some(claim) = belief.leadership_claim() else { return };
         let (host, incarnation, at) = (belief.host, belief.incarnation, belief.recorded_at);
         let known = self
             .leaders
@@ -90,7 +90,10 @@ impl Checker for StepDown {
         if let (true, Some(invoked), Some(successor)) = (counts, belief.invoked_at, self.successor(&leader, at.time)) {
             let since = *leader.stale_since.get_or_insert(at);
             let duration = invoked.time.since(since.time);
-            let bound = state.header.time_bound(Guarantee::StepDown).unwrap_or(Nanos::MAX);
+            let bound = state
+                .header
+                .guarantee_time_bound(Guarantee::StepDown)
+                .unwrap_or(Nanos::MAX);
             self.longest = self.longest.max(duration);
             if duration > bound + TOLERANCE && !std::mem::replace(&mut leader.is_reported, true) {
                 self.findings

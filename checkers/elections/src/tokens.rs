@@ -85,7 +85,7 @@ impl Checker for TokenPerReign {
 
     fn process_event(&mut self, event: &Event, state: &State) {
         if let Some(belief) = &state.belief_from_event {
-            if let Some(claim) = belief.claim()
+            if let Some(claim) = belief.leadership_claim()
                 && let Some(token) = claim.token
             {
                 let reign = Some((belief.incarnation, claim.reign));

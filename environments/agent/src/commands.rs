@@ -21,7 +21,7 @@ use splitbrain_core::{Name, Proof, UnsyncedWrites};
 use splitbrain_host::clock::ClockFaults;
 use splitbrain_host::executor::{Executor, HostCommand};
 use splitbrain_host::network::NetworkFaults;
-use splitbrain_host::processes::tree::Stat;
+use splitbrain_host::processes::tree::ProcStat;
 use splitbrain_host::processes::{self, ProcessLookup};
 use splitbrain_host::proto::{
     AgentCommand, AgentHello, FromHost, InterfaceAddress, Reply, RunnerHello, SpawnRequest, VERSION,
@@ -106,12 +106,12 @@ impl Worker {
         Ok((worker, greeting))
     }
 
-    pub fn streams(&self) -> Arc<Streams> {
+    pub fn stdio_streams(&self) -> Arc<Streams> {
         Arc::clone(&self.streams)
     }
 
     /// Returns a flag that is true when all changes to the host are undone.
-    pub fn all_undone_flag(&self) -> Arc<AtomicBool> {
+    pub fn host_restored_flag(&self) -> Arc<AtomicBool> {
         self.ledger.is_empty()
     }
 
@@ -307,7 +307,7 @@ impl Worker {
 
     /// Records a started process in the ledger, the file of changes to undo. Kills the process if the write fails.
     fn note_start(&mut self, process: &str, pid: Pid) -> Result<(), String> {
-        let is = Stat::from_pid(pid.as_raw()).map(|stat| stat.process());
+        let is = ProcStat::from_pid(pid.as_raw()).map(|stat| stat.process_identity());
         let noted = is
             .map_err(|e| format!("failed to read /proc/{pid}/stat: {e}"))
             .and_then(|is| {

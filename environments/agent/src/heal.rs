@@ -23,7 +23,7 @@ use nix::unistd::geteuid;
 use serde::Serialize;
 use splitbrain_host::clock::HostClockUndo;
 use splitbrain_host::network::NetworkFaults;
-use splitbrain_host::processes::tree::{self, Process, Stat};
+use splitbrain_host::processes::tree::{self, ProcStat, Process};
 use splitbrain_host::{stderr_note, threads::spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -188,7 +188,7 @@ fn end_if_stopped(owner: Option<Owner>) {
         return;
     };
     let stopped = |process: &Process| {
-        Stat::from_pid(process.pid).is_ok_and(|stat| stat.process() == *process && stat.state == 'T')
+        ProcStat::from_pid(process.pid).is_ok_and(|stat| stat.process_identity() == *process && stat.state == 'T')
     };
     if ![watchdog, agent].iter().any(stopped) {
         return;
@@ -258,13 +258,13 @@ pub(super) fn boot_id() -> io::Result<String> {
 /// Finds all processes that Splitbrain has started, except the current process and its ancestors. A process is included
 /// if it has Splitbrain's environment variables, or if the agent has recorded its pid. The returned list also contains
 /// all descendants of the recognised processes and of the current process.
-fn ours(state: &StateDir, entries: &[Entry]) -> io::Result<Vec<Stat>> {
+fn ours(state: &StateDir, entries: &[Entry]) -> io::Result<Vec<ProcStat>> {
     let boot = boot_id()?;
     let same_boot = entries
         .iter()
         .any(|entry| matches!(entry, Entry::Run { boot_id, .. } if *boot_id == boot));
     let all = tree::all_processes()?;
-    let line = tree::own_ancestors(&all);
+    let line = tree::own_and_ancestor_pids(&all);
     let own = i32::try_from(std::process::id()).expect("a pid fits in 32 bits");
     let noted: BTreeSet<Process> = entries
         .iter()
@@ -274,14 +274,15 @@ fn ours(state: &StateDir, entries: &[Entry]) -> io::Result<Vec<Stat>> {
         })
         .collect();
     let space = space(own);
-    let marked = |stat: &&Stat| {
+    let marked = |stat: &&ProcStat| {
         let environ = fs::read(format!("/proc/{}/environ", stat.pid)).unwrap_or_default();
         // Processes in another container belong to another host, even if they have the same environment variables.
         state.is_splitbrain_process(&environ) && self::space(stat.pid) == space
     };
-    let is_root = |stat: &&Stat| !line.contains(&stat.pid) && (noted.contains(&stat.process()) || marked(stat));
+    let is_root =
+        |stat: &&ProcStat| !line.contains(&stat.pid) && (noted.contains(&stat.process_identity()) || marked(stat));
     let mut roots: BTreeSet<i32> = all.iter().filter(is_root).map(|stat| stat.pid).collect();
-    let mut found: BTreeMap<i32, Stat> = all
+    let mut found: BTreeMap<i32, ProcStat> = all
         .iter()
         .filter(|stat| roots.contains(&stat.pid) && !stat.is_dead())
         .map(|stat| (stat.pid, *stat))
@@ -329,8 +330,8 @@ fn processes(state: &StateDir, entries: &[Entry], healed: &mut Healed) {
             break;
         }
         for stat in &left {
-            killed.entry(stat.process()).or_insert_with(|| words(stat.pid));
-            if let Err(error) = stat.process().signal(Signal::SIGKILL) {
+            killed.entry(stat.process_identity()).or_insert_with(|| words(stat.pid));
+            if let Err(error) = stat.process_identity().signal(Signal::SIGKILL) {
                 healed.remaining_leftovers.push(format!(
                     "failed to kill process {process}: {error}",
                     process = words(stat.pid)
@@ -348,10 +349,10 @@ fn processes(state: &StateDir, entries: &[Entry], healed: &mut Healed) {
 }
 
 /// Waits until one of the processes has ended or `deadline` has passed.
-fn await_end(processes: &[Stat], deadline: Instant) {
+fn await_end(processes: &[ProcStat], deadline: Instant) {
     let open: Vec<_> = processes
         .iter()
-        .filter_map(|stat| stat.process().open_pidfd().ok().flatten())
+        .filter_map(|stat| stat.process_identity().open_pidfd().ok().flatten())
         .collect();
     let mut fds: Vec<_> = open
         .iter()

@@ -20,7 +20,7 @@ use nix::sys::socket::{MsgFlags, recv};
 use nix::sys::stat::Mode;
 use nix::unistd::{dup2_stdin, dup2_stdout, geteuid, getppid, setsid};
 use splitbrain_host::network::monotonic_raw_now;
-use splitbrain_host::processes::tree::Stat;
+use splitbrain_host::processes::tree::ProcStat;
 use splitbrain_host::proto::{AgentHello, Frame, FromHost, HANDSHAKE_TIMEOUT, RunnerHello, ToHost, VERSION, receive};
 use splitbrain_host::remote::AGENT_SUBCOMMAND;
 use splitbrain_host::stderr_note;
@@ -117,7 +117,7 @@ fn admit(hello: &RunnerHello, state: &StateDir, lock: &Lock, watchdog: &OwnedFd)
             run = heal::user(lock)
         ));
     }
-    let process = |pid: i32| Stat::from_pid(pid).map(|stat| stat.process());
+    let process = |pid: i32| ProcStat::from_pid(pid).map(|stat| stat.process_identity());
     let own = i32::try_from(std::process::id()).expect("a pid fits in 32 bits");
     let owner = process(own).and_then(|agent| {
         Ok(Owner {
@@ -155,7 +155,7 @@ fn is_owned_by(lock: &Lock, run_id: &str) -> bool {
     for _ in 0..100 {
         match lock.owner() {
             Some(owner) if owner.run_id == run_id => return true,
-            Some(owner) if Stat::from_pid(owner.agent.pid).is_ok() => return false,
+            Some(owner) if ProcStat::from_pid(owner.agent.pid).is_ok() => return false,
             _ => std::thread::sleep(std::time::Duration::from_millis(10)),
         }
     }
@@ -189,12 +189,12 @@ impl Agent {
         let wake = EventFd::from_value_and_flags(0, EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?;
         let agent = Agent {
             out: out.clone(),
-            streams: worker.streams(),
+            streams: worker.stdio_streams(),
             watchdog: Arc::new(watchdog),
             orders,
             wake: Arc::new(wake),
             busy: Arc::default(),
-            clean: worker.all_undone_flag(),
+            clean: worker.host_restored_flag(),
         };
         let (wake, busy, watchdog) = (
             Arc::clone(&agent.wake),
@@ -241,7 +241,7 @@ impl Agent {
                 let _ = self.orders.send(Request { id, command });
                 let _ = self.wake.write(1);
             }
-            ToHost::StreamCredit { stream, bytes } => self.streams.add_credit(stream, bytes),
+            ToHost::StreamCredit { stream, bytes } => self.streams.grow_send_window(stream, bytes),
             ToHost::Close { stream } => self.streams.close_stream(stream),
         }
     }

@@ -162,7 +162,7 @@ impl Streams {
     }
 
     /// Increases the number of bytes that the agent may send on a stream.
-    pub fn add_credit(&self, number: u32, bytes: u32) {
+    pub fn grow_send_window(&self, number: u32, bytes: u32) {
         if let Some(Stream::Output(grant)) = self.all.lock().expect("the mutex is not poisoned").get(&number) {
             let mut left = grant.bytes.lock().expect("the mutex is not poisoned");
             *left = left.saturating_add(bytes);

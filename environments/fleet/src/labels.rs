@@ -5,7 +5,7 @@
 //! machines can use the same docker engine. The label therefore also contains the start time, the boot id and the pid
 //! namespace.
 use anyhow::{Context, Result};
-use splitbrain_host::processes::tree::{own_pid_namespace, start_time};
+use splitbrain_host::processes::tree::{own_pid_namespace, process_start_time};
 use std::collections::HashMap;
 use std::process;
 
@@ -43,7 +43,7 @@ impl ControlProcess {
         let boot_id = std::fs::read_to_string(path).with_context(|| format!("failed to read {path}"))?;
         Ok(ControlProcess {
             pid,
-            start_time: start_time(pid).context("failed to read the start time of this process")?,
+            start_time: process_start_time(pid).context("failed to read the start time of this process")?,
             boot_id: boot_id.trim().to_string(),
             pid_namespace: own_pid_namespace().context("failed to read /proc/self/ns/pid")?,
         })
@@ -70,10 +70,10 @@ impl ControlProcess {
 
     /// Checks whether a `splitbrain` process still runs. `label` is the value of a `CONTROL` label, and identifies the
     /// process to check. `self` must identify the calling process.
-    pub fn status_of(&self, label: Option<&String>) -> ControlStatus {
+    pub fn check_owner_status(&self, label: Option<&String>) -> ControlStatus {
         match label.and_then(|label| ControlProcess::parse(label)) {
             Some(other) if other.boot_id == self.boot_id && other.pid_namespace == self.pid_namespace => {
-                if start_time(other.pid).ok() == Some(other.start_time) {
+                if process_start_time(other.pid).ok() == Some(other.start_time) {
                     ControlStatus::Alive
                 } else {
                     ControlStatus::Dead
@@ -101,7 +101,7 @@ mod tests {
         let status = |change: &dyn Fn(&mut ControlProcess)| {
             let mut other = current.clone();
             change(&mut other);
-            current.status_of(Some(&other.label()))
+            current.check_owner_status(Some(&other.label()))
         };
         assert_eq!(status(&|_| {}), ControlStatus::Alive);
         assert_eq!(status(&|other| other.start_time += 1), ControlStatus::Dead);
@@ -112,8 +112,11 @@ mod tests {
         );
         assert_eq!(status(&|other| other.pid_namespace += 1), ControlStatus::Unknown);
         for invalid in ["", "1:2:3", "1:2:3:4:5", "one:2:3:4"] {
-            assert_eq!(current.status_of(Some(&invalid.to_string())), ControlStatus::Unknown);
+            assert_eq!(
+                current.check_owner_status(Some(&invalid.to_string())),
+                ControlStatus::Unknown
+            );
         }
-        assert_eq!(current.status_of(None), ControlStatus::Unknown);
+        assert_eq!(current.check_owner_status(None), ControlStatus::Unknown);
     }
 }

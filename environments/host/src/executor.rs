@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Action;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::environment::{ClockTarget, WriteBack};
+use splitbrain_core::environment::{ClockFaultScope, WriteBack};
 use splitbrain_core::{Disk, FaultBypass, FaultKind, Name, Proof, Skew, UnsyncedWrites};
 use std::collections::BTreeMap;
 use std::io;
@@ -36,7 +36,7 @@ pub enum HostCommand {
     /// Set the fault that affects the disk operations of the processes.
     Disk(Disk),
     /// Inject clock skew. The target is either the time that the processes see or the host's system clock.
-    Clock(Skew, ClockTarget),
+    Clock(Skew, ClockFaultScope),
     /// Check that an injected fault is still in effect. The action must be a process, clock or disk fault.
     Verify(Action),
 }
@@ -69,7 +69,7 @@ impl Executor {
 
     /// Replaces the settings of the executor. The caller must call this method before it starts the first process.
     pub fn configure(&mut self, scope: ProcessLookup, seed: u64, write_back: WriteBack, bypass: Option<FaultBypass>) {
-        self.process_table.set_scope(scope);
+        self.process_table.set_process_lookup(scope);
         self.disks = Disks::new(seed, write_back, bypass);
         self.bypass = bypass;
     }
@@ -140,11 +140,11 @@ impl Executor {
 
     /// Returns an error if the clocks of processes cannot be skewed.
     pub fn check_clock_support(&mut self) -> Result<(), String> {
-        self.skew_clocks(&[], Skew::default(), ClockTarget::Process)?;
+        self.skew_clocks(&[], Skew::default(), ClockFaultScope::Process)?;
         ClockFaults::missing_capabilities().remove("vdso").map_or(Ok(()), Err)
     }
 
-    fn skew_clocks(&mut self, hosts: &[Name], skew: Skew, of: ClockTarget) -> Result<Vec<Proof>, String> {
+    fn skew_clocks(&mut self, hosts: &[Name], skew: Skew, of: ClockFaultScope) -> Result<Vec<Proof>, String> {
         if !self.process_table.can_list_processes() {
             return Err(
                 "failed to skew clocks: the sandbox cannot mount /proc, because this program runs in a container that \
@@ -159,7 +159,7 @@ impl Executor {
                 .clocks
                 .entry(*host)
                 .or_insert_with(|| ClockFaults::new(self.bypass));
-            let seen = clocks.set_skew(skew, of, &self.process_table.named_processes(*host));
+            let seen = clocks.set_skew(skew, of, &self.process_table.names_and_pids_on(*host));
             let seen = seen.map_err(|why| format!("{host}: {why}"))?;
             proofs.extend(seen.into_iter().map(|proof| Proof {
                 host_or_link: host.to_string(),
@@ -171,10 +171,15 @@ impl Executor {
 
     /// Returns the data that is needed to restore the host's own clock, or `None` if the skew does not change this
     /// clock.
-    pub fn clock_undo_data(&self, host: Name, skew: Skew, of: ClockTarget) -> Result<Option<HostClockUndo>, String> {
+    pub fn clock_undo_data(
+        &self,
+        host: Name,
+        skew: Skew,
+        of: ClockFaultScope,
+    ) -> Result<Option<HostClockUndo>, String> {
         match self.clocks.get(&host) {
-            Some(clocks) => clocks.undo_data(skew, of),
-            None => ClockFaults::new(self.bypass).undo_data(skew, of),
+            Some(clocks) => clocks.host_clock_restore_data(skew, of),
+            None => ClockFaults::new(self.bypass).host_clock_restore_data(skew, of),
         }
     }
 
@@ -193,7 +198,7 @@ impl Executor {
             .iter_mut()
             .filter(|(host, clocks)| selected(host) && clocks.needs_update());
         for (host, clocks) in skewed {
-            let updated = clocks.update_skew(&self.process_table.named_processes(*host));
+            let updated = clocks.update_skew(&self.process_table.names_and_pids_on(*host));
             updated.map_err(|why| format!("{host}: {why}"))?;
         }
         Ok(())

@@ -79,12 +79,12 @@ impl Logs {
     }
 
     /// Returns the secret values that are masked in the logs.
-    pub fn secrets(&self) -> &Secrets {
+    pub fn secrets_to_mask(&self) -> &Secrets {
         &self.config.secrets
     }
 
     /// Returns the log of a process. After a restart, the process continues the same log.
-    pub fn process_log(&self, host: Name, process: &str) -> Result<Log> {
+    pub fn log_for_process(&self, host: Name, process: &str) -> Result<Log> {
         self.get_or_create(&format!("{host}-{process}"))
     }
 
@@ -175,7 +175,7 @@ impl Log {
     }
 
     /// Returns the total number of bytes logged so far, including those cut to keep the file within its size limit.
-    pub fn position(&self) -> u64 {
+    pub fn total_bytes_logged(&self) -> u64 {
         self.flushed().raw.total
     }
 
@@ -381,7 +381,7 @@ mod tests {
         let long = "x".repeat(MAX_WATCHED_LINE);
         for part in ["o", "ne\r\n", &long, "y\ntwo\nincomplete"] {
             log.writer().unwrap().write_all(part.as_bytes()).unwrap();
-            log.position();
+            log.total_bytes_logged();
         }
         assert_eq!(Vec::from_iter(lines.try_iter()), ["one", &long, "two"]);
     }
@@ -394,7 +394,7 @@ mod tests {
             ..LogConfig::default()
         };
         let (logs, start) = (Logs::create(dir.path(), config).unwrap(), Instant::now());
-        let log = logs.process_log(host, "a-b").unwrap();
+        let log = logs.log_for_process(host, "a-b").unwrap();
         log.start_timestamped_copy(start).unwrap();
         let output: String = (0..200_000).map(|n| format!("{n} 7 x\n")).collect();
         log.writer()
@@ -427,7 +427,7 @@ mod tests {
         let log = logs.get_or_create("a").unwrap();
         let output: String = (0..700_000).map(|n| format!("{n}\n")).collect();
         log.writer().unwrap().write_all(output.as_bytes()).unwrap();
-        assert_eq!(log.tail(log.position() - 14).unwrap(), "699998 | 699999");
+        assert_eq!(log.tail(log.total_bytes_logged() - 14).unwrap(), "699998 | 699999");
         let stored = fs::read_to_string(dir.path().join("logs/a.log")).unwrap();
         let (head, rest) = stored.split_once("\n[splitbrain: ").unwrap();
         let (note, tail) = rest.split_once("]\n").unwrap();

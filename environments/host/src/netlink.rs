@@ -17,14 +17,14 @@ pub fn encode_request(kind: u16, flags: libc::c_int, family_header: &[u8], attri
     // Zero is a valid serial number and a valid port.
     bytes.extend([0; 8]);
     bytes.extend(family_header);
-    let mut bytes = with_attributes(bytes, attributes);
+    let mut bytes = append_attributes(bytes, attributes);
     let length = u32::try_from(bytes.len()).expect("the message is smaller than 4 GiB");
     bytes[..4].copy_from_slice(&length.to_ne_bytes());
     bytes
 }
 
 /// Appends attributes to `bytes`. To nest attributes, use the returned bytes as the value of another attribute.
-pub fn with_attributes(mut bytes: Vec<u8>, attributes: &[Attribute]) -> Vec<u8> {
+pub fn append_attributes(mut bytes: Vec<u8>, attributes: &[Attribute]) -> Vec<u8> {
     for (kind, value) in attributes {
         let length = u16::try_from(value.len() + 4).expect("a value has at most 65531 bytes");
         bytes.extend(length.to_ne_bytes());

@@ -5,7 +5,7 @@
 //! `3.4` or `3.4.23`.
 //!
 //! Caveat: the program runs with the rights of the calling process. If the program does not finish its output within
-//! [`VERSION_TIMEOUT`], the program is killed, and the version is unknown.
+//! [`VERSION_COMMAND_TIMEOUT`], the program is killed, and the version is unknown.
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::ffi::OsStr;
@@ -18,7 +18,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 /// Time limit for a program to print its version.
-pub const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+pub const VERSION_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of output bytes that are read.
 const ENOUGH: u64 = 16 << 10;
 
@@ -36,11 +36,11 @@ pub struct InstalledProgram {
 /// Searches for a program or file, and returns `None` if it does not exist. The first parameter is a path, or the name
 /// of a program on the PATH. `arguments` must make the program print its version, for example `--version`. If
 /// `arguments` is empty, the program is not run.
-pub fn find_installed(what: &str, arguments: &[impl AsRef<OsStr>]) -> Option<InstalledProgram> {
+pub fn find_program_with_version(what: &str, arguments: &[impl AsRef<OsStr>]) -> Option<InstalledProgram> {
     let file = Some(PathBuf::from(what)).filter(|path| arguments.is_empty() && what.contains('/') && path.exists());
     let path = file.or_else(|| find_program(what))?;
     let output = (!arguments.is_empty())
-        .then(|| output_of(&path, arguments, VERSION_TIMEOUT))
+        .then(|| output_of(&path, arguments, VERSION_COMMAND_TIMEOUT))
         .flatten();
     Some(InstalledProgram {
         path,
@@ -149,21 +149,29 @@ mod tests {
     fn the_version_is_read_from_both_outputs() {
         let dir = tempfile::tempdir().unwrap();
         let err = script(dir.path(), "tool", "echo \"tool v1.2.3 $1\" >&2; exit 1");
-        assert_eq!(find_installed(&err, &["-v"]).unwrap().version.as_deref(), Some("1.2.3"));
+        assert_eq!(
+            find_program_with_version(&err, &["-v"]).unwrap().version.as_deref(),
+            Some("1.2.3")
+        );
         let quiet = script(dir.path(), "quiet", "exit 0");
-        assert_eq!(find_installed(&quiet, &["-v"]).unwrap().version, None);
+        assert_eq!(find_program_with_version(&quiet, &["-v"]).unwrap().version, None);
         let flood = script(dir.path(), "flood", "echo 4.5.6; exec yes");
         assert_eq!(
-            find_installed(&flood, &["-v"]).unwrap().version.as_deref(),
+            find_program_with_version(&flood, &["-v"]).unwrap().version.as_deref(),
             Some("4.5.6")
         );
         let jar = dir.path().join("lib-3.8.0.jar");
-        let find_jar = || find_installed(jar.to_str().unwrap(), &[""; 0]);
+        let find_jar = || find_program_with_version(jar.to_str().unwrap(), &[""; 0]);
         assert_eq!(find_jar(), None);
         std::fs::write(&jar, "").unwrap();
         assert_eq!(find_jar().unwrap().version, None);
-        assert_eq!(find_installed("no-such-program-anywhere", &["-v"]), None);
-        assert!(find_installed("sh", &["-c", "echo 1.2"]).unwrap().path.is_absolute());
+        assert_eq!(find_program_with_version("no-such-program-anywhere", &["-v"]), None);
+        assert!(
+            find_program_with_version("sh", &["-c", "echo 1.2"])
+                .unwrap()
+                .path
+                .is_absolute()
+        );
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub const HANDSHAKE_TIMEOUT: std::time::Duration = std::time::Duration::from_sec
 /// Flow control window: how many bytes the sender of a stream may send before it needs more credit from the receiver.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// Maximum size of a frame's body, in bytes.
-pub const MAX_FRAME: usize = 16 << 20;
+pub const MAX_FRAME_BODY_BYTES: usize = 16 << 20;
 /// Maximum number of stream bytes in one frame.
 pub const MAX_DATA_BYTES: usize = 64 * 1024;
 
@@ -337,7 +337,7 @@ pub fn send_data(stream: &mut impl Write, number: u32, bytes: &[u8]) -> io::Resu
 
 fn finish(stream: &mut impl Write, mut frame: Vec<u8>) -> io::Result<()> {
     let length = frame.len() - 4;
-    if length > MAX_FRAME {
+    if length > MAX_FRAME_BODY_BYTES {
         return Err(io::Error::other(format!("a frame of {length} bytes is too long")));
     }
     frame[..4].copy_from_slice(
@@ -356,7 +356,7 @@ pub fn receive<T: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Option
         return Ok(None);
     }
     let length = u32::from_le_bytes(length) as usize;
-    if !(1..=MAX_FRAME).contains(&length) {
+    if !(1..=MAX_FRAME_BODY_BYTES).contains(&length) {
         return Err(io::Error::other(format!("invalid frame length: {length} bytes")));
     }
     let mut body = vec![0; length];

@@ -14,9 +14,9 @@ pub const MIN_PROBES: u32 = 20;
 /// Highest acceptable probability that a link fault happens to affect none of the test packets.
 const UNSEEN: f64 = 1e-9;
 /// Minimum payload of a probe, in bytes.
-pub const MIN_PAYLOAD: usize = 16;
+pub const MIN_PROBE_PAYLOAD_BYTES: usize = 16;
 /// Maximum payload of a probe, in bytes.
-pub const MAX_PAYLOAD: usize = 1_400;
+pub const MAX_PROBE_PAYLOAD_BYTES: usize = 1_400;
 /// How long the test of a rate limit should keep the link busy.
 pub const RATE_TEST_DURATION: Nanos = Nanos::millis(20);
 

@@ -8,7 +8,7 @@
 //! The child's standard input is a file that the parent has locked (`flock`). The child thus shares the lock, which is
 //! held until both processes have exited. The lock prevents a new run from starting while the child is still healing
 //! the hosts.
-use crate::processes::tree::pidfd;
+use crate::processes::tree::pidfd_open;
 use anyhow::{Context, Result};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
@@ -97,11 +97,11 @@ pub struct Subprocess {
 impl Subprocess {
     /// Starts this program with `args` in the working directory `dir`.
     pub fn start(args: &[String], dir: &Path, streams: StdioFiles) -> Result<Subprocess> {
-        Subprocess::start_with_variables(args, &[], dir, streams)
+        Subprocess::start_with_env_vars(args, &[], dir, streams)
     }
 
     /// As [`Subprocess::start`], with additional environment variables.
-    pub fn start_with_variables(
+    pub fn start_with_env_vars(
         args: &[String],
         variables: &[(String, String)],
         dir: &Path,
@@ -130,7 +130,7 @@ impl Subprocess {
         let child = command
             .spawn()
             .with_context(|| format!("failed to start {program}", program = program.display()))?;
-        let pidfd = pidfd(child.id()).context("failed to open the pidfd of the child process")?;
+        let pidfd = pidfd_open(child.id()).context("failed to open the pidfd of the child process")?;
         Ok(Subprocess {
             child,
             pidfd,

@@ -100,7 +100,7 @@ impl LiveWorld {
         let clock = Clock(Instant::now());
         let mailbox = Arc::new(Mailbox::default());
         for process in &processes {
-            let log = backend.logs().process_log(process.host, &process.name)?;
+            let log = backend.logs().log_for_process(process.host, &process.name)?;
             log.start_timestamped_copy(clock.0)?;
             log.set_line_callback(log_patterns::matcher(
                 &log_patterns,
@@ -128,11 +128,11 @@ impl LiveWorld {
             shared: shared.clone(),
             delay_meter: SchedulingDelayMeter::start()?,
         };
-        let secrets = shared.backend.logs().secrets().clone();
+        let secrets = shared.backend.logs().secrets_to_mask().clone();
         let endings = shared.backend.process_exits();
         world.exits = Some(spawn_named("exits", move || machine::report_exits(&shared, &endings))?);
         machine
-            .start_all()
+            .start_all_processes()
             .map_err(anyhow::Error::msg)
             .context("failed to start the hosts' processes")?;
         let (orders, inbox) = channel::<(u64, Action)>();

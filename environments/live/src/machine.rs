@@ -79,11 +79,14 @@ impl SharedWorldState {
         let running = self.running.lock().expect("the mutex is not poisoned");
         let mut helpers = running.iter().filter(|(key, _)| !self.tested_processes.contains(key));
         let ((_, process), helper) = helpers.find(|(key, _)| key.0 == host)?;
-        let (log, from) = (self.backend.logs().process_log(host, process).ok()?, helper.log_from);
+        let (log, from) = (
+            self.backend.logs().log_for_process(host, process).ok()?,
+            helper.log_from,
+        );
         drop(running);
         // The helper does not report when its copy is complete, so this loop waits until the log stops growing.
         let (deadline, mut length) = (Instant::now() + LAST_WORDS, None);
-        while Instant::now() < deadline && length.replace(log.position()) != length {
+        while Instant::now() < deadline && length.replace(log.total_bytes_logged()) != length {
             std::thread::sleep(Duration::from_millis(100));
         }
         log.tail(from)
@@ -176,7 +179,7 @@ impl Machine {
     }
 
     /// Starts the processes of all hosts for the first time.
-    pub fn start_all(&mut self) -> Result<(), String> {
+    pub fn start_all_processes(&mut self) -> Result<(), String> {
         for host in self.order.clone() {
             self.start(host)?;
         }
@@ -337,7 +340,7 @@ impl Machine {
                 host: name,
                 incarnation,
                 invalid_lines: host.garbage.clone(),
-                secrets: self.shared.backend.logs().secrets().clone(),
+                secrets: self.shared.backend.logs().secrets_to_mask().clone(),
             };
             let (clock, mailbox) = (self.shared.clock, self.shared.mailbox.clone());
             let reading = read_stdout(stdout, id, clock, mailbox, drained);
@@ -360,10 +363,10 @@ impl Machine {
     fn launch(&self, host: &Host, spec: &ProcessSpec) -> Result<Started, String> {
         let drained = Arc::new(Latch::default());
         let key = (spec.host, spec.name.clone());
-        let log = self.shared.backend.logs().process_log(spec.host, &spec.name);
+        let log = self.shared.backend.logs().log_for_process(spec.host, &spec.name);
         let running = Running {
             incarnation: host.incarnation,
-            log_from: log.map_or(0, |log| log.position()),
+            log_from: log.map_or(0, |log| log.total_bytes_logged()),
             drained: drained.clone(),
         };
         // The process is added to the table before it starts, because it may exit immediately.
@@ -417,7 +420,7 @@ pub(super) fn report_exits(shared: &Arc<SharedWorldState>, endings: &Receiver<Pr
                 known.drained.wait(LAST_WORDS);
                 log_from = known.log_from;
             }
-            let log = owner.backend.logs().process_log(exit.host, &exit.process);
+            let log = owner.backend.logs().log_for_process(exit.host, &exit.process);
             let mut how = format!("{}: {}", exit.process, exit.exit_reason);
             if exit.is_host_lost {
                 how = exit.exit_reason.clone();

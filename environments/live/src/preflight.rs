@@ -2,9 +2,10 @@
 //!
 //! **Problem.** If a program is missing or a port is blocked, the first election times out with no hint of the cause.
 //!
-//! **Mechanism.** Each host runs `splitbrain preflight` ([`serve`]). This process has the same permissions and sees the
-//! same files as the tested system. In the first step, the process looks for the required programs and listens on the
-//! required ports. In the second step, it connects to the other hosts. Requests and replies are JSON lines.
+//! **Mechanism.** Each host runs `splitbrain preflight` ([`serve_preflight_requests`]). This process has the same
+//! permissions and sees the same files as the tested system. In the first step, the process looks for the required
+//! programs and listens on the required ports. In the second step, it connects to the other hosts. Requests and replies
+//! are JSON lines.
 //!
 //! Caveat: if a program's version query times out, the program passes the check with an unknown version.
 use crate::Lines;
@@ -12,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;
 use splitbrain_core::system::{ProgramRequirement, Requirements, Stdio};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, PREFLIGHT_INCARNATION};
-use splitbrain_host::program_versions::find_installed;
+use splitbrain_host::program_versions::find_program_with_version;
 use splitbrain_host::threads::{map_concurrently, spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -20,7 +21,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-/// Hidden subcommand of the splitbrain program that calls [`serve`].
+/// Hidden subcommand of the splitbrain program that calls [`serve_preflight_requests`].
 pub const SUBCOMMAND: &str = "preflight";
 /// Timeout of a connection attempt. TCP sends at least three SYN packets in this time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -28,7 +29,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Result of the checks.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Findings {
+pub struct PreflightReport {
     /// Unmet requirements, each with advice on how to fix the problem.
     pub problems: Vec<String>,
     /// Maps each program name to the versions that are installed on the hosts.
@@ -45,7 +46,7 @@ enum Request {
 }
 
 /// Checks `requirements` on the hosts. Fails if a host cannot run the checks.
-pub fn check(backend: &dyn HostBackend, requirements: &Requirements) -> Result<Findings, String> {
+pub fn check(backend: &dyn HostBackend, requirements: &Requirements) -> Result<PreflightReport, String> {
     let Requirements { programs, connections } = requirements;
     let address = |host: Name, port: u16| SocketAddr::new(backend.cluster_layout().host_locations[&host].ip, port);
     let mut hosts: BTreeSet<Name> = programs.iter().map(|(host, _)| *host).collect();
@@ -80,10 +81,10 @@ pub fn check(backend: &dyn HostBackend, requirements: &Requirements) -> Result<F
 }
 
 /// Answers the requests on standard input until the input ends.
-pub fn serve() -> io::Result<()> {
+pub fn serve_preflight_requests() -> io::Result<()> {
     let mut listeners = Vec::new();
     for line in io::stdin().lines() {
-        let mut findings = Findings::default();
+        let mut findings = PreflightReport::default();
         match serde_json::from_str(&line?)? {
             Request::Prepare(programs, addresses) => {
                 programs
@@ -117,7 +118,7 @@ pub fn serve() -> io::Result<()> {
     Ok(())
 }
 
-fn check_program(program: &ProgramRequirement, findings: &mut Findings) {
+fn check_program(program: &ProgramRequirement, findings: &mut PreflightReport) {
     let ProgramRequirement {
         name,
         path,
@@ -125,7 +126,7 @@ fn check_program(program: &ProgramRequirement, findings: &mut Findings) {
         min_version: (major, minor),
         ..
     } = program;
-    let Some(installed) = find_installed(path, &program.version_args) else {
+    let Some(installed) = find_program_with_version(path, &program.version_args) else {
         return findings.problems.push(format!("has no {path}: {remedy}"));
     };
     let version = match (installed.version, installed.first_line) {
@@ -154,7 +155,7 @@ fn check_program(program: &ProgramRequirement, findings: &mut Findings) {
 struct Process {
     host: Name,
     stdin: Box<dyn Write + Send>,
-    replies: Receiver<Findings>,
+    replies: Receiver<PreflightReport>,
 }
 
 impl Process {
@@ -189,18 +190,18 @@ fn request_all(
     backend: &dyn HostBackend,
     processes: &mut [Process],
     request: impl Fn(Name) -> Request,
-) -> Result<Findings, String> {
+) -> Result<PreflightReport, String> {
     for process in processes.iter_mut() {
         let line = serde_json::to_string(&request(process.host)).expect("plain data can be serialized");
         // After a write error, the reply is missing, which is reported below.
         let _ = writeln!(process.stdin, "{line}");
     }
-    let mut all = Findings::default();
+    let mut all = PreflightReport::default();
     for Process { host, replies, .. } in processes {
         let reply = replies.recv_timeout(REPLY_TIMEOUT).map_err(|_| {
             let tail = backend
                 .logs()
-                .process_log(*host, SUBCOMMAND)
+                .log_for_process(*host, SUBCOMMAND)
                 .ok()
                 .and_then(|log| log.tail(0));
             format!(

@@ -1,12 +1,12 @@
 //! Starts the sandbox, sends commands to it and ends it.
 use super::channel::{self, Report, SandboxCommand};
-use super::sandbox::OwnerMark;
+use super::sandbox::SandboxOwnerId;
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
 use nix::sys::socket::{AddressFamily, Shutdown, SockFlag, SockType, shutdown, socketpair};
 use splitbrain_core::Proof;
 use splitbrain_host::backend::ProcessExit;
-use splitbrain_host::processes::tree::{pidfd, send_signal};
+use splitbrain_host::processes::tree::{pidfd_open, send_signal};
 use splitbrain_host::threads::spawn_named;
 use std::fs::File;
 use std::io;
@@ -43,7 +43,7 @@ impl Sandbox {
         let Some((path, prefix)) = program.split_first() else {
             bail!("failed to start the sandbox: the command line is empty");
         };
-        let mark = OwnerMark::for_current_process()
+        let mark = SandboxOwnerId::for_current_process()
             .context("failed to read /proc/self")?
             .to_arg();
         let mut command = Command::new(path);
@@ -75,7 +75,7 @@ impl Sandbox {
 
     /// Sends a command to the sandbox. Returns evidence that the command took effect.
     pub fn run_command(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Vec<Proof>, String> {
-        match self.request_report(order, fds)? {
+        match self.send_and_await_reply(order, fds)? {
             Report::Done(proofs) => Ok(proofs),
             Report::Failed(why) => Err(why),
             other => Err(format!("unexpected answer of the sandbox: {other:?}")),
@@ -83,7 +83,7 @@ impl Sandbox {
     }
 
     /// Sends a command to the sandbox, and waits for the sandbox's answer.
-    pub fn request_report(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Report, String> {
+    pub fn send_and_await_reply(&self, order: &SandboxCommand, fds: &[RawFd]) -> Result<Report, String> {
         // An answer does not name its command, so only one command may be sent at a time.
         let mut replies = self.replies.lock().expect("no holder panics");
         channel::send(&self.socket, order, fds).map_err(|e| format!("failed to send a command to the sandbox: {e}"))?;
@@ -160,7 +160,7 @@ fn keep(mut command: Command) -> io::Result<(JoinHandle<()>, OwnedFd, Receiver<(
         drop(command);
         match spawned {
             Ok(mut child) => {
-                let _ = started.send(pidfd(child.id()));
+                let _ = started.send(pidfd_open(child.id()));
                 let _ = child.wait();
             }
             Err(error) => {

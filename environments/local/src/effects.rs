@@ -8,9 +8,10 @@
 //! Caveat: the switch's counters also include the traffic of the system under test.
 use super::switch::Counters;
 use splitbrain_core::{Nanos, TrafficShape};
-pub(super) use splitbrain_host::sample_size::MAX_PAYLOAD;
+pub(super) use splitbrain_host::sample_size::MAX_PROBE_PAYLOAD_BYTES;
 use splitbrain_host::sample_size::{
-    MAX_PROBES, MIN_PAYLOAD, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION, effect_probabilities, probes_needed,
+    MAX_PROBES, MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION, effect_probabilities,
+    probes_needed,
 };
 use std::time::Duration;
 
@@ -54,14 +55,16 @@ pub(super) struct LinkObservations {
 }
 
 impl LinkTestPlan {
-    pub fn from_shape(shape: TrafficShape) -> LinkTestPlan {
+    pub fn for_traffic_shape(shape: TrafficShape) -> LinkTestPlan {
         let chancy = shape.loss_ppm + shape.duplicate_ppm + shape.corrupt_ppm + shape.reorder_ppm > 0;
         let (payload, train) = match shape.max_bytes_per_second {
-            0 => (MIN_PAYLOAD, 1),
-            _ if chancy => (MIN_PAYLOAD, 1),
+            0 => (MIN_PROBE_PAYLOAD_BYTES, 1),
+            _ if chancy => (MIN_PROBE_PAYLOAD_BYTES, 1),
             rate => {
                 let bytes = (u128::from(rate) * u128::from(RATE_TEST_DURATION.0) / 1_000_000_000) as usize;
-                let payload = bytes.saturating_sub(HEADERS).clamp(MIN_PAYLOAD, MAX_PAYLOAD);
+                let payload = bytes
+                    .saturating_sub(HEADERS)
+                    .clamp(MIN_PROBE_PAYLOAD_BYTES, MAX_PROBE_PAYLOAD_BYTES);
                 (payload, (bytes / (payload + HEADERS)).clamp(1, 64) as u32)
             }
         };
@@ -270,7 +273,7 @@ mod tests {
 
     #[test]
     fn what_is_too_rare_is_told_and_not_demanded() {
-        let effects = LinkTestPlan::from_shape(TrafficShape {
+        let effects = LinkTestPlan::for_traffic_shape(TrafficShape {
             loss_ppm: 1_000,
             ..TrafficShape::default()
         });
@@ -292,7 +295,7 @@ mod tests {
         };
         let check = |shape: TrafficShape, want: &str| {
             assert_eq!(
-                LinkTestPlan::from_shape(shape).missing_effects(&seen),
+                LinkTestPlan::for_traffic_shape(shape).missing_effects(&seen),
                 [want],
                 "{shape:?}"
             )
@@ -328,20 +331,20 @@ mod tests {
             },
             "none was delayed",
         );
-        assert!(LinkTestPlan::from_shape(clean).missing_effects(&seen).is_empty());
+        assert!(LinkTestPlan::for_traffic_shape(clean).missing_effects(&seen).is_empty());
         assert_eq!(
-            LinkTestPlan::from_shape(clean).missing_effects(&LinkObservations::default()),
+            LinkTestPlan::for_traffic_shape(clean).missing_effects(&LinkObservations::default()),
             ["none arrived"]
         );
     }
 
     #[test]
     fn a_rate_is_not_overtaken() {
-        let effects = LinkTestPlan::from_shape(TrafficShape {
+        let effects = LinkTestPlan::for_traffic_shape(TrafficShape {
             max_bytes_per_second: 10_000_000,
             ..TrafficShape::default()
         });
-        assert!(effects.probes == 64 && effects.payload == MAX_PAYLOAD);
+        assert!(effects.probes == 64 && effects.payload == MAX_PROBE_PAYLOAD_BYTES);
         let at = |span| LinkObservations {
             arrived_probes: 64,
             arrival_span: span,
@@ -354,7 +357,7 @@ mod tests {
 
     #[test]
     fn what_the_shape_forbids_is_seen() {
-        let clean = LinkTestPlan::from_shape(TrafficShape::default());
+        let clean = LinkTestPlan::for_traffic_shape(TrafficShape::default());
         let lossy = Counters {
             lost: 1,
             ..Counters::default()

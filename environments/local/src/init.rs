@@ -6,7 +6,7 @@ use super::channel::{self, LinkTrafficCounters, Report, SandboxCommand, Setup};
 use super::isolation::isolate_init;
 use super::net::{self, Host};
 use super::probe::{ExpectedLinkState, Prober};
-use super::switch::{Health, Switch};
+use super::switch::{Switch, SwitchErrorStats};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::stat::fstat;
@@ -38,7 +38,7 @@ struct Cluster {
     hosts: BTreeMap<Name, Host>,
     switch: Switch,
     /// State of the switch at the last check.
-    health: Health,
+    health: SwitchErrorStats,
 }
 
 /// Handles commands from the control process until the socket closes. Returns the exit code.

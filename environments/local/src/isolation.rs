@@ -9,7 +9,7 @@ use nix::errno::Errno;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::unistd::{Gid, Uid, chown, setgid, setgroups, setuid};
-use splitbrain_host::isolation::{Mount, ProcessIsolation, SANDBOX_USER, enter_root};
+use splitbrain_host::isolation::{Mount, ProcessIsolation, SANDBOX_USER, pivot_to_isolated_root};
 use std::path::Path;
 
 /// Isolates the calling process, which must have only one thread. Returns the isolation settings for its children.
@@ -24,7 +24,7 @@ pub(super) fn isolate_init(isolation: ProcessIsolation, started_by_root: bool) -
     let mut own = mounts.clone();
     own.push(Mount::writable(hosts));
     own.extend(Some(Mount::writable("/dev/fuse")).filter(|fuse| fuse.source.exists()));
-    enter_root(&own, &run_dir)?;
+    pivot_to_isolated_root(&own, &run_dir)?;
     mounts
         .iter_mut()
         .for_each(|mount| mount.source.clone_from(&mount.target));

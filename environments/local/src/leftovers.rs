@@ -1,16 +1,16 @@
 //! Finds sandboxes that still run although their control process has died.
 //!
 //! Normally, the kernel kills a sandbox as soon as the process that started it (the *control process*) exits. The last
-//! command line argument of a sandbox identifies its control process (see [`OwnerMark`]). A sandbox is a *leftover* if
-//! its control process no longer exists.
+//! command line argument of a sandbox identifies its control process (see [`SandboxOwnerId`]). A sandbox is a
+//! *leftover* if its control process no longer exists.
 //!
 //! An unrelated process must never be mistaken for a sandbox. A process therefore counts as a sandbox only if it runs
 //! this program with exactly the arguments `sandbox OWNER_MARK`.
-use super::sandbox::OwnerMark;
+use super::sandbox::SandboxOwnerId;
 use anyhow::{Context, Result, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::Signal;
-use splitbrain_host::processes::tree::{Process, own_pid_namespace, send_signal, start_time};
+use splitbrain_host::processes::tree::{Process, own_pid_namespace, process_start_time, send_signal};
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
@@ -41,17 +41,17 @@ pub fn find_leftovers() -> Result<Vec<Leftover>> {
 }
 
 fn leftover(pid: i32, space: u64) -> Option<Leftover> {
-    let began_first = start_time(pid).ok()?;
+    let began_first = process_start_time(pid).ok()?;
     let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let args: Vec<&[u8]> = line.strip_suffix(&[0])?.split(|byte| *byte == 0).collect();
     let [program, word, mark] = args[..] else { return None };
-    let mark = OwnerMark::parse(std::str::from_utf8(mark).ok()?)?;
+    let mark = SandboxOwnerId::parse(std::str::from_utf8(mark).ok()?)?;
     if word != WORD || !runs_our_program(pid, program) {
         return None;
     }
-    let dead = start_time(mark.control_pid).ok() != Some(mark.start_time);
+    let dead = process_start_time(mark.control_pid).ok() != Some(mark.start_time);
     // If the start time has changed, another process has reused the pid.
-    (mark.pid_namespace == space && dead && start_time(pid).ok() == Some(began_first)).then_some(Leftover {
+    (mark.pid_namespace == space && dead && process_start_time(pid).ok() == Some(began_first)).then_some(Leftover {
         pid,
         start_time: began_first,
         control_pid: mark.control_pid,

@@ -3,7 +3,7 @@
 //! A socket always belongs to the network namespace in which it was created.
 use libc::{IFLA_ADDRESS, IFLA_IFNAME, IFLA_INFO_DATA, IFLA_INFO_KIND, IFLA_LINKINFO, IFLA_NET_NS_FD};
 use netlink_sys::{Socket, SocketAddr, protocols::NETLINK_ROUTE};
-use splitbrain_host::netlink::{self, Attribute, encode_request, with_attributes};
+use splitbrain_host::netlink::{self, Attribute, append_attributes, encode_request};
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -40,9 +40,9 @@ impl Netlink {
             (IFLA_ADDRESS, &mac),
             (IFLA_NET_NS_FD, &namespace),
         ];
-        let peer = with_attributes(link_header(0, 0), &peer);
-        let data = with_attributes(Vec::new(), &[(VETH_INFO_PEER, &peer)]);
-        let info = with_attributes(Vec::new(), &[(IFLA_INFO_KIND, b"veth"), (IFLA_INFO_DATA, &data)]);
+        let peer = append_attributes(link_header(0, 0), &peer);
+        let data = append_attributes(Vec::new(), &[(VETH_INFO_PEER, &peer)]);
+        let info = append_attributes(Vec::new(), &[(IFLA_INFO_KIND, b"veth"), (IFLA_INFO_DATA, &data)]);
         let attributes = [(IFLA_IFNAME, near.as_bytes()), (IFLA_LINKINFO, &info)];
         self.create(libc::RTM_NEWLINK, &link_header(0, 0), &attributes)
     }

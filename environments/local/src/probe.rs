@@ -10,7 +10,7 @@
 //!   ([`super::effects`]).
 //!
 //! Caveat: on a slow machine, probes may arrive too late, and the verification fails.
-use super::effects::{LinkObservations, LinkTestPlan, MAX_PAYLOAD};
+use super::effects::{LinkObservations, LinkTestPlan, MAX_PROBE_PAYLOAD_BYTES};
 use super::net::{Host, PROBE_PORT};
 use super::switch::{Counters, Switch};
 use nix::errno::Errno;
@@ -129,7 +129,7 @@ impl Prober<'_> {
         flying: &mut BTreeMap<u64, (usize, Instant)>,
     ) -> Result<(), String> {
         let serial = serial();
-        let mut bytes = [0; MAX_PAYLOAD];
+        let mut bytes = [0; MAX_PROBE_PAYLOAD_BYTES];
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8..16].copy_from_slice(&serial.to_le_bytes());
         let (src, dst) = (&self.hosts[&check.link.src], &self.hosts[&check.link.dst]);
@@ -158,7 +158,7 @@ impl Prober<'_> {
     fn arrivals(&self, flying: &BTreeMap<u64, (usize, Instant)>) -> Result<Vec<Arrival>, String> {
         let mut arrivals = Vec::new();
         for (name, host) in self.hosts {
-            let mut bytes = [0; MAX_PAYLOAD];
+            let mut bytes = [0; MAX_PROBE_PAYLOAD_BYTES];
             loop {
                 let (length, _): (usize, SocketAddr) = match host.probe_socket.recv_from(&mut bytes) {
                     Ok(got) => got,
@@ -203,8 +203,8 @@ fn serial() -> u64 {
 impl Check {
     fn new(link: Link, expect: ExpectedLinkState, before: Counters, now: Instant) -> Check {
         let effects = match expect {
-            ExpectedLinkState::Blocked => LinkTestPlan::from_shape(TrafficShape::default()),
-            ExpectedLinkState::Open(shape) => LinkTestPlan::from_shape(shape),
+            ExpectedLinkState::Blocked => LinkTestPlan::for_traffic_shape(TrafficShape::default()),
+            ExpectedLinkState::Open(shape) => LinkTestPlan::for_traffic_shape(shape),
         };
         Check {
             link,

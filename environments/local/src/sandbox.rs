@@ -18,7 +18,7 @@ use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, dup2_stdin, fork, getppid, pipe2, setsid};
-use splitbrain_host::processes::tree::{own_pid_namespace, start_time};
+use splitbrain_host::processes::tree::{own_pid_namespace, process_start_time};
 use std::io;
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::process;
@@ -26,7 +26,7 @@ use std::process;
 /// Identifies the control process that owns a sandbox. This value is passed as the sandbox's last command line
 /// argument, so that other processes can read it from `/proc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct OwnerMark {
+pub(crate) struct SandboxOwnerId {
     /// Pid of the control process.
     pub control_pid: i32,
     /// Start time of the control process in clock ticks since boot. It distinguishes the control process from a later
@@ -38,13 +38,13 @@ pub(crate) struct OwnerMark {
 
 const MARK: &str = "splitbrain-sandbox";
 
-impl OwnerMark {
+impl SandboxOwnerId {
     /// Returns a value that identifies the calling process as the owner of a sandbox.
-    pub fn for_current_process() -> io::Result<OwnerMark> {
+    pub fn for_current_process() -> io::Result<SandboxOwnerId> {
         let control = i32::try_from(process::id()).expect("a pid fits");
-        Ok(OwnerMark {
+        Ok(SandboxOwnerId {
             control_pid: control,
-            start_time: start_time(control)?,
+            start_time: process_start_time(control)?,
             pid_namespace: own_pid_namespace()?,
         })
     }
@@ -55,9 +55,9 @@ impl OwnerMark {
     }
 
     /// Parses an argument. Returns `None` unless `text` has the format that `to_arg` produces.
-    pub fn parse(text: &str) -> Option<OwnerMark> {
+    pub fn parse(text: &str) -> Option<SandboxOwnerId> {
         let mut parts = text.strip_prefix(MARK)?.strip_prefix(':')?.split(':');
-        let mark = OwnerMark {
+        let mark = SandboxOwnerId {
             control_pid: parts.next()?.parse().ok()?,
             start_time: parts.next()?.parse().ok()?,
             pid_namespace: parts.next()?.parse().ok()?,
@@ -99,7 +99,7 @@ enum Stage {
 fn start(args: &[String], socket: &OwnedFd) -> Result<Stage, String> {
     let mark = args
         .last()
-        .and_then(|arg| OwnerMark::parse(arg))
+        .and_then(|arg| SandboxOwnerId::parse(arg))
         .ok_or("the argument that identifies the control process is missing")?;
     // With its own session, the sandbox does not receive an interrupt from the terminal. After an interrupt, the
     // control process needs the sandbox to heal the hosts.
@@ -162,8 +162,8 @@ mod tests {
 
     #[test]
     fn marks_are_read_back_and_nothing_else_is() {
-        let mark = OwnerMark::for_current_process().unwrap();
-        assert_eq!(OwnerMark::parse(&mark.to_arg()), Some(mark.clone()));
+        let mark = SandboxOwnerId::for_current_process().unwrap();
+        assert_eq!(SandboxOwnerId::parse(&mark.to_arg()), Some(mark.clone()));
         for other in [
             "",
             "splitbrain-sandbox",
@@ -171,7 +171,7 @@ mod tests {
             "splitbrain-sandbox:1:2:3:4",
             "x:1:2:3",
         ] {
-            assert_eq!(OwnerMark::parse(other), None, "{other}");
+            assert_eq!(SandboxOwnerId::parse(other), None, "{other}");
         }
         assert_eq!(mark.control_pid, i32::try_from(process::id()).unwrap());
     }

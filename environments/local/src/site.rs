@@ -2,11 +2,11 @@
 use super::channel::{LinkTrafficCounters, Report, SandboxCommand, Setup};
 use super::control::Sandbox;
 use super::net;
-use super::switch::pcap::CAPTURE_FILES;
+use super::switch::pcap::CAPTURE_FILE_NAMES;
 use anyhow::{Context, Result, ensure};
 use splitbrain_core::FaultBypass;
 use splitbrain_core::environment::WriteBack;
-use splitbrain_core::environment::{ClockTarget, Isolation};
+use splitbrain_core::environment::{ClockFaultScope, Isolation};
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, HostSpec, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
@@ -32,7 +32,7 @@ pub struct LocalConfig {
     pub program: Vec<String>,
     /// The run's directory. The directory is created if missing. The directory contains the files of each host
     /// (`hosts/NAME/`) and the logs (`logs/NAME-PROCESS.log` and `logs/sandbox.log`). If `pcap` is true, the directory
-    /// also contains the [`CAPTURE_FILES`].
+    /// also contains the [`CAPTURE_FILE_NAMES`].
     pub dir: PathBuf,
     /// Settings for the logs.
     pub logs: LogConfig,
@@ -42,9 +42,9 @@ pub struct LocalConfig {
     pub seed: u64,
     /// Whether to write the sent packets and the delivered packets to capture files.
     pub pcap: bool,
-    /// Clock that a clock fault changes. [`ClockTarget::Host`] is an error, because all local hosts share the clock of
-    /// this machine.
-    pub clock: ClockTarget,
+    /// Clock that a clock fault changes. [`ClockFaultScope::Host`] is an error, because all local hosts share the clock
+    /// of this machine.
+    pub clock: ClockFaultScope,
     /// Whether processes keep their data on a FUSE file system that can inject disk faults ([`splitbrain_host::fuse`]).
     pub use_fault_disks: bool,
     /// For testing the harness itself: a kind of fault whose injection is silently skipped. Tests set this field to
@@ -61,7 +61,7 @@ pub struct LocalConfig {
 /// The hosts of a running local cluster. Hosts start without processes. Dropping this value shuts down the cluster.
 pub struct LocalCluster {
     site: ClusterLayout,
-    clock: ClockTarget,
+    clock: ClockFaultScope,
     layered_disks: bool,
     sandbox: Sandbox,
     /// Must be dropped after `sandbox`, so that output written during the sandbox's shutdown is still logged.
@@ -99,7 +99,7 @@ impl LocalCluster {
             );
         }
         let sandbox = Sandbox::start(&config.program, logs.get_or_create("sandbox")?.writer()?)?;
-        let captures = CAPTURE_FILES.iter().filter(|_| config.pcap);
+        let captures = CAPTURE_FILE_NAMES.iter().filter(|_| config.pcap);
         let pcap = captures
             .map(|name| create(&dir.join(name)))
             .collect::<Result<Vec<_>>>()?;
@@ -131,8 +131,8 @@ impl LocalCluster {
 
     /// Returns the traffic counters of all links, sorted by sender and receiver. Blocks while the sandbox is busy with
     /// another command.
-    pub fn read_traffic(&self) -> Result<Vec<LinkTrafficCounters>> {
-        let traffic = match self.sandbox.request_report(&SandboxCommand::ReportTraffic, &[]) {
+    pub fn read_traffic_counters(&self) -> Result<Vec<LinkTrafficCounters>> {
+        let traffic = match self.sandbox.send_and_await_reply(&SandboxCommand::ReportTraffic, &[]) {
             Ok(Report::Traffic(traffic)) => Ok(traffic),
             Ok(Report::Failed(why)) | Err(why) => Err(why),
             Ok(other) => Err(format!("unexpected answer of the sandbox: {other:?}")),
@@ -150,7 +150,7 @@ impl LocalCluster {
         };
         let log = self
             .logs
-            .process_log(launch.host, &launch.process)
+            .log_for_process(launch.host, &launch.process)
             .and_then(|log| log.writer())
             .map_err(|e| format!("{e:#}"))?;
         match launch.stdio {
@@ -194,7 +194,7 @@ impl HostBackend for LocalCluster {
 
     fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
         Vec::from_iter(match kind {
-            FaultKind::Clock if self.clock == ClockTarget::Host => Some(SHARED_CLOCK.to_string()),
+            FaultKind::Clock if self.clock == ClockFaultScope::Host => Some(SHARED_CLOCK.to_string()),
             FaultKind::Clock => self.sandbox.run_command(&SandboxCommand::CheckClockSupport, &[]).err(),
             FaultKind::Disk if self.layered_disks => fuse::unavailable_reason(),
             _ => None,
@@ -238,11 +238,11 @@ impl HostBackend for LocalCluster {
             Action::Signal { hosts, process, signal } => {
                 SandboxCommand::Host(hosts, HostCommand::Signal(process, signal))
             }
-            Action::Clock { .. } if self.clock == ClockTarget::Host => {
+            Action::Clock { .. } if self.clock == ClockFaultScope::Host => {
                 return Err(SHARED_CLOCK.into());
             }
             Action::Clock { hosts, skew } => {
-                SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockTarget::Process))
+                SandboxCommand::Host(hosts, HostCommand::Clock(skew, ClockFaultScope::Process))
             }
             Action::Fence { host } => {
                 let (hosts, unsynced) = (vec![host], Default::default());

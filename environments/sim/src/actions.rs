@@ -77,10 +77,12 @@ impl SimWorld {
                         active(true)
                     }
                     (Action::Disk { disk, .. }, _) if *disk == host.disk => Ok(match host.disk_fault_has_effect {
-                        true => Proof::DISK_USED.into(),
-                        false => Proof::DISK_UNUSED.into(),
+                        true => Proof::DISK_FAULT_HAD_EFFECT.into(),
+                        false => Proof::DISK_FAULT_WITHOUT_EFFECT.into(),
                     }),
-                    (Action::Pause { .. } | Action::Clock { .. }, ProcessState::Dead) => Ok(Proof::NO_PROCESS.into()),
+                    (Action::Pause { .. } | Action::Clock { .. }, ProcessState::Dead) => {
+                        Ok(Proof::PROCESS_ALREADY_DEAD.into())
+                    }
                     (Action::Clock { skew, .. }, _) => host.clocks.verify(*skew).map(Cow::from),
                     _ => active(false),
                 }
@@ -151,7 +153,7 @@ impl SimWorld {
 
     fn kill(&mut self, name: Name) -> Result<&'static str, String> {
         if self.hosts[&name].state() == ProcessState::Dead {
-            return Ok(Proof::NO_PROCESS);
+            return Ok(Proof::PROCESS_ALREADY_DEAD);
         }
         if self.bypass != Some(FaultBypass(FaultKind::Kill)) {
             let process = self.running(name).expect("the process is not dead");
@@ -185,7 +187,7 @@ impl SimWorld {
             process.is_paused = true;
         }
         match self.hosts[&name].state() {
-            ProcessState::Dead => Ok(Proof::NO_PROCESS),
+            ProcessState::Dead => Ok(Proof::PROCESS_ALREADY_DEAD),
             ProcessState::Paused => Ok("stopped, inputs are held"),
             ProcessState::WaitingForDisk | ProcessState::Running => Err("its process still handles inputs".to_string()),
         }
@@ -193,7 +195,7 @@ impl SimWorld {
 
     fn resume(&mut self, name: Name) -> Result<&'static str, String> {
         let Some(process) = self.running(name) else {
-            return Ok(Proof::NO_PROCESS);
+            return Ok(Proof::PROCESS_ALREADY_DEAD);
         };
         if !process.is_paused {
             return Ok("already running");

@@ -68,7 +68,7 @@ impl<T> NameMap<T> {
 
     /// Panics if the map does not contain `name`.
     #[inline(always)]
-    pub fn id(&self, name: &Name) -> HostId {
+    pub fn index_of(&self, name: &Name) -> HostId {
         self.find(name).unwrap_or_else(|_| panic!("{name} is not a host"))
     }
 

@@ -53,7 +53,7 @@ struct LinkTable {
 
 impl LinkTable {
     fn id(&self, link: Link) -> LinkId {
-        (self.hosts.id(&link.src), self.hosts.id(&link.dst))
+        (self.hosts.index_of(&link.src), self.hosts.index_of(&link.dst))
     }
 
     #[inline(always)]

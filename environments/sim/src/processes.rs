@@ -9,7 +9,7 @@ use splitbrain_protocols::{Input, Output};
 impl SimWorld {
     /// Handles the queued inputs of a process until the queue is empty or the process cannot continue.
     pub(crate) fn handle_queue(&mut self, name: Name) {
-        let id = self.hosts.id(&name);
+        let id = self.hosts.index_of(&name);
         self.carry_out_outputs(id);
         while self.hosts[&name].state() == ProcessState::Running {
             let Some(input) = self.running(name).and_then(|process| process.queue.pop_front()) else {
@@ -46,7 +46,7 @@ impl SimWorld {
                 if let Some(what) = event {
                     self.report_from(id, WorldEvent::EventReported { host: name, what });
                 }
-                return self.send_stream((id, self.hosts.id(&from)), Packet::Reply { incarnation, reply });
+                return self.send_stream((id, self.hosts.index_of(&from)), Packet::Reply { incarnation, reply });
             }
             (Program::Storage(_), _) => return,
         };
@@ -103,9 +103,9 @@ impl SimWorld {
     fn carry_out(&mut self, id: HostId, output: Output) {
         match output {
             Output::Send { to, bytes } if self.ordered_links => {
-                self.send_stream((id, self.hosts.id(&to)), Packet::Peer(bytes))
+                self.send_stream((id, self.hosts.index_of(&to)), Packet::Peer(bytes))
             }
-            Output::Send { to, bytes } => self.send_datagram((id, self.hosts.id(&to)), bytes),
+            Output::Send { to, bytes } => self.send_datagram((id, self.hosts.index_of(&to)), bytes),
             Output::StoreRequest(request) => {
                 if let Some(storage) = self.storage {
                     let incarnation = self.hosts.entry(id).1.incarnation;

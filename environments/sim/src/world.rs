@@ -37,7 +37,8 @@ pub(crate) enum ScheduledEvent {
     Timer { host: HostId, incarnation: u32 },
     /// A disk write is complete.
     WriteDone { host: Name, incarnation: u32 },
-    /// A power cut that was waiting for the next disk write has timed out ([`splitbrain_core::disk::POWER_CUT_DELAY`]).
+    /// A power cut that was waiting for the next disk write has timed out
+    /// ([`splitbrain_core::disk::MAX_POWER_CUT_DELAY`]).
     PowerCutTimeout { host: Name, incarnation: u32 },
     /// An action that injects or heals a fault takes effect.
     Action { id: u64, action: Box<Action> },
@@ -87,7 +88,10 @@ impl SimWorld {
         for &HostSpec { name, role, .. } in &config.hosts {
             hosts.insert(name, Host::new(role));
             if role == HostRole::Storage {
-                assert!(storage.replace(hosts.id(&name)).is_none(), "two hosts are storages");
+                assert!(
+                    storage.replace(hosts.index_of(&name)).is_none(),
+                    "two hosts are storages"
+                );
             }
             let at = Nanos(boot.random_range(1_000_000..=20_000_000));
             queue.push(at, ScheduledEvent::Boot(name));
@@ -123,7 +127,7 @@ impl SimWorld {
 
     /// Makes the simulator report only the number of links that a network fault affects, instead of listing them. Use
     /// this method to speed up runs whose history is not stored.
-    pub fn use_short_fault_proofs(&mut self) {
+    pub fn shorten_network_fault_evidence(&mut self) {
         self.listed_links = 0;
     }
 
@@ -239,7 +243,7 @@ impl SimWorld {
         match (self.build)(name, &self.hosts[&name].records, incarnation, generation) {
             Ok(protocol) => {
                 self.host(name).process = Some(Process::new(Program::Protocol(protocol)));
-                self.deliver(self.hosts.id(&name), ProcessInput::Protocol(Input::Start));
+                self.deliver(self.hosts.index_of(&name), ProcessInput::Protocol(Input::Start));
                 Ok(())
             }
             Err(why) => {
@@ -348,7 +352,7 @@ impl SimWorld {
     }
 
     pub(crate) fn report(&mut self, name: Name, event: WorldEvent) {
-        self.report_from(self.hosts.id(&name), event);
+        self.report_from(self.hosts.index_of(&name), event);
     }
 
     /// Sends an event from a host to the runner. The event arrives after all earlier events of the same host.
@@ -398,7 +402,7 @@ impl World for SimWorld {
             Some(to) if to.role != HostRole::Storage => {
                 to.last_request_at = to.last_request_at.max(at);
                 let at = to.last_request_at;
-                let (host, request) = (self.hosts.id(&host), Request { id, op });
+                let (host, request) = (self.hosts.index_of(&host), Request { id, op });
                 self.schedule(at, ScheduledEvent::Request { host, request });
             }
             _ => {

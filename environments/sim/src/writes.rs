@@ -4,12 +4,12 @@
 //! - *Slow disk*: the process waits until the write is durable.
 //! - *Failing sync*: the process exits. After a failed sync, some of the unsynced records may be lost.
 //! - *Power cut*: the process is killed during its next write, and this write is lost completely or partly. If the
-//!   process writes nothing within [`POWER_CUT_DELAY`], the process is killed, and no write is lost.
+//!   process writes nothing within [`MAX_POWER_CUT_DELAY`], the process is killed, and no write is lost.
 use crate::disk::{self, PowerCut, WriteStart};
 use crate::host::{ProcessState, Write};
 use crate::world::{ScheduledEvent, SimWorld};
 use rand::RngExt;
-use splitbrain_core::disk::POWER_CUT_DELAY;
+use splitbrain_core::disk::MAX_POWER_CUT_DELAY;
 use splitbrain_core::{Disk, FaultBypass, FaultKind, HostRole, Name, Nanos, Proof, UnsyncedWrites, WorldEvent};
 use std::collections::BTreeSet;
 
@@ -109,7 +109,7 @@ impl SimWorld {
         let mut writing = Vec::new();
         for &name in hosts {
             match self.hosts[&name].process.as_ref() {
-                None => cut.proofs.push(proof(name, Proof::NO_PROCESS)),
+                None => cut.proofs.push(proof(name, Proof::PROCESS_ALREADY_DEAD)),
                 Some(process) => {
                     cut.waiting.insert(name);
                     writing.extend(process.write.is_some().then_some(name));
@@ -118,7 +118,7 @@ impl SimWorld {
                         host: name,
                         incarnation,
                     };
-                    self.schedule(self.now + POWER_CUT_DELAY, event);
+                    self.schedule(self.now + MAX_POWER_CUT_DELAY, event);
                 }
             }
         }

@@ -20,7 +20,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(seed: u64, members: usize) -> Cluster {
-        let names: Vec<Name> = (1..=members).map(|n| Name::with_number("n", n)).collect();
+        let names: Vec<Name> = (1..=members).map(|n| Name::from_prefix_and_number("n", n)).collect();
         let spec = |&name: &Name| HostSpec {
             name,
             role: HostRole::Member,
@@ -141,7 +141,7 @@ impl Cluster {
 
 fn around(host: Name, members: usize) -> Vec<Link> {
     let others = (1..=members)
-        .map(|n| Name::with_number("n", n))
+        .map(|n| Name::from_prefix_and_number("n", n))
         .filter(|&other| other != host);
     let both = others.flat_map(|other| [Link { src: host, dst: other }, Link { src: other, dst: host }]);
     both.collect()
@@ -154,7 +154,7 @@ fn all_members_agree_on_the_leader() {
         cluster.run(Nanos::secs(2));
         assert_eq!(cluster.reigns.len(), 1, "seed {seed}");
         for n in 1..=5 {
-            let host = Name::with_number("n", n);
+            let host = Name::from_prefix_and_number("n", n);
             let status = cluster.status(host);
             assert_eq!(status.leader, Some(leader), "seed {seed} {host}");
             assert_eq!(status.role == Role::Leader, host == leader);
@@ -219,7 +219,7 @@ fn run_with_faults(seed: u64) -> Cluster {
     for round in 0..10_u64 {
         let victim = match cluster.reigns.keys().next() {
             Some(&leader) if round % 2 == 0 => leader,
-            _ => Name::with_number("n", 1 + (seed + round) as usize % 5),
+            _ => Name::from_prefix_and_number("n", 1 + (seed + round) as usize % 5),
         };
         let (hosts, links) = (vec![victim], around(victim, 5));
         let (fault, heal) = match (seed + round) % 3 {

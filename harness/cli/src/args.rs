@@ -7,7 +7,7 @@ pub mod store;
 pub mod study;
 
 use crate::backends::EnvironmentArgs;
-use crate::exit::FailOn;
+use crate::exit::FailOnArgs;
 use clap::builder::styling::{AnsiColor, Styles};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use help::{CONFORM_HELP, ISOLATION_HELP, MATRIX_HELP, MUTANTS_HELP, RUN_HELP, SEARCH_HELP, SHRINK_HELP};
@@ -237,7 +237,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "EVENT")]
     pub stop_on: Option<StopOn>,
     #[command(flatten)]
-    pub fail_on: FailOn,
+    pub fail_on: FailOnArgs,
     /// (internal) Only pretend to inject this kind of fault: block, kill, pause, shape, clock or disk. Tests use this
     /// flag to check that the harness notices the missing fault
     #[arg(long, hide = true)]
@@ -307,7 +307,7 @@ pub struct CheckArgs {
     #[arg(long, conflicts_with = "model")]
     pub coverage: bool,
     #[command(flatten)]
-    pub fail_on: FailOn,
+    pub fail_on: FailOnArgs,
     #[command(flatten)]
     pub ci: store::CiArgs,
     /// Check the operations against this model instead of the system's promises, see `list models`

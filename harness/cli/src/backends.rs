@@ -33,11 +33,11 @@ pub struct Backend {
     /// Checks whether this machine can use the environment.
     pub check_requirements: fn() -> Result<Vec<Check>, Failure>,
     /// Removes the remaining processes, networks and files of killed runs.
-    pub remove_leftovers: fn(&HealScope) -> Result<HealReport, Failure>,
+    pub remove_leftovers: fn(&HealOptions) -> Result<HealReport, Failure>,
 }
 
 /// Settings of the command `heal`.
-pub struct HealScope<'a> {
+pub struct HealOptions<'a> {
     /// Plan that lists the remote hosts to clean. `None` if only this machine is cleaned.
     pub plan: Option<&'a Plan>,
     /// Whether to also remove the container images cached by older versions of Splitbrain.
@@ -72,7 +72,7 @@ pub static BACKENDS: &[Backend] = &[
         flags: &[],
         check_plan: |_| Ok(()),
         start: start::start_local,
-        check_requirements: || Ok(splitbrain_local::check_requirements(&start::sandbox_program()?)),
+        check_requirements: || Ok(splitbrain_local::check_requirements(&start::sandbox_command_line()?)),
         remove_leftovers: start::heal_local,
     },
     Backend {

@@ -30,14 +30,14 @@ impl Cancellation {
 
     /// Handles an interrupt. After the first interrupt, active runs heal their faults and exit. After the second
     /// interrupt, active runs are killed.
-    pub fn interrupt(&self, count: u32) {
+    pub fn handle_interrupt(&self, count: u32) {
         match count {
             1 => {
                 let _ = writeln!(
                     std::io::stderr(),
                     "\ninterrupted: active runs heal their faults (interrupt again to kill them)"
                 );
-                self.stop();
+                self.stop_runs_gracefully();
             }
             _ => {
                 self.kill.cancel();
@@ -46,7 +46,7 @@ impl Cancellation {
     }
 
     /// Makes the active runs heal their faults and exit.
-    pub fn stop(&self) {
+    pub fn stop_runs_gracefully(&self) {
         self.is_stopped.store(true, Ordering::SeqCst);
         self.heal.cancel();
     }
@@ -57,7 +57,7 @@ impl Cancellation {
     }
 
     /// Waits until a run exits. Returns `None` if the run was stopped because it exceeded `limit`.
-    pub fn wait(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<Option<ExitStatus>> {
+    pub fn wait_for_run_exit(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<Option<ExitStatus>> {
         let result = run.wait(Some(&self.heal), limit)?;
         if let WaitResult::Exited(status) = result {
             return Ok(Some(status));

@@ -85,7 +85,7 @@ impl CiFiles {
 
     /// Returns the result of each checker, ignoring the anomalies that are listed in the baseline. Prints the ignored
     /// anomalies to standard error.
-    pub fn validities_after_baseline(&self, plan: &Plan, verdicts: &[Verdict]) -> Vec<Validity> {
+    pub fn results_ignoring_known_anomalies(&self, plan: &Plan, verdicts: &[Verdict]) -> Vec<Validity> {
         let result = |verdict: &Verdict| {
             let mut severities = Vec::from_iter(verdict.anomalies.iter().map(|anomaly| anomaly.severity));
             severities.dedup();

@@ -10,7 +10,7 @@ mod storage;
 
 use crate::args::ConformArgs;
 use crate::exit::{self, Failure};
-use crate::output::{print, print_json, table};
+use crate::output::{format_terminal_table, print, print_json};
 use serde_json::json;
 use servers::Servers;
 use session::Session;
@@ -94,7 +94,7 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
             let observation = show_hidden_chars(outcome.observation()).into_owned();
             vec![check.to_string(), outcome.word().to_string(), observation]
         };
-        let table = table(&["check", "outcome", "observation"], rows.iter().map(row));
+        let table = format_terminal_table(&["check", "outcome", "observation"], rows.iter().map(row));
         let sentence = match conforms {
             true => "the program conforms to the candidate protocol",
             false => "the program does not conform to the candidate protocol, see workloads/examples/PROTOCOL.md",

@@ -31,7 +31,7 @@ const LIMIT_REMEDIES: [(&str, &str); 2] = [
 ];
 
 /// Converts the verdict of a run to an exit code.
-pub fn from_validity(validity: Validity) -> u8 {
+pub fn exit_code_for_validity(validity: Validity) -> u8 {
     match validity {
         Validity::Valid | Validity::ValidWithHazards => 0,
         Validity::Invalid => PROMISE_VIOLATED,
@@ -51,13 +51,13 @@ enum FailingResult {
 // The flag `--fail-on`, which several commands share.
 #[derive(Clone, Debug, Default, PartialEq, clap::Args, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct FailOn {
+pub struct FailOnArgs {
     /// Results that cause exit code 1, comma separated; a violation always causes exit code 1
     #[arg(long, value_delimiter = ',', value_name = "RESULT,...", default_value = "violation")]
     fail_on: Vec<FailingResult>,
 }
 
-impl FailOn {
+impl FailOnArgs {
     /// Returns the exit code for the results of several checkers or runs. An empty list of results counts as unknown.
     pub fn exit_code(&self, results: &[Validity]) -> u8 {
         let worst = results.iter().copied().max().unwrap_or(Validity::Unknown);
@@ -66,7 +66,7 @@ impl FailOn {
         if hazard || unknown {
             PROMISE_VIOLATED
         } else {
-            from_validity(worst)
+            exit_code_for_validity(worst)
         }
     }
 
@@ -116,7 +116,7 @@ impl Failure {
     }
 
     /// Sets the exit code for a run that could not start: 4 after a temporary failure, and 2 otherwise.
-    pub fn into_start_error(self) -> Failure {
+    pub fn with_startup_exit_code(self) -> Failure {
         match self.is_transient {
             true => self,
             false => Failure::usage_error(self.message),

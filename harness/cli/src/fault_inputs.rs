@@ -19,7 +19,7 @@ pub fn guided_strategy(plan: &Plan, system: &dyn System) -> Strategy {
 ///
 /// # Errors
 /// Returns an error if the servers of the system cannot be upgraded.
-pub fn plan_after_server_upgrade(plan: &Plan, system: &dyn System) -> Result<Option<Plan>, String> {
+pub fn plan_with_upgraded_servers(plan: &Plan, system: &dyn System) -> Result<Option<Plan>, String> {
     let Some(path) = &plan.upgrade_to else { return Ok(None) };
     let manifest = system.manifest();
     let option = manifest
@@ -41,7 +41,7 @@ pub fn plan_after_server_upgrade(plan: &Plan, system: &dyn System) -> Result<Opt
 ///
 /// # Errors
 /// Returns an error if a pattern is invalid, or if a fault depends on an event that the system cannot report.
-pub fn log_patterns(plan: &Plan, system: &dyn System) -> Result<Vec<LogPattern>, String> {
+pub fn fault_trigger_log_patterns(plan: &Plan, system: &dyn System) -> Result<Vec<LogPattern>, String> {
     let mut patterns = Vec::new();
     for condition in plan.trigger_conditions() {
         let regex = match &condition {

@@ -11,8 +11,11 @@ use std::path::Path;
 /// Fails if the events need more than about `memory` bytes.
 pub fn follow_run(path: &Path, memory: u64) -> Result<(History, Vec<Verdict>), Failure> {
     let invalid = |e| Failure::usage_error(format!("{}: {e}", path.display()));
-    let mut reader =
-        Reader::new(run_store::limit_size(run_store::follow_history(path)?, memory / 2)).map_err(invalid)?;
+    let mut reader = Reader::new(run_store::size_limited_reader(
+        run_store::follow_history(path)?,
+        memory / 2,
+    ))
+    .map_err(invalid)?;
     let mut judge = Judge::new(&reader.header);
     print(&format!(
         "checkers that report violations only at the end of the run: {checkers}\n",

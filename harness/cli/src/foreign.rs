@@ -457,7 +457,7 @@ impl Write for Terminal {
 }
 
 /// Runs `splitbrain convert`.
-pub fn convert(args: &ConvertArgs) -> Result<ExitCode, Failure> {
+pub fn convert_history(args: &ConvertArgs) -> Result<ExitCode, Failure> {
     let reader = Reader::open(&args.path, args.format, args.order_by, u64::MAX)?;
     let target = args.output.as_deref();
     let name = target.map_or("standard output".to_string(), |path| path.display().to_string());

@@ -12,7 +12,7 @@ pub fn run_internal_process() -> Option<ExitCode> {
         SANDBOX_COMMAND => splitbrain_local::sandbox::main,
         splitbrain_host::remote::AGENT_SUBCOMMAND => splitbrain_agent::main,
         splitbrain_live::preflight::SUBCOMMAND => {
-            |_: &[String]| i32::from(splitbrain_live::preflight::serve().is_err())
+            |_: &[String]| i32::from(splitbrain_live::preflight::serve_preflight_requests().is_err())
         }
         splitbrain_fleet::docker::CLEANUP_GUARD_SUBCOMMAND => splitbrain_fleet::docker::run_cleanup_guard,
         splitbrain_fleet::kubernetes::CLEANUP_GUARD_SUBCOMMAND => splitbrain_fleet::kubernetes::run_cleanup_guard,

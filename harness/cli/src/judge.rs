@@ -1,7 +1,7 @@
 //! Implements `splitbrain check`, which needs no hosts. Also creates the reports of a history.
 use crate::args::CheckArgs;
 use crate::ci::CiFiles;
-use crate::exit::{FailOn, Failure};
+use crate::exit::{FailOnArgs, Failure};
 use crate::follow::follow_run;
 use crate::output::{coverage_table, print, print_json, print_styled, terminal_width, to_json};
 use crate::{foreign, plan_file};
@@ -110,12 +110,12 @@ pub fn html_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) 
             ("Search for other anomalies", command("search", &run.join("plan.toml"))),
         ];
     }
-    splitbrain_report::html(&report, &attachments)
+    splitbrain_report::render_html_report(&report, &attachments)
 }
 
 /// Summarizes a run in Markdown.
 pub fn markdown_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
-    splitbrain_report::run_markdown(&report_run(
+    splitbrain_report::format_run_as_markdown(&report_run(
         history,
         verdicts,
         &replay(history, run),
@@ -124,17 +124,17 @@ pub fn markdown_report(history: &History, verdicts: &[Verdict], run: Option<&Pat
 }
 
 /// Creates the JUnit report of a history.
-pub fn junit_report(history: &History, verdicts: &[Verdict], run: Option<&Path>, fail_on: &FailOn) -> String {
+pub fn junit_report(history: &History, verdicts: &[Verdict], run: Option<&Path>, fail_on: &FailOnArgs) -> String {
     let (replay, title) = (replay(history, run), report_title(history));
-    splitbrain_report::junit(&report_run(history, verdicts, &replay, &title), fail_on.min_severity())
+    splitbrain_report::render_junit_xml(&report_run(history, verdicts, &replay, &title), fail_on.min_severity())
 }
 
 /// Formats the result of a run for the terminal.
-pub fn terminal_text(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
+pub fn terminal_report(history: &History, verdicts: &[Verdict], run: Option<&Path>) -> String {
     let report = run.map(|run| run.join("report.html")).filter(|file| file.is_file());
     let report = report.map(|file| file.display().to_string());
     let (replay, title) = (replay(history, run), report_title(history));
-    splitbrain_report::terminal_text(
+    splitbrain_report::format_run_for_terminal(
         &report_run(history, verdicts, &replay, &title),
         report.as_deref(),
         true,
@@ -163,8 +163,8 @@ pub fn check_stored_runs(args: &CheckArgs) -> Result<ExitCode, Failure> {
                 continue;
             }
         };
-        let outcome = Outcome::new(&history, &verdicts, run_folder(path).as_deref());
-        results.extend(ci.validities_after_baseline(&history.header.plan, &verdicts));
+        let outcome = Outcome::new(&history, &verdicts, absolute_run_dir(path).as_deref());
+        results.extend(ci.results_ignoring_known_anomalies(&history.header.plan, &verdicts));
         ci.append_summary(|| markdown_report(&history, &verdicts, outcome.run_dir.as_deref()))?;
         if args.json {
             outcomes.push(serde_json::to_value(&outcome).expect("serialization to JSON cannot fail"));
@@ -204,7 +204,7 @@ fn replay(history: &History, run: Option<&Path>) -> String {
 }
 
 /// Returns the absolute path of a run's folder, or `None` if `path` is a file.
-pub fn run_folder(path: &Path) -> Option<PathBuf> {
+pub fn absolute_run_dir(path: &Path) -> Option<PathBuf> {
     let absolute = || path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
     path.is_dir().then(absolute)
 }
@@ -241,5 +241,5 @@ fn as_text(history: &History, outcome: &Outcome) -> String {
             n = outcome.events
         );
     }
-    text + &terminal_text(history, outcome.verdicts, outcome.run_dir.as_deref())
+    text + &terminal_report(history, outcome.verdicts, outcome.run_dir.as_deref())
 }

@@ -62,7 +62,7 @@ pub fn main() -> ExitCode {
     output::set_color(args.color);
     let result = match args.command {
         Command::Run { flags, repeat, single } => match repeat.repeat.or(repeat.until_fail) {
-            Some(_) => search::repeat(&flags, &repeat),
+            Some(_) => search::run_repeatedly(&flags, &repeat),
             None => run::run(&flags, &single),
         },
         Command::Search { flags, search } => search::search(&flags, &search),
@@ -72,16 +72,16 @@ pub fn main() -> ExitCode {
         Command::Matrix(args) => matrix::run_matrix(&args),
         Command::Study(args) => study::run_study(&args),
         Command::Check(args) => judge::check_stored_runs(&args),
-        Command::Convert(args) => foreign::convert(&args),
+        Command::Convert(args) => foreign::convert_history(&args),
         Command::Report(args) => report::write_report(&args),
-        Command::Serve(args) => store::serve(&args),
+        Command::Serve(args) => store::serve_web_ui(&args),
         Command::Diff(args) => store::diff(&args),
         Command::Prune(args) => store::prune(&args),
         Command::Baseline(command) => ci::change_baseline(&command),
         Command::List(args) => list::list(&args),
         Command::Doctor(args) => maintenance::doctor(&args),
         Command::Heal(args) => maintenance::heal(&args),
-        Command::Completions { shell } => completions::print_script(shell),
+        Command::Completions { shell } => completions::print_completion_script(shell),
         Command::Man { topic: None } => man(),
         Command::Man { .. } => output::print(include_str!("../../docs/plan.md")).map(|()| ExitCode::SUCCESS),
         Command::Node { role, config } => host_commands::run_node(&role, &config),

@@ -4,14 +4,14 @@ pub mod systems;
 use crate::args::{ListArgs, ListTopic};
 use crate::backends::BACKENDS;
 use crate::exit::Failure;
-use crate::output::{print, print_json, table};
+use crate::output::{format_terminal_table, print, print_json};
 use serde_json::{Value, json};
 use splitbrain_core::Severity;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::Workload;
 use splitbrain_linear::models::ModelKind;
 use splitbrain_nemesis::InjectionSupport;
-use splitbrain_serve::{Filter, Index, RunSummary};
+use splitbrain_serve::{RunFilter, RunIndex, RunSummary};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ fn as_text(kind: ListTopic, args: &ListArgs) -> Result<String, Failure> {
         let rows = entries(kind)
             .into_iter()
             .map(|(name, text)| vec![name, text.to_string()]);
-        table(&[name, "description"], rows)
+        format_terminal_table(&[name, "description"], rows)
     };
     Ok(match kind {
         ListTopic::Systems => systems::systems_as_text(args)?,
@@ -103,7 +103,7 @@ fn as_text(kind: ListTopic, args: &ListArgs) -> Result<String, Failure> {
             }
             let mut rows = Vec::from_iter(groups.into_iter().map(|(id, runs)| run_row(id, &runs)));
             rows.sort_by(|a, b| a[1].cmp(&b[1]));
-            table(&head, rows)
+            format_terminal_table(&head, rows)
         }
     })
 }
@@ -113,7 +113,7 @@ fn as_json(kind: ListTopic, args: &ListArgs) -> Result<Value, Failure> {
         ListTopic::Systems => systems::systems_as_json(args)?,
         ListTopic::Workloads => Workload::ALL
             .iter()
-            .map(|w| json!({"name": w.name(), "what": w.describe(), "operations": w.operations()}))
+            .map(|w| json!({"name": w.name(), "what": w.describe(), "operations": w.required_operations()}))
             .collect(),
         ListTopic::Runs => selected_runs(args)?.iter().map(|run| json!(**run)).collect(),
         _ => entries(kind)
@@ -139,7 +139,7 @@ fn fault_details() -> String {
         std::iter::once(backend.environment.to_string()).chain(cells).collect()
     });
     let shapes = Grudge::ALL.map(Grudge::name).join(", ");
-    table(&head, rows)
+    format_terminal_table(&head, rows)
         + &format!(
             "partition shapes: {shapes}\ntargets: {targets}\n",
             targets = Target::TEXT_FORMS
@@ -149,8 +149,8 @@ fn fault_details() -> String {
 /// Returns the runs that the filters accept, with the newest one last.
 fn selected_runs(args: &ListArgs) -> Result<Vec<Arc<RunSummary>>, Failure> {
     let (runs, filter) = (
-        Index::new(&args.store).runs().map_err(Failure::harness_error)?,
-        args.filter.filter(),
+        RunIndex::new(&args.store).runs().map_err(Failure::harness_error)?,
+        args.filter.to_filter(),
     );
     Ok(runs.into_iter().rev().filter(|run| filter.accepts(run)).collect())
 }
@@ -161,7 +161,7 @@ fn run_row(id: &str, runs: &[&RunSummary]) -> Vec<String> {
         [run] => run.system_label(),
         _ => format!("{} runs", runs.len()),
     };
-    let worst = Filter::OUTCOMES
+    let worst = RunFilter::OUTCOMES
         .into_iter()
         .rfind(|outcome| runs.iter().any(|run| run.outcome() == *outcome));
     let hazards = runs

@@ -1,8 +1,8 @@
 //! Implements `splitbrain doctor` and `splitbrain heal`.
 use crate::args::{DoctorArgs, HealArgs};
-use crate::backends::{BACKENDS, HealReport, HealScope};
+use crate::backends::{BACKENDS, HealOptions, HealReport};
 use crate::exit::{self, Failure};
-use crate::output::{print, print_json, table};
+use crate::output::{format_terminal_table, print, print_json};
 use crate::plan_file;
 use serde_json::json;
 use splitbrain_core::{Environment, Plan};
@@ -35,19 +35,19 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, Failure> {
     } else {
         let word = |ok: bool| if ok { "yes" } else { "no" }.to_string();
         let rows = rows.into_iter().map(|(name, ok, detail)| vec![name, word(ok), detail]);
-        print(&table(&["check", "works", "detail"], rows))?;
+        print(&format_terminal_table(&["check", "works", "detail"], rows))?;
     }
     Ok(ExitCode::from(if usable { 0 } else { exit::HARNESS_ERROR }))
 }
 
 /// Runs `splitbrain heal`.
 pub fn heal(args: &HealArgs) -> Result<ExitCode, Failure> {
-    let plan = plan_file::plan_for_heal(args)?;
+    let plan = plan_file::plan_from_heal_args(args)?;
     let mut all = HealReport::default();
     for backend in BACKENDS {
         let plan = plan.as_ref().filter(|plan| plan.environment == backend.environment);
         let images = args.images;
-        let healed = (backend.remove_leftovers)(&HealScope {
+        let healed = (backend.remove_leftovers)(&HealOptions {
             plan,
             remove_images: images,
         })?;

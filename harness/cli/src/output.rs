@@ -67,7 +67,7 @@ pub fn open_in_browser(target: &std::ffi::OsStr) {
 }
 
 /// Formats a table that fits the width of the terminal.
-pub fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+pub fn format_terminal_table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut builder = Builder::default();
     builder.push_record(head.iter().copied());
     rows.into_iter().for_each(|row| builder.push_record(row));
@@ -93,6 +93,6 @@ pub fn coverage_table(grid: &CoverageGrid) -> String {
         .map(|(kind, n)| [&[kind.name().into()], &n.map(|n| n.to_string())[..]].concat());
     match Vec::from_iter(rows) {
         rows if rows.is_empty() => String::new(),
-        rows => format!("\n{}", table(&head, rows)),
+        rows => format!("\n{}", format_terminal_table(&head, rows)),
     }
 }

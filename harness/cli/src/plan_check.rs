@@ -1,7 +1,7 @@
 //! Checks whether the selected system and environment support a plan. A run starts only if these checks succeed.
 use crate::backends::backend_for_environment;
 use crate::exit::Failure;
-use crate::fault_inputs::{log_patterns, plan_after_server_upgrade};
+use crate::fault_inputs::{fault_trigger_log_patterns, plan_with_upgraded_servers};
 use splitbrain_core::fault::Target;
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::system::Stdio;
@@ -41,7 +41,12 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
         ));
     }
     let operations = system.manifest().operations;
-    if let Some(op) = plan.workload.operations().iter().find(|op| !operations.contains(op)) {
+    if let Some(op) = plan
+        .workload
+        .required_operations()
+        .iter()
+        .find(|op| !operations.contains(op))
+    {
         let (workload, operations) = (plan.workload.name(), operations.join(", "));
         return Err(format!(
             "{name} does not support the workload {workload}: it has no operation {op}, only {operations}"
@@ -71,11 +76,11 @@ fn check(plan: &Plan, system: &dyn System) -> Result<(), String> {
     check_stonith(plan, system)?;
     check_faults(plan, system)?;
     system.check_plan(plan)?;
-    if let Some(upgraded) = plan_after_server_upgrade(plan, system)? {
+    if let Some(upgraded) = plan_with_upgraded_servers(plan, system)? {
         let result = system.check_plan(&upgraded);
         result.map_err(|why| format!("invalid --upgrade-to: {why}"))?;
     }
-    log_patterns(plan, system)?;
+    fault_trigger_log_patterns(plan, system)?;
     check_process_targets(plan, system)
 }
 

@@ -71,8 +71,9 @@ fn complete(mut plan: Plan) -> Result<Plan, Failure> {
     if plan.name.is_empty() {
         plan.name.clone_from(&plan.system);
     }
-    check(&plan).map_err(Failure::usage_error)?;
-    for (name, value) in secrets::secrets_mut(&mut plan).filter(|(_, value)| *value == secrets::MASK) {
+    validate_plan(&plan).map_err(Failure::usage_error)?;
+    for (name, value) in secrets::plan_secrets_mut(&mut plan).filter(|(_, value)| *value == secrets::SECRET_PLACEHOLDER)
+    {
         let missing = |_| format!("the plan does not contain the secret {name}: set the environment variable {name}");
         *value = std::env::var(name).map_err(missing).map_err(Failure::usage_error)?;
     }
@@ -81,7 +82,7 @@ fn complete(mut plan: Plan) -> Result<Plan, Failure> {
 
 /// Creates the plan for the command `heal`. Returns `None` if the arguments select no environment. In that case, `heal`
 /// cleans up only the local machine.
-pub fn plan_for_heal(args: &HealArgs) -> Result<Option<Plan>, Failure> {
+pub fn plan_from_heal_args(args: &HealArgs) -> Result<Option<Plan>, Failure> {
     let mut plan = match (&args.plan, args.env) {
         (Some(path), _) => read(path)?,
         (None, Some(env)) => Plan::new(DEFAULT_PROTOCOL.name(), env),
@@ -261,7 +262,7 @@ fn apply_options(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
 }
 
 /// Checks the parts of the plan that do not depend on the system.
-pub fn check(plan: &Plan) -> Result<(), String> {
+pub fn validate_plan(plan: &Plan) -> Result<(), String> {
     let only_servers = Deploy {
         server_system: plan.deploy.server_system.clone(),
         ..Deploy::default()

@@ -139,7 +139,7 @@ impl Progress {
         let claims = self
             .beliefs
             .current_beliefs()
-            .filter_map(|belief| Some((belief.host, belief.claim()?)));
+            .filter_map(|belief| Some((belief.host, belief.leadership_claim()?)));
         let leaders = Vec::from_iter(claims.map(|(host, claim)| match claim.epoch.to_option() {
             Some(epoch) => format!("{host}@{epoch}"),
             None => host.to_string(),

@@ -5,12 +5,12 @@
 use crate::args::ReportArgs;
 use crate::backends::{PCAP_START_TIME_FILE, create_simulator};
 use crate::exit::Failure;
-use crate::judge::{html_report, judge, report_run, report_title, run_folder};
+use crate::judge::{absolute_run_dir, html_report, judge, report_run, report_title};
 use crate::output::{open_in_browser, print};
 use crate::{foreign, plan_check, run};
 use splitbrain_core::history::History;
 use splitbrain_core::{Environment, Nanos};
-use splitbrain_local::switch::{pcap::CAPTURE_FILES, streams::tcp_streams};
+use splitbrain_local::switch::{pcap::CAPTURE_FILE_NAMES, streams::tcp_streams};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_node::transport::decode_stream;
 use splitbrain_protocols::registry;
@@ -54,7 +54,11 @@ fn page(args: &ReportArgs) -> Result<String, Failure> {
     let history = run_store::read_history_with_limit(&args.path, u64::from(args.memory) << 20)?;
     let verdicts = judge(&history);
     let Some(window) = args.messages else {
-        return Ok(html_report(&history, &verdicts, run_folder(&args.path).as_deref()));
+        return Ok(html_report(
+            &history,
+            &verdicts,
+            absolute_run_dir(&args.path).as_deref(),
+        ));
     };
     let plan = &history.header.plan;
     let protocol = registry::find_protocol(&plan.system)
@@ -99,7 +103,7 @@ fn captured(args: &ReportArgs, window: (Nanos, Nanos), describe: Describe) -> Re
     let start = String::from_utf8_lossy(&read(PCAP_START_TIME_FILE)?).parse();
     let start = Nanos(start.map_err(|e| Failure::usage_error(format!("invalid file {PCAP_START_TIME_FILE}: {e}")))?);
     let mut messages = Vec::new();
-    for stream in tcp_streams(&read(CAPTURE_FILES[0])?, &read(CAPTURE_FILES[1])?) {
+    for stream in tcp_streams(&read(CAPTURE_FILE_NAMES[0])?, &read(CAPTURE_FILE_NAMES[1])?) {
         let Some(([from, to], payloads)) = decode_stream(&stream.bytes) else {
             continue;
         };
@@ -125,7 +129,7 @@ fn captured(args: &ReportArgs, window: (Nanos, Nanos), describe: Describe) -> Re
 fn replay(history: &History, (from, to): (Nanos, Nanos), describe: Describe) -> Result<Vec<Message>, Failure> {
     let (header, plan) = (&history.header, &history.header.plan);
     let changed = || Failure::usage_error("this version of splitbrain does not repeat the stored run: run it again");
-    crate::plan_file::check(plan).map_err(Failure::usage_error)?;
+    crate::plan_file::validate_plan(plan).map_err(Failure::usage_error)?;
     let system = plan_check::system_for_plan(plan)?;
     if header.hosts != system.hosts(plan) {
         return Err(changed());
@@ -139,7 +143,7 @@ fn replay(history: &History, (from, to): (Nanos, Nanos), describe: Describe) -> 
         Ok(())
     };
     let stop_reason = || differs.get().then(String::new);
-    run::execute(
+    run::run_event_loop(
         header,
         system.manifest().operations,
         &mut world,

@@ -3,7 +3,7 @@ use crate::args::store::SingleRunArgs;
 use crate::args::{RunArgs, StopOn};
 use crate::backends::{RunStartInput, backend_for_environment};
 use crate::ci::CiFiles;
-use crate::exit::{self, FailOn, Failure};
+use crate::exit::{self, FailOnArgs, Failure};
 use crate::follow::format_violation;
 use crate::judge::{self, Outcome};
 use crate::output::{open_in_browser, print, print_json, print_styled};
@@ -58,7 +58,7 @@ pub fn run(args: &RunArgs, single: &SingleRunArgs) -> Result<ExitCode, Failure> 
     if single.targeted {
         let strategy = fault_inputs::guided_strategy(&plan, system.as_ref());
         let search = Search::new(&plan, &create_history_header(&plan, seed, system.as_ref()), strategy);
-        let Plan { script, faults, .. } = search.map_err(Failure::usage_error)?.propose();
+        let Plan { script, faults, .. } = search.map_err(Failure::usage_error)?.propose_next_plan();
         (plan.script, plan.faults) = (script, faults);
     }
     let header = create_history_header(&plan, seed, system.as_ref());
@@ -86,7 +86,7 @@ pub fn run(args: &RunArgs, single: &SingleRunArgs) -> Result<ExitCode, Failure> 
     let (world, recorder) = match start(&launch).inspect_err(|_| remove_folder()) {
         Ok(started) => started,
         Err(_) if interrupted.load(Ordering::Relaxed) > 0 => return Ok(ExitCode::from(exit::INTERRUPTED)),
-        Err(failure) => return Err(failure.into_start_error()),
+        Err(failure) => return Err(failure.with_startup_exit_code()),
     };
     if !args.json && !single.quiet {
         let (system, environment) = (&plan.system, plan.environment);
@@ -142,7 +142,7 @@ fn print_planned_faults(nemesis: Nemesis, seed: u64, as_json: bool) -> Result<Ex
 fn start(launch: &RunStartInput) -> Result<(Box<dyn World>, Recorder), Failure> {
     let RunStartInput { header, dir, .. } = *launch;
     write_plan(dir, header).map_err(Failure::usage_error)?;
-    launch.uploads.save(dir).map_err(Failure::usage_error)?;
+    launch.uploads.copy_to_run_dir(dir).map_err(Failure::usage_error)?;
     let started = (backend_for_environment(header.plan.environment).start)(launch)?;
     let header = Header {
         versions: started.versions,
@@ -181,7 +181,7 @@ fn write_schedule(dir: &RunDir, header: &Header, script: Vec<ScheduledFault>) ->
 
 /// Rewrites the plan and the reports after the folder of a run was moved, because these files contain the folder's
 /// path.
-pub fn rewrite_paths_after_move(dir: &RunDir, fail_on: &FailOn) -> Result<(), Failure> {
+pub fn rewrite_paths_after_move(dir: &RunDir, fail_on: &FailOnArgs) -> Result<(), Failure> {
     let history = judge::load_history(&dir.path)?;
     let verdicts = judge::judge(&history);
     let mut outcome = Outcome::new(&history, &verdicts, Some(&dir.path));
@@ -197,7 +197,7 @@ pub fn rewrite_paths_after_move(dir: &RunDir, fail_on: &FailOn) -> Result<(), Fa
         .map_err(Failure::harness_error)
 }
 
-fn write_reports(dir: &RunDir, history: &History, outcome: &Outcome, fail_on: &FailOn) -> [Result<(), String>; 3] {
+fn write_reports(dir: &RunDir, history: &History, outcome: &Outcome, fail_on: &FailOnArgs) -> [Result<(), String>; 3] {
     let (verdicts, run) = (outcome.verdicts, Some(dir.path.as_path()));
     [
         dir.write("verdicts.json", &outcome.to_json()),
@@ -259,7 +259,7 @@ fn record(
         0 => violated.borrow().clone(),
         _ => Some("interrupted".to_string()),
     };
-    let ended = execute(
+    let ended = run_event_loop(
         header,
         operations,
         world.as_mut(),
@@ -276,7 +276,7 @@ fn record(
 }
 
 /// Executes the event loop with the workload of the plan. `operations` are the operations that the system supports.
-pub fn execute(
+pub fn run_event_loop(
     header: &Header,
     operations: &[&'static str],
     world: &mut dyn World,
@@ -299,7 +299,9 @@ pub fn execute(
 }
 
 fn limits(header: &Header) -> Limits {
-    let recovery = header.time_bound(Guarantee::Recovery).unwrap_or(DEFAULT_RECOVERY);
+    let recovery = header
+        .guarantee_time_bound(Guarantee::Recovery)
+        .unwrap_or(DEFAULT_RECOVERY);
     let default = Limits::new(header.plan.time_limit, recovery);
     let needs_requests = (header.plan.fault_kinds().iter()).any(|kind| kind.needed_operation().is_some());
     let is_reconfigured = needs_requests || header.plan.upgrade_to.is_some();
@@ -325,7 +327,7 @@ fn count_interrupts(dir: RunDir, remove_folder: impl Fn() + Send + 'static) -> R
     interrupts::watch_interrupts(move |count| {
         shared.store(count, Ordering::Relaxed);
         if count > 1 {
-            if run_store::history_file(&dir.path).is_err() {
+            if run_store::find_history_file(&dir.path).is_err() {
                 remove_folder();
             }
             std::process::exit(i32::from(exit::INTERRUPTED));
@@ -379,9 +381,9 @@ fn conclude(args: &RunArgs, ci: &CiFiles, dir: &RunDir, ended: RunOutcome) -> Re
     if args.json {
         print(&outcome.to_json())?;
     } else {
-        print_styled(&format!("\n{}", judge::terminal_text(&history, &verdicts, run)))?;
+        print_styled(&format!("\n{}", judge::terminal_report(&history, &verdicts, run)))?;
     }
-    let results = ci.validities_after_baseline(&history.header.plan, &verdicts);
+    let results = ci.results_ignoring_known_anomalies(&history.header.plan, &verdicts);
     // After a violation, the exit code is 1, even if the run also failed for another reason.
     let invalid = results.contains(&Validity::Invalid);
     if !failures.is_empty() {

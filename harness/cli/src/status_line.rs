@@ -22,7 +22,7 @@ impl StatusLine {
     }
 
     /// Prints a line that later updates do not overwrite.
-    pub fn print(&self, line: &str) {
+    pub fn print_permanent_line(&self, line: &str) {
         self.clear();
         self.write(&format!("{}\n", escape_lines(line)));
     }
@@ -44,7 +44,7 @@ impl StatusLine {
         self.updated = Instant::now();
         match self.terminal {
             true => self.draw(&line()),
-            false => self.print(&line()),
+            false => self.print_permanent_line(&line()),
         }
     }
 

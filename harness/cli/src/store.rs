@@ -2,10 +2,10 @@
 use crate::args::store::{DiffArgs, PruneArgs, ServeArgs};
 use crate::exit::Failure;
 use crate::judge;
-use crate::output::{open_in_browser, print, print_json, table};
+use crate::output::{format_terminal_table, open_in_browser, print, print_json};
 use splitbrain_report::text::plural;
 use splitbrain_runner::run_store::{self, HOSTS_FOLDER};
-use splitbrain_serve::{Index, RunSummary};
+use splitbrain_serve::{RunIndex, RunSummary};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ fn check_store(store: &Path) -> Result<(), Failure> {
 }
 
 /// Runs `splitbrain serve`.
-pub fn serve(args: &ServeArgs) -> Result<ExitCode, Failure> {
+pub fn serve_web_ui(args: &ServeArgs) -> Result<ExitCode, Failure> {
     check_store(&args.store)?;
     let busy = |e| {
         Failure::usage_error(format!(
@@ -61,7 +61,7 @@ pub fn diff(args: &DiffArgs) -> Result<ExitCode, Failure> {
     } else if rows.is_empty() {
         print("the settings, the verdicts and the measurements are equal\n")?;
     } else {
-        let table = table(&["property", "A", "B"], rows.into_iter().map(Vec::from));
+        let table = format_terminal_table(&["property", "A", "B"], rows.into_iter().map(Vec::from));
         print(&format!("A: {}\nB: {}\n{table}", args.a.display(), args.b.display()))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -70,7 +70,7 @@ pub fn diff(args: &DiffArgs) -> Result<ExitCode, Failure> {
 /// Runs `splitbrain prune`.
 pub fn prune(args: &PruneArgs) -> Result<ExitCode, Failure> {
     check_store(&args.store)?;
-    let runs = Index::new(&args.store).runs().map_err(Failure::harness_error)?;
+    let runs = RunIndex::new(&args.store).runs().map_err(Failure::harness_error)?;
     // A matrix is deleted as a whole.
     let mut units = BTreeMap::<PathBuf, Vec<&RunSummary>>::new();
     for run in runs.iter().filter(|run| run.seed.is_some()) {
@@ -80,7 +80,7 @@ pub fn prune(args: &PruneArgs) -> Result<ExitCode, Failure> {
             .push(run);
     }
     let age = args.older_than.map_or(Duration::ZERO, Duration::from);
-    let limit = run_store::timestamp(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
+    let limit = run_store::format_timestamp(SystemTime::now().checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
     let (mut folders, mut newer) = (Vec::new(), BTreeMap::new());
     for (folder, runs) in units
         .iter()
@@ -129,6 +129,6 @@ fn is_valid(folder: &Path, runs: &[&RunSummary]) -> bool {
     let planned = runs[0]
         .matrix
         .as_ref()
-        .map_or(Some(1), |_| crate::matrix::planned_runs(folder));
+        .map_or(Some(1), |_| crate::matrix::planned_run_count(folder));
     planned.is_some_and(|planned| runs.len() >= planned) && runs.iter().all(|run| run.outcome() == "valid")
 }

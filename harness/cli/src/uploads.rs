@@ -55,7 +55,7 @@ impl Uploads {
     }
 
     /// Copies all files to the folder of the run.
-    pub fn save(&self, dir: &RunDir) -> Result<(), String> {
+    pub fn copy_to_run_dir(&self, dir: &RunDir) -> Result<(), String> {
         for (role, file) in &self.0 {
             let folder = dir.file_path(FOLDER).join(role.name());
             let mode = if file.executable { 0o755 } else { 0o644 };

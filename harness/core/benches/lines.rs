@@ -29,7 +29,7 @@ fn time<T>(bencher: &mut Bencher<'_>, mut work: impl FnMut() -> T) {
 const EVENTS: u64 = 20_000;
 
 fn name(prefix: &str, n: u64) -> Name {
-    Name::with_number(prefix, n as usize)
+    Name::from_prefix_and_number(prefix, n as usize)
 }
 
 /// Client operations are the most frequent events.

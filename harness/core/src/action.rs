@@ -157,7 +157,7 @@ impl Disk {
     }
 
     /// Returns `true` if the disk fault may cause processes to exit.
-    pub fn may_end_processes(&self) -> bool {
+    pub fn may_crash_processes(&self) -> bool {
         self.disk_full || self.sync_fail_ppm > 0
     }
 
@@ -377,13 +377,13 @@ pub struct Proof {
 
 impl Proof {
     /// Text that is recorded if a fault found no running process on the host.
-    pub const NO_PROCESS: &str = "already dead";
+    pub const PROCESS_ALREADY_DEAD: &str = "already dead";
     /// Text that is recorded if a host was asked to resign but did not confirm.
-    pub const NOT_RESIGNED: &str = "the host has not confirmed the resignation";
+    pub const RESIGNATION_UNCONFIRMED: &str = "the host has not confirmed the resignation";
     /// Text that is recorded if a disk fault has not affected any write or sync.
-    pub const DISK_UNUSED: &str = "the disk fault is active, but has affected no write and no sync";
+    pub const DISK_FAULT_WITHOUT_EFFECT: &str = "the disk fault is active, but has affected no write and no sync";
     /// Text that is recorded if a disk fault has affected a write or a sync.
-    pub const DISK_USED: &str = "the disk fault is active, and has affected a write or a sync";
+    pub const DISK_FAULT_HAD_EFFECT: &str = "the disk fault is active, and has affected a write or a sync";
 
     /// Creates a proof from a host or link and an observation.
     pub fn new(host_or_link: impl fmt::Display, observed: impl Into<String>) -> Proof {
@@ -395,6 +395,11 @@ impl Proof {
 
     /// Returns `false` if the fault had no effect on this host, for example because the host was already dead.
     pub fn shows_effect(&self) -> bool {
-        ![Proof::NO_PROCESS, Proof::NOT_RESIGNED, Proof::DISK_UNUSED].contains(&self.observed.as_str())
+        ![
+            Proof::PROCESS_ALREADY_DEAD,
+            Proof::RESIGNATION_UNCONFIRMED,
+            Proof::DISK_FAULT_WITHOUT_EFFECT,
+        ]
+        .contains(&self.observed.as_str())
     }
 }

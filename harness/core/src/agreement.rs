@@ -53,7 +53,7 @@ impl LatestStatuses {
         let missing: Vec<Name> = hosts.into_iter().filter(|host| self.0.get(host).is_none()).collect();
         let leaders: Vec<(&Belief, Claim)> = self
             .iter()
-            .filter_map(|belief| Some((belief, belief.claim()?)))
+            .filter_map(|belief| Some((belief, belief.leadership_claim()?)))
             .collect();
         match leaders[..] {
             [(leader, claim)] => match self.contradiction(leader.host, &claim) {
@@ -99,7 +99,7 @@ mod tests {
     use crate::{Epoch, Nanos, Reign, Status};
 
     fn host(n: usize) -> Name {
-        Name::with_number("n", n)
+        Name::from_prefix_and_number("n", n)
     }
 
     fn answer(n: usize, role: Role, leader: Option<usize>, epoch: Option<u64>) -> Belief {

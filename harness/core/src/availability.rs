@@ -34,7 +34,10 @@ impl Pauses {
             Body::Started { host, .. } => self.end(*host, at),
             _ => {}
         }
-        event.dead_hosts().iter().for_each(|host| self.end(*host, at));
+        event
+            .killed_or_exited_hosts()
+            .iter()
+            .for_each(|host| self.end(*host, at));
     }
 
     fn begin(&mut self, host: Name, at: Position) {

@@ -54,7 +54,7 @@ pub struct Belief {
 impl Belief {
     /// Returns the host's leadership claim, or `None` if the host does not report that it leads.
     #[inline]
-    pub fn claim(&self) -> Option<Claim> {
+    pub fn leadership_claim(&self) -> Option<Claim> {
         match self.status {
             Status {
                 role: Role::Leader,
@@ -159,7 +159,7 @@ impl Beliefs {
 
     fn apply_rare_event(&mut self, event: &Event) -> Option<Belief> {
         let at = event.position();
-        for host in event.dead_hosts() {
+        for host in event.killed_or_exited_hosts() {
             self.end(*host, at, ReignEndReason::Died, |_| true);
         }
         let belief = match event.body {
@@ -237,7 +237,7 @@ impl Beliefs {
             Role::Leader => self.leaders.insert(belief.host),
             _ => _ = self.leaders.remove(&belief.host),
         }
-        let claim = belief.claim();
+        let claim = belief.leadership_claim();
         if claim.is_none() && state.open.is_empty() {
             return;
         }
@@ -280,7 +280,7 @@ impl Beliefs {
     /// Ends those periods of leadership of `host` that the predicate `over` selects.
     fn end(&mut self, host: Name, at: Position, how: ReignEndReason, over: impl Fn(Reign) -> bool) {
         let Some(state) = self.hosts.get_mut(&host) else { return };
-        let claim = state.current.and_then(|belief| belief.claim());
+        let claim = state.current.and_then(|belief| belief.leadership_claim());
         if claim.is_none_or(|claim| over(claim.reign)) {
             state.current = None;
             self.leaders.remove(&host);
@@ -313,7 +313,7 @@ impl Beliefs {
 
     /// Returns `true` if `host` leads according to its newest status.
     #[inline]
-    pub fn leads(&self, host: Name) -> bool {
+    pub fn believes_it_leads(&self, host: Name) -> bool {
         self.leaders.contains(&host)
     }
 
@@ -327,7 +327,7 @@ impl Beliefs {
     /// epochs are equal, the method returns the first host in alphabetical order.
     pub fn leader(&self, filter: impl Fn(&Belief) -> bool) -> Option<(Name, Claim)> {
         let beliefs = self.current_beliefs().filter(|belief| filter(belief));
-        let claims = beliefs.filter_map(|belief| Some((belief.host, belief.claim()?)));
+        let claims = beliefs.filter_map(|belief| Some((belief.host, belief.leadership_claim()?)));
         claims.reduce(|best, next| if next.1.epoch > best.1.epoch { next } else { best })
     }
 }

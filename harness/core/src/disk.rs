@@ -22,7 +22,7 @@
 //! **Power cuts.** To request a power cut, the environment sets the field `power_cut` to `Lost` or `Torn`. At the next
 //! write of the process, the disk layer discards the write (`Lost`) or persists only a part of the write (`Torn`). The
 //! disk layer then writes its response and kills the process with SIGKILL. If the process writes nothing within
-//! [`POWER_CUT_DELAY`], the disk layer kills the process, and no write is lost. After a power cut, the environment
+//! [`MAX_POWER_CUT_DELAY`], the disk layer kills the process, and no write is lost. After a power cut, the environment
 //! kills all processes that still run on the host. When the process starts again, the power cut is not repeated.
 //!
 //! **Ended processes.** The disk layer of an ended process may be unable to respond, so the environment does not wait
@@ -52,7 +52,7 @@ pub const DISK_FAULT_RESPONSE_FILE: &str = "response.json";
 
 /// Maximum time between the request for a power cut and the end of the process. During this time, the disk layer waits
 /// for the next write of the process.
-pub const POWER_CUT_DELAY: Nanos = Nanos::millis(300);
+pub const MAX_POWER_CUT_DELAY: Nanos = Nanos::millis(300);
 
 /// Returns the path of the disk layer's file `name`. `dir` is the working directory of the process.
 pub fn disk_layer_file(dir: &Path, name: &str) -> PathBuf {
@@ -116,7 +116,7 @@ impl ExpectedExits {
         match (&event.body, event.kind) {
             (Body::Fault(step), Kind::Invoke) => {
                 if let Action::Disk { hosts, disk } = &step.action
-                    && disk.may_end_processes()
+                    && disk.may_crash_processes()
                 {
                     self.hosts.insert(step.fault, hosts.iter().copied().collect());
                 }

@@ -59,7 +59,7 @@ pub struct HostSettings {
     #[serde(with = "time::text")]
     pub dead_man: Nanos,
     /// Clock that a clock fault changes: the clock of the host, or the clock of each process.
-    pub clock: ClockTarget,
+    pub clock: ClockFaultScope,
     /// Time after which an unsynced write becomes durable and survives a power cut.
     pub write_back: WriteBack,
     /// Maximum size of the log of one process, in MB (10^6 bytes).
@@ -76,7 +76,7 @@ impl Default for HostSettings {
     fn default() -> HostSettings {
         HostSettings {
             dead_man: Nanos::secs(10),
-            clock: ClockTarget::Auto,
+            clock: ClockFaultScope::Auto,
             write_back: WriteBack::default(),
             log_limit: 64,
             isolation: Isolation::On,
@@ -136,7 +136,7 @@ impl From<WriteBack> for String {
 /// Selects the clock that a clock fault changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ClockTarget {
+pub enum ClockFaultScope {
     /// A clock fault changes the clock of the host. If the clock of the host cannot be changed, a clock fault changes
     /// the clock of each process.
     #[default]

@@ -192,7 +192,7 @@ impl Event {
 
     /// Returns the fields `host` and `step` if this event reports a successful `Reconfigure` action.
     #[inline]
-    pub fn reconfiguration(&self) -> Option<(Name, Reconfiguration)> {
+    pub fn completed_reconfiguration(&self) -> Option<(Name, Reconfiguration)> {
         match &self.body {
             Body::Fault(fault) | Body::Heal(fault) if self.kind == Kind::Ok => match fault.action {
                 Action::Reconfigure { host, step } => Some((host, step)),
@@ -204,7 +204,7 @@ impl Event {
 
     /// Returns the hosts whose processes ended because of this event.
     #[inline]
-    pub fn dead_hosts(&self) -> &[Name] {
+    pub fn killed_or_exited_hosts(&self) -> &[Name] {
         match &self.body {
             // To heal a clock fault, the environment may kill and restart processes. A `Heal` event can therefore
             // contain a kill.

@@ -99,13 +99,17 @@ impl RunView {
     /// Returns `true` if `host` is ready and believes that it leads. A new leader does not count while it waits for the
     /// old leader to be stopped (STONITH).
     #[inline]
-    pub fn leads(&self, host: Name) -> bool {
-        self.beliefs.leads(host) && self.ready_hosts.contains(&host) && !self.waiting_leaders.contains(&host)
+    pub fn is_active_leader(&self, host: Name) -> bool {
+        self.beliefs.believes_it_leads(host)
+            && self.ready_hosts.contains(&host)
+            && !self.waiting_leaders.contains(&host)
     }
 
     /// Returns `true` if at least one host is ready and believes that it leads.
     pub fn has_leader(&self) -> bool {
-        self.ready_hosts.iter().any(|host| self.beliefs.leads(*host))
+        self.ready_hosts
+            .iter()
+            .any(|host| self.beliefs.believes_it_leads(*host))
     }
 }
 

@@ -264,7 +264,7 @@ impl Header {
     }
 
     /// Returns the system's time limit for `guarantee`, even if the guarantee does not apply to this run.
-    pub fn time_bound(&self, guarantee: crate::Guarantee) -> Option<crate::Nanos> {
+    pub fn guarantee_time_bound(&self, guarantee: crate::Guarantee) -> Option<crate::Nanos> {
         self.promises
             .iter()
             .find(|promise| promise.guarantee == guarantee)?
@@ -275,7 +275,7 @@ impl Header {
     /// If the system declares no timeout, half of the mean fault duration is used as an estimate.
     pub fn failure_timeout(&self) -> crate::Nanos {
         let declared = self.promises.iter().find_map(|promise| promise.failure_timeout);
-        let timeout = declared.or(self.time_bound(crate::Guarantee::StepDown));
+        let timeout = declared.or(self.guarantee_time_bound(crate::Guarantee::StepDown));
         let estimate = crate::Nanos::millis(self.plan.faults.lasting.0 / 2_000_000);
         timeout.unwrap_or(estimate).max(crate::Nanos::millis(1))
     }

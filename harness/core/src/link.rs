@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     fn link(src: usize, dst: usize) -> Link {
-        let [src, dst] = [src, dst].map(|n| Name::with_number("n", n));
+        let [src, dst] = [src, dst].map(|n| Name::from_prefix_and_number("n", n));
         Link { src, dst }
     }
 

@@ -64,7 +64,7 @@ impl Name {
     }
 
     /// Creates a name from a prefix and a number, for example `n1`. Panics if the result is not a valid name.
-    pub fn with_number(prefix: &str, n: usize) -> Name {
+    pub fn from_prefix_and_number(prefix: &str, n: usize) -> Name {
         format!("{prefix}{n}")
             .parse()
             .expect("prefix and number form a valid name")

@@ -239,7 +239,7 @@ impl Workload {
     }
 
     /// Names of the operations ([`crate::Op::name`]) that a system must support for this workload.
-    pub fn operations(self) -> &'static [&'static str] {
+    pub fn required_operations(self) -> &'static [&'static str] {
         match self {
             Workload::Leadership => &["observe"],
             Workload::Sequence => &["observe", "next"],

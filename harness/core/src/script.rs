@@ -182,7 +182,7 @@ impl fmt::Display for ScheduledFault {
 impl Condition {
     /// If `event` satisfies this condition, returns the hosts involved in the event. Otherwise, returns an empty slice.
     pub fn matching_hosts<'a>(&self, event: &'a Event) -> &'a [Name] {
-        match (&event.body, Trigger::of_event(event)) {
+        match (&event.body, Trigger::from_event(event)) {
             (Body::Logged { host, when, .. }, _) if when == self => std::slice::from_ref(host),
             (_, Some((trigger, hosts))) if Condition::Event(trigger) == *self => hosts,
             _ => &[],
@@ -192,7 +192,7 @@ impl Condition {
 
 impl Trigger {
     /// Returns the trigger that `event` fires, and the hosts involved in the event.
-    pub fn of_event(event: &Event) -> Option<(Trigger, &[Name])> {
+    pub fn from_event(event: &Event) -> Option<(Trigger, &[Name])> {
         let (trigger, host) = match &event.body {
             Body::Elected { host, .. } => (Trigger::Elected, host),
             Body::Deposed { host, .. } => (Trigger::Deposed, host),

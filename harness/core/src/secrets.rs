@@ -1,15 +1,15 @@
 //! Masks the secrets of a plan in stored files.
 //!
 //! A *secret* is the value of an environment variable with a name such as `DB_PASSWORD`, in the section `[deploy]`.
-//! Stored plans contain [`MASK`] instead of the value. Logs and histories contain [`MASK`] where a program printed the
-//! value.
+//! Stored plans contain [`SECRET_PLACEHOLDER`] instead of the value. Logs and histories contain [`SECRET_PLACEHOLDER`]
+//! where a program printed the value.
 //!
 //! Caveats: an encoded value (for example in base64) is not recognised. Values with fewer than four bytes are masked
 //! only in plans, because such short strings also occur in ordinary output.
 use crate::Plan;
 
 /// Text that replaces a secret.
-pub const MASK: &str = "<secret>";
+pub const SECRET_PLACEHOLDER: &str = "<secret>";
 const MIN_BYTES: usize = 4;
 
 /// Returns whether the name of an environment variable indicates a secret value.
@@ -31,7 +31,7 @@ pub fn is_secret_name(name: &str) -> bool {
 }
 
 /// Returns the names and values of the secrets in a plan.
-pub fn secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut String)> {
+pub fn plan_secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut String)> {
     let variables = plan.deploy.programs_mut().flat_map(|(_, program)| &mut program.env);
     variables.filter(|(name, _)| is_secret_name(name))
 }
@@ -39,7 +39,7 @@ pub fn secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut Strin
 /// Returns a copy of the plan in which all secrets are masked.
 pub fn masked_plan(plan: &Plan) -> Plan {
     let mut masked = plan.clone();
-    secrets_mut(&mut masked).for_each(|(_, value)| *value = MASK.to_string());
+    plan_secrets_mut(&mut masked).for_each(|(_, value)| *value = SECRET_PLACEHOLDER.to_string());
     masked
 }
 
@@ -50,7 +50,7 @@ pub struct Secrets(Vec<String>);
 impl Secrets {
     /// Collects the secrets of a plan.
     pub fn from_plan(plan: &Plan) -> Secrets {
-        Secrets::new(secrets_mut(&mut plan.clone()).map(|(_, value)| value.clone()))
+        Secrets::new(plan_secrets_mut(&mut plan.clone()).map(|(_, value)| value.clone()))
     }
 
     /// Creates a set of secrets. Each line of a secret is masked separately. The JSON-escaped form of a secret is
@@ -71,9 +71,9 @@ impl Secrets {
 
     /// Returns a copy of `text` with all secrets masked.
     pub fn mask(&self, text: &str) -> String {
-        self.0
-            .iter()
-            .fold(text.to_string(), |text, secret| text.replace(secret, MASK))
+        self.0.iter().fold(text.to_string(), |text, secret| {
+            text.replace(secret, SECRET_PLACEHOLDER)
+        })
     }
 
     /// Masks the secrets in a byte stream. Takes the buffered bytes out of `pending`, and returns the masked bytes. If
@@ -91,7 +91,7 @@ impl Secrets {
             {
                 Some(secret) if secret.len() > rest.len() => break,
                 Some(secret) => {
-                    masked.extend_from_slice(MASK.as_bytes());
+                    masked.extend_from_slice(SECRET_PLACEHOLDER.as_bytes());
                     rest = &rest[secret.len()..];
                 }
                 None => {
@@ -107,7 +107,7 @@ impl Secrets {
 
 impl std::fmt::Debug for Secrets {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(MASK)
+        f.write_str(SECRET_PLACEHOLDER)
     }
 }
 

@@ -5,7 +5,7 @@
 mod synthetic;
 
 use splitbrain_core::Nanos;
-use splitbrain_report::{Run, html, junit, terminal_text};
+use splitbrain_report::{Run, format_run_for_terminal, render_html_report, render_junit_xml};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let path = std::env::args().nth(1).unwrap_or_else(|| "report.html".into());
@@ -19,8 +19,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         title: "raft-unfenced",
         partial_line_bytes: 0,
     };
-    std::fs::write(&path, html(&run, &splitbrain_report::Attachments::new(&run)))?;
-    println!("{}", terminal_text(&run, None, true, 110));
-    println!("{}", junit(&run, splitbrain_core::Severity::Violation));
+    std::fs::write(
+        &path,
+        render_html_report(&run, &splitbrain_report::Attachments::new(&run)),
+    )?;
+    println!("{}", format_run_for_terminal(&run, None, true, 110));
+    println!("{}", render_junit_xml(&run, splitbrain_core::Severity::Violation));
     Ok(())
 }

@@ -25,7 +25,7 @@ pub struct NumberedAnomaly<'a> {
 
 /// Assigns numbers to the anomalies of all verdicts. Violations come first, and anomalies of the same severity are
 /// ordered by time.
-pub fn number_anomalies(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
+pub fn assign_anomaly_numbers(verdicts: &[Verdict]) -> Vec<NumberedAnomaly<'_>> {
     let mut all: Vec<(&str, &Anomaly)> = verdicts
         .iter()
         .flat_map(|v| v.anomalies.iter().map(|a| (v.checker.as_str(), a)))

@@ -55,7 +55,7 @@ impl CompressedTables {
 /// - index of the host in [`Timeline::host_timelines`]: 2 bytes
 /// - name and outcome of the operation: 1 byte
 fn ops(timeline: &Timeline, unit: u64) -> (usize, String) {
-    let rows = timeline.detail.sample_up_to(MAX_OPERATIONS, &timeline.ops);
+    let rows = timeline.detail.downsample_to(MAX_OPERATIONS, &timeline.ops);
     let mut planes = Planes::new(rows.len());
     planes.deltas(rows.iter().map(|r| r.start.0 / unit));
     planes.column(4, rows.iter().map(|r| r.end.since(r.start).0 / unit));
@@ -86,7 +86,7 @@ fn completion_code(ended: Completion) -> u64 {
 /// - fencing token: 8 bytes
 /// - host that wrote: 2 bytes, as an index into [`Timeline::host_timelines`]
 fn stores(timeline: &Timeline, unit: u64) -> (usize, String) {
-    let rows = timeline.detail.sample_up_to(MAX_WRITES, &timeline.storage_writes);
+    let rows = timeline.detail.downsample_to(MAX_WRITES, &timeline.storage_writes);
     let rank =
         |r: &crate::timeline::StorageWrite| timeline.leadership_rank_of_write(r).map_or(0, |rank| rank as u64 + 1);
     let mut planes = Planes::new(rows.len());

@@ -2,10 +2,11 @@
 //!
 //! The crate uses no network and no clock, so the same history always produces the same report, byte for byte.
 //!
-//! - [`html`] creates one self-contained page. The content security policy of the page forbids all network access.
-//! - [`junit`] creates a JUnit file, which CI services can show.
-//! - [`terminal_text`] and [`run_summary`] format the verdicts as text for a terminal.
-//! - [`run_markdown`] and [`matrix_markdown`] create summaries for CI services.
+//! - [`render_html_report`] creates one self-contained page. The content security policy of the page forbids all
+//!   network access.
+//! - [`render_junit_xml`] creates a JUnit file, which CI services can show.
+//! - [`format_run_for_terminal`] and [`run_summary`] format the verdicts as text for a terminal.
+//! - [`format_run_as_markdown`] and [`format_matrix_as_markdown`] create summaries for CI services.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
 //! - [`linearization`] draws the result of a linearizability check.
 //! - [`messages`] draws the messages between the hosts.
@@ -41,11 +42,11 @@ mod verdict_text;
 #[path = "../tests/synthetic/mod.rs"]
 mod synthetic;
 
-pub use junit::junit;
+pub use junit::render_junit_xml;
 pub use logs::Logs;
-pub use markdown::{matrix_markdown, run_markdown};
-pub use page::html;
-pub use terminal::terminal_text;
+pub use markdown::{format_matrix_as_markdown, format_run_as_markdown};
+pub use page::render_html_report;
+pub use terminal::format_run_for_terminal;
 pub use verdict_text::{anomaly_count, run_summary, severity_name, validity_css_class, validity_name, validity_symbol};
 
 use splitbrain_core::{Event, Header, Verdict};

@@ -1,5 +1,5 @@
 //! Formats results as Markdown, for example for the step summary of GitHub Actions.
-use crate::causes::{describe_faults, number_anomalies, related_faults};
+use crate::causes::{assign_anomaly_numbers, describe_faults, related_faults};
 use crate::matrix::{Matrix, MatrixRunResult};
 use crate::text::{format_time, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
@@ -11,20 +11,23 @@ const MAX_ANOMALIES: usize = 10;
 const MAX_CELLS: usize = 100;
 
 /// Summarizes a run: its verdict, its first anomalies, its checkers, and the command that repeats it.
-pub fn run_markdown(run: &Run) -> String {
+pub fn format_run_as_markdown(run: &Run) -> String {
     let validity = worst_validity(run.verdicts);
     let summary = escape(&verdict_text::run_summary(run.header, run.verdicts));
     let mut text = format!("## {}: {}\n\n{summary}\n\n", result(validity), escape(run.title));
     let timeline = Timeline::from_events(run.header, run.events);
-    let anomalies = number_anomalies(run.verdicts).into_iter().take(MAX_ANOMALIES).map(|n| {
-        let faults = related_faults(run.header, &timeline, n.anomaly);
-        [
-            verdict_text::severity_name(n.anomaly.severity).to_string(),
-            n.anomaly.title.clone(),
-            format!("{} s", format_time(n.anomaly.from)),
-            describe_faults(&faults, &timeline, 3).join("; "),
-        ]
-    });
+    let anomalies = assign_anomaly_numbers(run.verdicts)
+        .into_iter()
+        .take(MAX_ANOMALIES)
+        .map(|n| {
+            let faults = related_faults(run.header, &timeline, n.anomaly);
+            [
+                verdict_text::severity_name(n.anomaly.severity).to_string(),
+                n.anomaly.title.clone(),
+                format!("{} s", format_time(n.anomaly.from)),
+                describe_faults(&faults, &timeline, 3).join("; "),
+            ]
+        });
     text += &table(["severity", "anomaly", "time", "recent faults"], anomalies);
     let checkers = run.verdicts.iter().map(|v| {
         let count = |severity| verdict_text::anomaly_count(v, severity).to_string();
@@ -43,7 +46,7 @@ pub fn run_markdown(run: &Run) -> String {
 }
 
 /// Summarizes a matrix of runs, and lists each run whose result is not `valid`.
-pub fn matrix_markdown(matrix: &Matrix) -> String {
+pub fn format_matrix_as_markdown(matrix: &Matrix) -> String {
     let mut cells = Vec::from_iter(matrix.cells.iter());
     cells.retain(|cell| cell.result != MatrixRunResult::Judged(Validity::Valid));
     cells.sort_by_key(|cell| MatrixRunResult::ALL.iter().position(|result| *result == cell.result));

@@ -5,8 +5,8 @@
 mod junit;
 mod page;
 
-pub use junit::junit;
-pub use page::html;
+pub use junit::render_junit_xml;
+pub use page::render_matrix_html;
 
 use crate::text::{plural, show_hidden_chars};
 use serde::{Deserialize, Serialize};
@@ -190,7 +190,7 @@ fn rows(matrix: &Matrix) -> Vec<Row<'_>> {
 ///
 /// A list below the table contains all runs whose result is not `valid`. The list also contains the commands that
 /// repeat these runs.
-pub fn table(matrix: &Matrix, width: usize) -> String {
+pub fn format_terminal_table(matrix: &Matrix, width: usize) -> String {
     let mut builder = Builder::default();
     let mut head = vec!["system", "faults"];
     if matrix.has_workloads() {

@@ -66,7 +66,7 @@ const MAX_HOSTS: usize = 500;
 const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), (30, 20), (3, 3)];
 
 /// Creates the HTML report of a run. The report is smaller than 20 MB.
-pub fn html(run: &Run, attachments: &Attachments) -> String {
+pub fn render_html_report(run: &Run, attachments: &Attachments) -> String {
     let mut timeline = Timeline::from_events(run.header, run.events);
     if timeline.host_timelines.len() > MAX_HOSTS {
         return verdict_page(run);
@@ -97,13 +97,13 @@ fn full_page(
     max_anomalies: usize,
     omits_rows: bool,
 ) -> String {
-    let mut anomalies = crate::causes::number_anomalies(run.verdicts);
+    let mut anomalies = crate::causes::assign_anomaly_numbers(run.verdicts);
     anomalies.truncate(max_anomalies);
-    let data = interactive::script_data(timeline, &anomalies, tables, &attachments.logs);
+    let data = interactive::embedded_data_html(timeline, &anomalies, tables, &attachments.logs);
     let lead = story::first_anomaly_html(run, timeline, &attachments.logs, &anomalies);
     let sections = html! {
         (interactive::timeline_section(timeline, &anomalies))
-        (explorer::explorer_section(&tables.texts, &attachments.logs))
+        (explorer::event_table_section(&tables.texts, &attachments.logs))
         (anomalies::anomalies_section(run, timeline, attachments, &anomalies))
         (tables::promises_section(run))
         (tables::checkers_section(run))

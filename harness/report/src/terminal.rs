@@ -1,5 +1,5 @@
 //! Formats the result of a run for a terminal: faults and leaders, the verdicts, and the first anomalies.
-use crate::causes::{NumberedAnomaly, describe_faults, number_anomalies, related_faults, short_explanation};
+use crate::causes::{NumberedAnomaly, assign_anomaly_numbers, describe_faults, related_faults, short_explanation};
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use crate::{Run, table, verdict_text};
@@ -19,10 +19,10 @@ const MAX_TEXT: usize = 400;
 
 /// Formats the result of a run. `report` is the path of the HTML report, if the run has one. If `color` is true, the
 /// text has ANSI colours. The table of verdicts is at most `width` characters wide.
-pub fn terminal_text(run: &Run, report: Option<&str>, color: bool, width: usize) -> String {
+pub fn format_run_for_terminal(run: &Run, report: Option<&str>, color: bool, width: usize) -> String {
     let timeline = Timeline::from_events(run.header, run.events);
     let mut text = faults_and_leaders(run, &timeline) + &table::verdict_table(run.verdicts, color, width) + "\n\n";
-    let mut anomalies = number_anomalies(run.verdicts);
+    let mut anomalies = assign_anomaly_numbers(run.verdicts);
     anomalies.truncate(MAX_ANOMALIES);
     for numbered in &anomalies {
         text += &anomaly(numbered, run, &timeline, report);

@@ -74,7 +74,7 @@ pub const OPERATION_NAMES: [&str; 17] = [
 ];
 
 /// Index of `write` in [`OPERATION_NAMES`].
-pub const WRITE_OPERATION_INDEX: u8 = 1;
+pub const WRITE_OPERATION_NAME_INDEX: u8 = 1;
 
 /// Write that the storage received.
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +128,7 @@ pub struct Timeline {
     /// All writes that the storage received, in chronological order.
     pub storage_writes: Vec<StorageWrite>,
     /// Unexpected problems, for example a process that exited without a fault. Each entry has a time, a host and a
-    /// description. At most [`Timeline::MAX_PROBLEMS`] problems are stored.
+    /// description. At most [`Timeline::MAX_STORED_RUN_PROBLEMS`] problems are stored.
     pub problems: Vec<(Nanos, Name, String)>,
     /// Total number of problems, including those that are not stored.
     pub problem_count: u64,
@@ -140,7 +140,7 @@ pub struct Timeline {
 
 impl Timeline {
     /// Maximum number of problems that are stored.
-    pub const MAX_PROBLEMS: usize = 50;
+    pub const MAX_STORED_RUN_PROBLEMS: usize = 50;
 
     /// Computes the timeline of a history.
     pub fn from_events(header: &Header, events: &[Event]) -> Timeline {
@@ -394,7 +394,7 @@ impl Fold {
 
     fn problem(&mut self, now: Nanos, host: Name, what: &str) {
         self.timeline.problem_count += 1;
-        if self.timeline.problems.len() < Timeline::MAX_PROBLEMS {
+        if self.timeline.problems.len() < Timeline::MAX_STORED_RUN_PROBLEMS {
             self.timeline.problems.push((now, host, what.to_string()));
         }
     }
@@ -457,7 +457,7 @@ impl Fold {
 
 fn operation(body: &Body) -> u8 {
     match body {
-        Body::Write { .. } => WRITE_OPERATION_INDEX,
+        Body::Write { .. } => WRITE_OPERATION_NAME_INDEX,
         Body::Read { .. } => 2,
         Body::Campaign { .. } => 3,
         Body::Resign { .. } => 4,

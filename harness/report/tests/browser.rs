@@ -13,7 +13,7 @@ mod synthetic;
 use chromium::Chromium;
 use serde_json::{Value, json};
 use splitbrain_core::{Body, Nanos};
-use splitbrain_report::{Attachments, Run, html};
+use splitbrain_report::{Attachments, Run, render_html_report};
 use std::time::Instant;
 use synthetic::Synthetic;
 
@@ -30,7 +30,7 @@ fn run_of(made: &Synthetic, torn: usize) -> Run<'_> {
 
 fn page(made: &Synthetic, torn: usize) -> String {
     let run = run_of(made, torn);
-    html(&run, &Attachments::new(&run))
+    render_html_report(&run, &Attachments::new(&run))
 }
 
 fn made() -> Synthetic {

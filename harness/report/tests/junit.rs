@@ -3,12 +3,12 @@
 mod synthetic;
 
 use splitbrain_core::{Nanos, Severity};
-use splitbrain_report::{Run, junit};
+use splitbrain_report::{Run, render_junit_xml};
 
 fn xml(edit: impl Fn(&mut synthetic::Synthetic)) -> String {
     let mut made = synthetic::run(Nanos::millis(200));
     edit(&mut made);
-    junit(
+    render_junit_xml(
         &Run {
             header: &made.header,
             events: &made.events,

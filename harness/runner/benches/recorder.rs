@@ -64,7 +64,7 @@ impl Times {
 
 /// Creates the most frequent kinds of events.
 fn usual() -> Vec<Event> {
-    let name = |n| Name::with_number("n", n);
+    let name = |n| Name::from_prefix_and_number("n", n);
     let status = Status {
         role: Role::Leader,
         epoch: Some(Epoch(12)),

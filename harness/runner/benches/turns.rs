@@ -213,7 +213,7 @@ fn main() {
         return;
     }
     let spec = |n| HostSpec {
-        name: Name::with_number("n", n),
+        name: Name::from_prefix_and_number("n", n),
         role: HostRole::Member,
         accepts_operations: true,
     };

@@ -275,7 +275,7 @@ impl Loop<'_> {
         match command {
             Command::Invoke { host, lane, op } => {
                 let now = self.input.world.now();
-                let (id, process) = self.state.invoke(host, lane, op, now.max(self.last));
+                let (id, process) = self.state.add_pending_operation(host, lane, op, now.max(self.last));
                 self.record(
                     now,
                     Process::Client(process),

@@ -130,7 +130,7 @@ mod tests {
 
     /// Checks `lines` in order. If `expect` is not empty, the last line must cause an error that contains `expect`.
     fn check(lines: &[&str], expect: &str) {
-        let host = Name::with_number("c", 1);
+        let host = Name::from_prefix_and_number("c", 1);
         let mut checks = ProtocolChecks::default();
         let mut last = Ok(());
         for line in lines {
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_restart_resets_the_checks() {
-        let host = Name::with_number("c", 1);
+        let host = Name::from_prefix_and_number("c", 1);
         let mut checks = ProtocolChecks::default();
         let elected = UnsolicitedEvent::Elected {
             epoch: Epoch(4),
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_host_is_unresponsive_after_several_timeouts() {
-        let host = Name::with_number("c", 1);
+        let host = Name::from_prefix_and_number("c", 1);
         let mut checks = ProtocolChecks::default();
         let since = |seconds| RunView {
             phase_start: Nanos::secs(seconds),

@@ -1,7 +1,7 @@
 //! The recorder writes the history to disk in a separate thread, so that the event loop does not wait for the disk.
 //!
 //! The event loop converts each event to a line and appends the line to the current buffer. The recorder's thread
-//! writes each full buffer immediately. Every 10 ms ([`SYNC_EVERY`]), the thread also writes the current buffer and
+//! writes each full buffer immediately. Every 10 ms ([`FSYNC_INTERVAL`]), the thread also writes the current buffer and
 //! syncs the file. A lock protects the buffers, but the recorder never holds this lock during a disk write.
 //!
 //! **Data loss.** The thread writes and syncs the lines in cycles of 10 ms, or longer if the disk is slow. If the
@@ -31,7 +31,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Time between two syncs of the history file.
-pub const SYNC_EVERY: Duration = Duration::from_millis(10);
+pub const FSYNC_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum number of unwritten bytes. If there are more unwritten bytes, the event loop waits for the disk.
 pub const MAX_UNWRITTEN_BYTES: usize = 256 << 20;
 /// Size of a buffer in bytes. A line that is longer than a buffer is stored in its own buffer.
@@ -270,7 +270,7 @@ impl Disk {
 fn write_until_closed(shared: &(Mutex<Shared>, Condvar), disk: &mut Disk, path: &Path) {
     let (mut taken, mut replacement) = (Vec::new(), buffer());
     let mut began = Instant::now();
-    let mut due = began + SYNC_EVERY;
+    let mut due = began + FSYNC_INTERVAL;
     loop {
         let cycle = take(shared, due, &mut taken, &mut replacement);
         let begins = Instant::now();
@@ -297,7 +297,7 @@ fn write_until_closed(shared: &(Mutex<Shared>, Condvar), disk: &mut Disk, path: 
         if cycle.syncs {
             began = begins;
             // A late cycle does not delay the following cycles.
-            due = (due + SYNC_EVERY).clamp(begins, begins + SYNC_EVERY);
+            due = (due + FSYNC_INTERVAL).clamp(begins, begins + FSYNC_INTERVAL);
         }
         shared.1.notify_all();
         if guard.error.is_some() || cycle.closing {

@@ -86,13 +86,13 @@ impl RunState {
     }
 
     /// Returns a new id for an operation or action.
-    pub fn next_id(&mut self) -> u64 {
+    pub fn allocate_request_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id - 1
     }
 
     /// Returns the id that the next operation or action will get.
-    pub fn peek_id(&self) -> u64 {
+    pub fn peek_next_request_id(&self) -> u64 {
         self.next_id
     }
 
@@ -102,7 +102,7 @@ impl RunState {
     }
 
     /// Adds a pending operation. Returns the id of the operation and the process number of its client.
-    pub fn invoke(&mut self, host: Name, lane: ClientKind, op: Op, now: Nanos) -> (u64, u32) {
+    pub fn add_pending_operation(&mut self, host: Name, lane: ClientKind, op: Op, now: Nanos) -> (u64, u32) {
         assert!(
             self.view.can_invoke(host, lane),
             "a generator invoked {op:?} on {host}, whose lane {lane:?} is not free"
@@ -112,7 +112,7 @@ impl RunState {
             self.next_process += 1;
             self.next_process - 1
         });
-        let id = self.next_id();
+        let id = self.allocate_request_id();
         self.operations.insert(
             id,
             PendingOperation {
@@ -191,7 +191,10 @@ impl RunState {
                 self.acknowledged = self.acknowledged.max(*seq);
             }
             Body::Stored { seq, .. } => self.stored = self.stored.max(*seq),
-            Body::Stonith { .. } => event.dead_hosts().iter().for_each(|host| self.host_down(*host)),
+            Body::Stonith { .. } => event
+                .killed_or_exited_hosts()
+                .iter()
+                .for_each(|host| self.host_down(*host)),
             Body::Started { host, .. } | Body::Exited { host, .. } => self.host_down(*host),
             Body::Fault(step) | Body::Heal(step) if event.kind != Kind::Fail => {
                 if let Action::Kill { hosts, .. } = &step.action {
@@ -219,7 +222,7 @@ impl RunState {
 
     /// Returns `true` if no operation is pending and the storage has reported all acknowledged writes. The `stored`
     /// event of a write can arrive later than the acknowledgement.
-    pub fn is_settled(&self) -> bool {
+    pub fn are_operations_finished(&self) -> bool {
         self.operations.is_empty() && self.acknowledged <= self.stored
     }
 
@@ -396,7 +399,7 @@ mod tests {
     use splitbrain_core::{Epoch, HostRole, Reign, Role, Status};
 
     fn apply(state: &mut RunState, process: Process, kind: Kind, body: Body) {
-        let index = state.next_id();
+        let index = state.allocate_request_id();
         state.apply_event(&Event {
             index,
             time: Nanos(index),
@@ -423,7 +426,7 @@ mod tests {
 
     #[test]
     fn an_answer_before_a_change_of_leader_does_not_count_as_agreement() {
-        let [n1, n2] = [1, 2].map(|number| Name::with_number("n", number));
+        let [n1, n2] = [1, 2].map(|number| Name::from_prefix_and_number("n", number));
         let hosts = [n1, n2].map(|name| HostSpec {
             name,
             role: HostRole::Member,

@@ -4,9 +4,9 @@
 //! The folder of a run contains `plan.toml`, the history, `logs/`, `verdicts.json`, `report.html` and `junit.xml`.
 //! During the run, the history is stored in `history.jsonl`. After the run, the history is compressed to
 //! `history.jsonl.zst`. The compressed file consists of independent zstd frames with checksums. Each frame contains
-//! only complete lines, with about [`MAX_FRAME_BYTES`] bytes in total. A reader can therefore start at any frame, and a
-//! damaged frame does not affect other frames. The uncompressed file is deleted only after the compressed file was
-//! synced and verified.
+//! only complete lines, with about [`ZSTD_FRAME_TARGET_BYTES`] bytes in total. A reader can therefore start at any
+//! frame, and a damaged frame does not affect other frames. The uncompressed file is deleted only after the compressed
+//! file was synced and verified.
 mod listing;
 
 use crate::follow::FollowReader;
@@ -20,7 +20,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Uncompressed size in bytes at which a zstd frame ends. A frame can be larger than this, because lines are never
 /// split.
-pub const MAX_FRAME_BYTES: usize = 64 << 10;
+pub const ZSTD_FRAME_TARGET_BYTES: usize = 64 << 10;
 /// File name of the history during the run.
 pub const HISTORY_FILE: &str = "history.jsonl";
 /// File name of the compressed history.
@@ -50,7 +50,7 @@ impl RunDir {
                 latest.display()
             ));
         }
-        let stamp = timestamp(SystemTime::now());
+        let stamp = format_timestamp(SystemTime::now());
         for n in 1.. {
             let id = if n == 1 { stamp.clone() } else { format!("{stamp}-{n}") };
             let path = parent.join(&id);
@@ -82,12 +82,12 @@ impl RunDir {
 
     /// Points the symbolic link `latest` to this run. The history file must already exist.
     pub fn update_latest_link(&self) -> Result<(), String> {
-        self.update_link(&self.path.with_file_name("latest"))
+        self.point_symlink_to_run(&self.path.with_file_name("latest"))
     }
 
     /// Atomically makes `link` a symbolic link to this run's folder. The link and the run's folder must have the same
     /// parent folder.
-    pub fn update_link(&self, link: &Path) -> Result<(), String> {
+    pub fn point_symlink_to_run(&self, link: &Path) -> Result<(), String> {
         // Shards on different machines can have the same process id, but not the same folder.
         let draft = self.file_path(".link.draft");
         let _ = fs::remove_file(&draft);
@@ -124,12 +124,12 @@ impl RunDir {
         let pack = || -> std::io::Result<()> {
             let mut packed = File::create(&draft)?;
             let mut input = BufReader::new(File::open(&plain)?);
-            let mut text = Vec::with_capacity(2 * MAX_FRAME_BYTES);
+            let mut text = Vec::with_capacity(2 * ZSTD_FRAME_TARGET_BYTES);
             let mut packer = zstd::bulk::Compressor::new(1)?;
             packer.include_checksum(true)?;
             loop {
                 let more = input.read_until(b'\n', &mut text)? > 0;
-                if text.len() >= MAX_FRAME_BYTES || (!more && !text.is_empty()) {
+                if text.len() >= ZSTD_FRAME_TARGET_BYTES || (!more && !text.is_empty()) {
                     packed.write_all(&packer.compress(&text)?)?;
                     text.clear();
                 }
@@ -180,7 +180,7 @@ fn same(a: &mut impl Read, b: &mut impl Read) -> std::io::Result<bool> {
 }
 
 /// Formats a time as `20261120T190512.345Z`. Timestamps in this format can be sorted as text.
-pub fn timestamp(now: SystemTime) -> String {
+pub fn format_timestamp(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let (days, secs) = (since.as_secs() / 86_400, since.as_secs() % 86_400);
     let (year, month, day) = civil(days as i64);
@@ -228,7 +228,7 @@ impl std::fmt::Display for OpenError {
 }
 
 /// Returns the path of a history file. `path` is either a history file or the folder of a run.
-pub fn history_file(path: &Path) -> Result<PathBuf, OpenError> {
+pub fn find_history_file(path: &Path) -> Result<PathBuf, OpenError> {
     if path.is_dir() {
         let found = [COMPRESSED_HISTORY_FILE, HISTORY_FILE]
             .iter()
@@ -258,15 +258,15 @@ pub fn read_history(path: &Path) -> Result<History, OpenError> {
 /// Like [`read_history`], but returns an error if the events need too much memory. `memory` is the approximate limit in
 /// bytes.
 pub fn read_history_with_limit(path: &Path, memory: u64) -> Result<History, OpenError> {
-    let file = history_file(path)?;
+    let file = find_history_file(path)?;
     // An event in memory is about twice as large as its line.
-    History::read(limit_size(open_decompressed(&file)?, memory / 2))
+    History::read(size_limited_reader(open_decompressed(&file)?, memory / 2))
         .map_err(|e: ReadError| OpenError::InvalidHistory(format!("{}: {e}", file.display())))
 }
 
 /// Opens a history. If the run is still active, the reader waits for new events until the end of the run.
 pub fn follow_history(path: &Path) -> Result<Box<dyn BufRead>, OpenError> {
-    let file = history_file(path)?;
+    let file = find_history_file(path)?;
     if !file.ends_with(HISTORY_FILE) {
         return open_decompressed(&file);
     }
@@ -286,17 +286,20 @@ pub fn open_decompressed_with_limit(file: &Path, max_bytes: u64) -> Result<Box<d
     let mut input = BufReader::with_capacity(1 << 16, File::open(file).map_err(missing)?);
     let start = input.fill_buf().map_err(missing)?;
     if start.starts_with(&[0x1f, 0x8b]) {
-        return Ok(limit_size(flate2::bufread::MultiGzDecoder::new(input), max_bytes));
+        return Ok(size_limited_reader(
+            flate2::bufread::MultiGzDecoder::new(input),
+            max_bytes,
+        ));
     }
     if !start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) {
         return Ok(Box::new(input));
     }
     let decoder = IncompleteFrameIsEnd(zstd::Decoder::with_buffer(input).map_err(missing)?);
-    Ok(limit_size(decoder, max_bytes))
+    Ok(size_limited_reader(decoder, max_bytes))
 }
 
 /// Returns a reader that fails if `input` has more than `max_bytes` bytes.
-pub fn limit_size(input: impl Read + 'static, max_bytes: u64) -> Box<dyn BufRead> {
+pub fn size_limited_reader(input: impl Read + 'static, max_bytes: u64) -> Box<dyn BufRead> {
     Box::new(BufReader::with_capacity(
         1 << 16,
         SizeLimit {
@@ -341,7 +344,7 @@ mod tests {
 
     #[test]
     fn timestamps_are_dates() {
-        let at = |s: u64| timestamp(UNIX_EPOCH + Duration::from_secs(s));
+        let at = |s: u64| format_timestamp(UNIX_EPOCH + Duration::from_secs(s));
         assert_eq!(at(0), "19700101T000000.000Z");
         assert_eq!(at(951_782_400), "20000229T000000.000Z");
         assert_eq!(at(1_795_201_512), "20261120T190512.000Z");
@@ -373,7 +376,7 @@ mod tests {
         let magic = [0x28, 0xb5, 0x2f, 0xfd];
         let frames: Vec<usize> = (0..packed.len() - 3).filter(|&i| packed[i..i + 4] == magic).collect();
         assert!(
-            frames.len() >= text.len() / MAX_FRAME_BYTES / 2,
+            frames.len() >= text.len() / ZSTD_FRAME_TARGET_BYTES / 2,
             "{} frames",
             frames.len()
         );

@@ -51,7 +51,7 @@ impl Entry {
 
 impl Corpus {
     /// Returns the number of schedules.
-    pub fn schedules(&self) -> usize {
+    pub fn schedule_count(&self) -> usize {
         self.entries.len()
     }
 

@@ -150,7 +150,7 @@ impl Generator {
 
     /// Sorts the faults by time, and removes those that are too late or not allowed.
     pub(crate) fn sanitize(&mut self, mut script: Vec<ScheduledFault>) -> Vec<ScheduledFault> {
-        script.retain(|fault| fault.at < self.time_limit && self.sampler.allows(fault));
+        script.retain(|fault| fault.at < self.time_limit && self.sampler.is_fault_allowed(fault));
         script.sort_by_key(|fault| fault.at);
         script.truncate(MAX_FAULTS);
         script
@@ -167,7 +167,7 @@ impl Generator {
         let possible = Vec::from_iter(kinds.iter().copied().filter(|kind| self.kinds.contains(kind)));
         let kind = possible.choose(&mut self.rng).or(self.kinds.choose(&mut self.rng));
         let kind = *kind.expect("a schedule has a kind of fault");
-        let mut fault = self.sampler.draw(kind);
+        let mut fault = self.sampler.sample_fault(kind);
         for _ in 0..8 {
             let is_outage = matches!(
                 fault.shape,
@@ -176,7 +176,7 @@ impl Generator {
             if kinds != OUTAGES || is_outage {
                 break;
             }
-            fault = self.sampler.draw(kind);
+            fault = self.sampler.sample_fault(kind);
         }
         (fault.at, fault.lasting, fault.seed) = (at, lasting, Some(self.rng.random_range(1..10_000)));
         self.retarget(fault, targets)
@@ -192,7 +192,7 @@ impl Generator {
             };
             let changed = fault.clone().with_target(target);
             let is_known = target.needed_event().is_none_or(|event| self.triggers.contains(&event));
-            if self.sampler.allows(&changed) && is_known {
+            if self.sampler.is_fault_allowed(&changed) && is_known {
                 fault = changed;
             }
         }

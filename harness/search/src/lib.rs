@@ -9,7 +9,7 @@
 //! reads the history of each run, and records the cluster's states and safety *margins*. A margin measures how close
 //! the run came to a violation. A schedule is added to the [`Corpus`] if its run produces a cluster state or a safety
 //! margin not seen before. The search mutates the schedules in the corpus to create more schedules. Mallory (Meng et
-//! al., CCS 2023) guides its faults in a similar way. [`shrink`] simplifies a schedule as long as the anomaly still
+//! al., CCS 2023) guides its faults in a similar way. [`shrink()`] simplifies a schedule as long as the anomaly still
 //! occurs.
 //!
 //! **Caveats.** This crate only plans and evaluates runs. The caller executes them, in the simulator or on real hosts.

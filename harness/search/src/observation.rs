@@ -135,7 +135,7 @@ pub struct Observation {
 
 impl Observation {
     /// Creates the observation for a run that failed without writing a history. `why` is the reason.
-    pub fn failed(why: String) -> Observation {
+    pub fn for_failed_run(why: String) -> Observation {
         Observation {
             validity: Validity::Unknown,
             failure: Some(why),
@@ -144,13 +144,13 @@ impl Observation {
     }
 
     /// Returns the run's first anomaly of the given kind.
-    pub fn finding(&self, kind: &FindingKind) -> Option<&Finding> {
+    pub fn finding_of_kind(&self, kind: &FindingKind) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.kind == *kind)
     }
 
     /// Finds the first anomaly of the given kind, and returns how many faults were injected before the anomaly ended.
-    pub fn faults_before(&self, kind: &FindingKind) -> Option<usize> {
-        let end = self.finding(kind)?.to;
+    pub fn fault_count_before_finding(&self, kind: &FindingKind) -> Option<usize> {
+        let end = self.finding_of_kind(kind)?.to;
         let injections = self.script.iter().flat_map(|fault| &fault.injected);
         Some(injections.filter(|injection| injection.at <= end).count())
     }
@@ -224,13 +224,13 @@ impl<'a> Observer<'a> {
             Body::Fault(step) | Body::Heal(step) if event.kind == Kind::Ok => self.apply_action(step),
             _ => {}
         }
-        let trigger = Trigger::of_event(event);
+        let trigger = Trigger::from_event(event);
         let moment = Moment {
             at: event.time - self.faults_start.unwrap_or(event.time),
             trigger: trigger.map(|(trigger, _)| trigger),
         };
         self.apply_leadership(event, moment);
-        self.update(event.dead_hosts(), |state| {
+        self.update(event.killed_or_exited_hosts(), |state| {
             (state.role, state.replaced_at) = (None, None)
         });
         if let Some((trigger, [host, ..])) = trigger {
@@ -281,7 +281,7 @@ impl<'a> Observer<'a> {
         for (margin, guarantee, name) in BOUNDED_TIMES {
             let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
             let longest = measurements.find(|measurement| measurement.name == name);
-            if let Some((longest, bound)) = longest.zip(self.header.time_bound(guarantee)) {
+            if let Some((longest, bound)) = longest.zip(self.header.guarantee_time_bound(guarantee)) {
                 let (at, trigger) = (Nanos::ZERO, None);
                 let value = ((bound.as_secs_f64() - longest.value) * 1e3) as i64;
                 self.margin(margin, value, Moment { at, trigger });

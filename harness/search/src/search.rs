@@ -107,11 +107,11 @@ impl Search {
     }
 
     /// Returns the plan of the next run, with its seed.
-    pub fn propose(&mut self) -> Plan {
+    pub fn propose_next_plan(&mut self) -> Plan {
         let mut plan = self.plan.clone();
         let mut seed = seed::derive_seed(self.seed, &format!("run {}", self.proposed));
         if let Some(generator) = &mut self.generator {
-            let is_mutated = self.corpus.schedules() >= MIN_CORPUS && generator.rng.random_bool(0.5);
+            let is_mutated = self.corpus.schedule_count() >= MIN_CORPUS && generator.rng.random_bool(0.5);
             let mutated = is_mutated.then(|| mutated(generator, &mut self.corpus, &mut seed));
             plan.script
                 .extend(mutated.flatten().unwrap_or_else(|| generator.schedule()));

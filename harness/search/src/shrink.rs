@@ -86,7 +86,9 @@ pub fn shrink(
     settings: &ShrinkSettings,
     executor: &mut dyn Executor,
 ) -> ShrinkResult {
-    let finding = observation.finding(&settings.kind).expect("the run has the anomaly");
+    let finding = observation
+        .finding_of_kind(&settings.kind)
+        .expect("the run has the anomaly");
     let best = Case {
         plan: Plan {
             script: observation.script.clone(),
@@ -267,14 +269,14 @@ impl Shrinker<'_> {
         let runs = judged.len() as u32;
         let found = judged
             .into_iter()
-            .filter(|(_, result)| result.finding(&self.settings.kind).is_some());
+            .filter(|(_, result)| result.finding_of_kind(&self.settings.kind).is_some());
         (runs, found.map(|(plan, result)| (plan.clone(), result)).collect())
     }
 
     fn accept(&mut self, mut plan: Plan, observation: Observation) {
         // A fault that never became due is missing in the recorded script, so the size does not grow.
         plan.script.clone_from(&observation.script);
-        let finding = observation.finding(&self.settings.kind);
+        let finding = observation.finding_of_kind(&self.settings.kind);
         self.best.finding = finding.expect("the run has the anomaly").clone();
         (self.best.plan, self.best.observation) = (plan, observation);
     }

@@ -38,7 +38,7 @@ impl fmt::Display for ReproductionRate {
 
 /// Returns an upper bound on the failure rate, given that `runs` independent runs all passed. The bound is exact and
 /// one-sided, with a confidence of 95 %.
-pub fn failure_rate_bound(runs: u64) -> f64 {
+pub fn failure_rate_upper_bound(runs: u64) -> f64 {
     1.0 - 0.05_f64.powf(1.0 / runs as f64)
 }
 
@@ -99,8 +99,8 @@ mod tests {
 
     #[test]
     fn clean_runs_bound_the_failure_rate() {
-        check(failure_rate_bound(1), 0.95);
-        check(failure_rate_bound(43), 0.0673);
+        check(failure_rate_upper_bound(1), 0.95);
+        check(failure_rate_upper_bound(43), 0.0673);
     }
 
     #[test]

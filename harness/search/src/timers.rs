@@ -22,7 +22,7 @@ impl Timers {
         let timeout = header.failure_timeout();
         Timers {
             timeout,
-            failover: header.time_bound(Guarantee::Progress).unwrap_or(timeout * 10),
+            failover: header.guarantee_time_bound(Guarantee::Progress).unwrap_or(timeout * 10),
         }
     }
 

@@ -171,7 +171,7 @@ impl RunSummary {
 /// Conditions that select runs. An empty field accepts all runs.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub struct Filter {
+pub struct RunFilter {
     /// Selects the runs of this system. A label of the form `system/bug` is also accepted (see
     /// [`RunSummary::system_label`]).
     pub system: String,
@@ -187,9 +187,9 @@ pub struct Filter {
     pub since: String,
 }
 
-impl Filter {
-    /// All values of [`Filter::outcome`], in order of increasing priority. A summary of several runs shows the outcome
-    /// with the highest priority.
+impl RunFilter {
+    /// All values of [`RunFilter::outcome`], in order of increasing priority. A summary of several runs shows the
+    /// outcome with the highest priority.
     pub const OUTCOMES: [&str; 7] = [
         "valid",
         "valid with hazards",
@@ -212,16 +212,16 @@ impl Filter {
 }
 
 /// Reads and caches the summaries of the runs in a store. A run that has ended is read only once.
-pub struct Index {
+pub struct RunIndex {
     store: PathBuf,
     ended: BTreeMap<std::ffi::OsString, Arc<RunSummary>>,
 }
 
-impl Index {
+impl RunIndex {
     /// Creates an empty index.
-    pub fn new(store: &Path) -> Index {
+    pub fn new(store: &Path) -> RunIndex {
         let (store, ended) = (store.to_path_buf(), BTreeMap::new());
-        Index { store, ended }
+        RunIndex { store, ended }
     }
 
     /// Returns all runs, with the newest one first. The list is empty if the store does not exist.

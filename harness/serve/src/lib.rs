@@ -2,8 +2,8 @@
 //!
 //! **Problem.** The store has one folder for each run. After many nightly tests, there are too many folders to read.
 //!
-//! **Mechanism.** [`Index`] reads the header and the verdicts of each run once. [`serve`] provides web pages that list
-//! runs, compare two runs, group equal anomalies and show trends. The pages have no scripts, and the server never
+//! **Mechanism.** [`RunIndex`] reads the header and the verdicts of each run once. [`serve`] provides web pages that
+//! list runs, compare two runs, group equal anomalies and show trends. The pages have no scripts, and the server never
 //! writes to the store.
 //!
 //! **Caveats.** The server has no authentication, so every user of the machine can read the runs. A run's `hosts/`
@@ -17,5 +17,5 @@ mod searches;
 mod server;
 
 pub use diff::diff_runs;
-pub use index::{AnomalyKind, Filter, Index, RunSummary};
+pub use index::{AnomalyKind, RunFilter, RunIndex, RunSummary};
 pub use server::{LiveReportRenderer, serve};

@@ -1,5 +1,5 @@
 //! Web pages that summarize many runs, such as the list of runs, the grouped anomalies and the daily trends.
-use crate::index::{Filter, RunSummary};
+use crate::index::{RunFilter, RunSummary};
 use crate::pages::{badge, encode, layout, report_url, table};
 use crate::searches;
 use maud::{Markup, html};
@@ -22,12 +22,12 @@ pub(crate) struct Selected<'a> {
     store: &'a Path,
     all: &'a [Arc<RunSummary>],
     runs: Vec<&'a RunSummary>,
-    filter: &'a Filter,
+    filter: &'a RunFilter,
     page: usize,
 }
 
 impl<'a> Selected<'a> {
-    pub(crate) fn new(store: &'a Path, all: &'a [Arc<RunSummary>], filter: &'a Filter, page: usize) -> Selected<'a> {
+    pub(crate) fn new(store: &'a Path, all: &'a [Arc<RunSummary>], filter: &'a RunFilter, page: usize) -> Selected<'a> {
         let runs = all.iter().map(Arc::as_ref).filter(|run| filter.accepts(run)).collect();
         Selected {
             store,
@@ -64,7 +64,7 @@ impl<'a> Selected<'a> {
                 Vec::from_iter(systems.iter().map(String::as_str)),
             ),
             ("fault", &filter.fault, FaultKind::ALL.map(FaultKind::name).to_vec()),
-            ("outcome", &filter.outcome, Filter::OUTCOMES.to_vec()),
+            ("outcome", &filter.outcome, RunFilter::OUTCOMES.to_vec()),
             (
                 "checker",
                 &filter.checker,
@@ -97,8 +97,8 @@ impl<'a> Selected<'a> {
     }
 }
 
-fn query(filter: &Filter) -> String {
-    let Filter {
+fn query(filter: &RunFilter) -> String {
+    let RunFilter {
         system,
         version,
         fault,
@@ -115,7 +115,7 @@ fn query(filter: &Filter) -> String {
 fn outcomes(runs: &[&RunSummary]) -> Markup {
     let count = |outcome| runs.iter().filter(|run| run.outcome() == outcome).count();
     html! {
-        @for outcome in Filter::OUTCOMES {
+        @for outcome in RunFilter::OUTCOMES {
             @if count(outcome) > 0 { span.figure { (count(outcome)) " " (badge(outcome)) } " " }
         }
     }
@@ -162,7 +162,7 @@ pub(crate) fn anomalies(selected: &Selected) -> Markup {
     let seen = |run: &RunSummary| html! { a href=(report_url(run)) { (run.started) } };
     let rows = html! {
         @for ((severity, system, checker), runs) in &groups {
-            @let filter = Filter { system: system.clone(), checker: checker.to_string(), ..selected.filter.clone() };
+            @let filter = RunFilter { system: system.clone(), checker: checker.to_string(), ..selected.filter.clone() };
             tr {
                 td { (badge(severity_name(severity.0))) } td { (system) }
                 td.own-line { b { (checker) } div.quiet { (runs[0].1.title) } }

@@ -1,5 +1,5 @@
 //! Reads and displays the results of searches, including how long each search took to find an anomaly.
-use crate::index::{Filter, read_json};
+use crate::index::{RunFilter, read_json};
 use crate::pages::{badge, encode, table};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -42,7 +42,7 @@ impl Search {
 }
 
 /// Returns the newest searches that match `filter`. Only its fields `system`, `checker` and `since` are used.
-pub(crate) fn read(store: &Path, filter: &Filter) -> Vec<Search> {
+pub(crate) fn read(store: &Path, filter: &RunFilter) -> Vec<Search> {
     let folder = Some(store.join(SEARCHES_FOLDER)).filter(|folder| !folder.is_symlink());
     let entries = folder.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));

@@ -1,5 +1,5 @@
 //! The HTTP server. It has only `GET` routes.
-use crate::index::{Filter, Index, RunSummary};
+use crate::index::{RunFilter, RunIndex, RunSummary};
 use crate::{diff, files, overviews, pages};
 use axum::body::Body;
 use axum::extract::{Path as UrlPath, Query, Request, State};
@@ -28,7 +28,7 @@ pub type LiveReportRenderer = fn(&Path) -> Result<String, String>;
 
 struct Server {
     store: PathBuf,
-    index: Mutex<Index>,
+    index: Mutex<RunIndex>,
     /// Only one report is created at a time, because a history can need much memory.
     live_report: Mutex<LiveReportRenderer>,
     is_local: bool,
@@ -56,7 +56,7 @@ pub fn serve(
     on_ready: impl FnOnce(usize),
 ) -> io::Result<()> {
     let store = store.canonicalize()?;
-    let mut index = Index::new(&store);
+    let mut index = RunIndex::new(&store);
     on_ready(index.runs().map_err(io::Error::other)?.len());
     let server = Arc::new(Server {
         store,
@@ -147,7 +147,7 @@ impl Server {
 
 async fn overview(
     State(server): Shared,
-    Query(filter): Query<Filter>,
+    Query(filter): Query<RunFilter>,
     Query(selection): Query<Selection>,
     create: overviews::Overview,
 ) -> Reply {

@@ -96,7 +96,7 @@ impl Fault for Disk {
             hosts: hosts.clone(),
             disk: splitbrain_core::Disk::default(),
         }];
-        if disk.may_end_processes() {
+        if disk.may_crash_processes() {
             healing.push(Action::Start { hosts: hosts.clone() });
         }
         Some(OpenEffect {
@@ -105,7 +105,7 @@ impl Fault for Disk {
             targets: hosts.clone(),
             injection: Action::Disk { hosts, disk },
             healing,
-            silences: disk.may_end_processes(),
+            silences: disk.may_crash_processes(),
         })
     }
 

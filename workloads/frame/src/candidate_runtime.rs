@@ -1,7 +1,7 @@
 //! Code that all candidates share: it answers requests and writes the leader's data to the storage.
 //!
 //! A recipe is the election algorithm of one system, such as `etcd-lock`. The recipe runs as a future that never
-//! completes. The recipe calls [`CandidateRuntime::lead`] when the candidate becomes the leader, and
+//! completes. The recipe calls [`CandidateRuntime::become_leader`] when the candidate becomes the leader, and
 //! [`CandidateRuntime::step_down`] when the leadership ends.
 //!
 //! The runtime adds no safety checks, because they would hide bugs in the election algorithm. For example, the runtime
@@ -25,7 +25,7 @@
 //!
 //! **Locks.** In the workload `lock`, a candidate campaigns only while an `acquire` request is pending. If the
 //! candidate wins the lock after the request has timed out, it releases the lock immediately.
-use super::helper::{answer_requests, unsupported_outcome};
+use super::helper::{answer_requests, unsupported_op_failure};
 use super::protocol_writer::ProtocolWriter;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
@@ -148,7 +148,7 @@ impl CandidateRuntime {
 
     /// Writes the `ready` event. Then runs the election algorithm `recipe` and answers requests until standard input
     /// ends.
-    pub async fn serve(
+    pub async fn campaign_and_serve_requests(
         self: &Rc<Self>,
         requests: Receiver<Request>,
         recipe: impl Future<Output = Infallible>,
@@ -190,7 +190,7 @@ impl CandidateRuntime {
 
     /// Makes the candidate the leader, with the given epoch and fencing token. Systems without epochs or tokens use
     /// [`Epoch::NONE`] or [`Token::NONE`].
-    pub fn lead(self: &Rc<Self>, epoch: Epoch, token: Token) {
+    pub fn become_leader(self: &Rc<Self>, epoch: Epoch, token: Token) {
         // A pending resignation request is for an earlier reign, so it must not end the new reign.
         self.resignation.take();
         let reign = Reign(self.reigns.get() + 1);
@@ -324,7 +324,7 @@ impl CandidateRuntime {
             Op::Resign => self.resign("resigned").await,
             // The operation `campaign` does nothing, because these candidates campaign automatically.
             Op::Campaign => Outcome::Ok(Answer::Done),
-            _ => unsupported_outcome(op),
+            _ => unsupported_op_failure(op),
         }
     }
 

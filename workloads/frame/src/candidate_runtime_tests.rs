@@ -46,7 +46,7 @@ impl Bench {
     }
 
     fn lead(&self, number: u64) {
-        self.runtime.lead(Epoch(number), Token(number));
+        self.runtime.become_leader(Epoch(number), Token(number));
     }
 
     async fn request(&self, op: Op) -> Outcome {
@@ -183,7 +183,7 @@ fn a_job_that_ran_does_not_run_again() {
 #[test]
 fn without_tokens_a_read_does_not_fence() {
     check(false, |mut bench| async move {
-        bench.runtime.lead(Epoch::NONE, Token::NONE);
+        bench.runtime.become_leader(Epoch::NONE, Token::NONE);
         assert_eq!(bench.request(Op::Write { value: 1 }).await, written(0, 1));
         assert!(bench.memory.reads.borrow().iter().all(Option::is_none));
         assert_eq!(bench.written(), [r#"{"event":"elected","reign":1}"#]);

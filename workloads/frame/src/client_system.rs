@@ -36,7 +36,7 @@ impl Manifest {
 }
 
 /// Returns the hosts of a run. `servers` is the default number of servers.
-pub fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
+pub fn all_host_specs(plan: &Plan, servers: usize) -> Vec<HostSpec> {
     let mut hosts = numbered_hosts("s", host_count_or_default(plan.nodes, servers), HostRole::Server, false);
     hosts.extend(candidate_hosts(plan));
     hosts.push(storage_host());
@@ -45,7 +45,7 @@ pub fn hosts(plan: &Plan, servers: usize) -> Vec<HostSpec> {
 
 /// Returns the names of the servers in their order: `s1`, `s2` and so on.
 pub fn server_names() -> impl Iterator<Item = Name> {
-    (1..).map(|n| Name::with_number("s", n))
+    (1..).map(|n| Name::from_prefix_and_number("s", n))
 }
 
 /// Returns the hosts `c1`, `c2` and so on.
@@ -69,7 +69,7 @@ pub fn host_names_with_role(hosts: &[HostSpec], role: HostRole) -> Vec<Name> {
 
 /// Parses the option [`WORK_DURATION_OPTION`].
 pub fn parse_work_duration(plan: &Plan) -> Result<Nanos, String> {
-    options::non_negative_duration(plan, WORK_DURATION_OPTION.0, Nanos::millis(20))
+    options::parse_non_negative_duration(plan, WORK_DURATION_OPTION.0, Nanos::millis(20))
 }
 
 /// Returns one process for each candidate. Each process runs `helper`. The callback `settings` receives the index of a

@@ -3,7 +3,7 @@
 //! For example, a helper observes a server, or takes part in an election as a client of etcd. The hidden subcommand
 //! `splitbrain helper KIND SETTINGS` starts a helper. If a helper does not know whether an operation happened, it
 //! reports `info`.
-use super::processes::splitbrain_process;
+use super::processes::splitbrain_process_spec;
 use super::protocol_writer::{ProtocolWriter, run_with_output};
 use anyhow::{Context, Result};
 use serde::Serialize;
@@ -32,7 +32,7 @@ pub type HelperFuture = Pin<Box<dyn Future<Output = Result<()>>>>;
 impl Helper {
     /// Returns the process specification that runs this helper on `host`.
     pub fn process_spec(&self, site: &ClusterLayout, host: Name, name: &str, settings: &impl Serialize) -> ProcessSpec {
-        splitbrain_process(site, host, name, ["helper", self.kind], settings)
+        splitbrain_process_spec(site, host, name, ["helper", self.kind], settings)
     }
 }
 
@@ -94,7 +94,7 @@ pub async fn send_command(port: u16, line: &str) -> Outcome {
 }
 
 /// Returns the outcome of an operation that the helper does not support.
-pub fn unsupported_outcome(op: Op) -> Outcome {
+pub fn unsupported_op_failure(op: Op) -> Outcome {
     Outcome::Fail(format!("unsupported operation {operation}", operation = op.name()))
 }
 

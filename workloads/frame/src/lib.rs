@@ -41,4 +41,4 @@ mod toy;
 
 pub use helper::{Helper, HelperFuture};
 pub use manifest::{Manifest, ParticipantKind, Ports, System};
-pub use programs::{Package, RequiredProgram, VersionQuery, cache_folder};
+pub use programs::{InstallSource, RequiredProgram, VersionQuery, download_cache_folder};

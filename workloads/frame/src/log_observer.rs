@@ -17,7 +17,7 @@
 //!
 //! Caveat: if a server is paused before it logs a change of its role, the observer reports the change late.
 use super::HelperFuture;
-use super::helper::{self, unsupported_outcome};
+use super::helper::{self, unsupported_op_failure};
 use super::log_pipe::{LogEvent, LogPipe};
 use super::observed::{Observer, ObserverSettings, serve};
 use super::protocol_writer::ProtocolWriter;
@@ -46,7 +46,7 @@ pub trait LogSource: Sized + 'static {
 
     /// Executes an operation other than `observe`.
     async fn execute_op(&self, op: Op) -> Outcome {
-        unsupported_outcome(op)
+        unsupported_op_failure(op)
     }
 }
 

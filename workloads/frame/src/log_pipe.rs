@@ -3,8 +3,8 @@
 //! **Why a pipe.** With a log file, old events would be read and reported again after a restart. A pipe contains no old
 //! events, because the kernel discards the content when all processes have closed the pipe.
 //!
-//! **Start.** A shell creates the pipe and then executes the server ([`create_and_exec`]). The server waits until the
-//! pipe has a reader, so it does not matter whether the server or the reader starts first.
+//! **Start.** A shell creates the pipe and then executes the server ([`command_with_log_pipe`]). The server waits until
+//! the pipe has a reader, so it does not matter whether the server or the reader starts first.
 //!
 //! **Two ways to read.** [`LogPipe::follow`] waits asynchronously, so it may see a new line only after a short delay.
 //! [`LogPipe::drain`] reads immediately with system calls until the pipe is empty. `drain` therefore sees every line
@@ -30,26 +30,26 @@ const CHUNK: usize = 16 * 1024;
 const MAX_LINE: usize = 1 << 20;
 
 /// Returns the path of the log pipe in the host directory `dir`.
-pub fn path(dir: &Path) -> PathBuf {
+pub fn pipe_path(dir: &Path) -> PathBuf {
     dir.join("server-log")
 }
 
 /// Returns a command that creates the log pipe in `dir` and then executes `argv`. The program in `argv` must write its
 /// log to the pipe.
-pub fn create_and_exec(dir: &Path, argv: Vec<String>) -> Vec<String> {
+pub fn command_with_log_pipe(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, "")
 }
 
 /// Returns a command that creates the log pipe in `dir`, and then runs `argv` with standard output redirected to the
 /// pipe.
-pub fn redirect_output(dir: &Path, argv: Vec<String>) -> Vec<String> {
+pub fn command_with_piped_stdout(dir: &Path, argv: Vec<String>) -> Vec<String> {
     shell_command(dir, argv, r#" >"$0""#)
 }
 
 fn shell_command(dir: &Path, argv: Vec<String>, redirection: &str) -> Vec<String> {
     // After a restart, the pipe already exists.
     let script = format!(r#"[ -p "$0" ] || mkfifo "$0"; exec "$@"{redirection}"#);
-    let shell = ["/bin/sh", "-c", &script, &path_to_string(&path(dir))].map(str::to_string);
+    let shell = ["/bin/sh", "-c", &script, &path_to_string(&pipe_path(dir))].map(str::to_string);
     shell.into_iter().chain(argv).collect()
 }
 
@@ -95,7 +95,7 @@ impl LogPipe {
     /// Creates a reader for the log pipe in `dir`. The pipe does not have to exist yet.
     pub fn new(dir: &Path) -> LogPipe {
         LogPipe {
-            path: path(dir),
+            path: pipe_path(dir),
             ends: OnceCell::new(),
             partial: RefCell::default(),
         }
@@ -197,7 +197,7 @@ mod tests {
     /// Creates the log pipe in `dir` as a symbolic link to the pipe `reader`.
     fn link(reader: &PipeReader, dir: &Path) {
         let target = format!("/proc/self/fd/{}", reader.as_raw_fd());
-        std::os::unix::fs::symlink(target, path(dir)).unwrap();
+        std::os::unix::fs::symlink(target, pipe_path(dir)).unwrap();
     }
 
     fn drained(pipe: &LogPipe) -> Vec<String> {
@@ -268,7 +268,7 @@ mod tests {
         let follow = pipe.follow(|event| sender.send(event == LogEvent::Closed).unwrap());
         let reopen = async {
             assert_eq!(events.recv().await, Some(true));
-            let mut writer = File::options().write(true).open(path(dir.path())).unwrap();
+            let mut writer = File::options().write(true).open(pipe_path(dir.path())).unwrap();
             writer.write_all(b"hello\n").unwrap();
             while events.recv().await == Some(true) {}
         };

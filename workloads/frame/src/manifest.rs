@@ -124,7 +124,7 @@ pub struct Ports {
 
 impl Ports {
     /// Creates a `Ports` with only server-to-server ports and no client ports.
-    pub const fn for_peers(peer: &'static [u16]) -> Ports {
+    pub const fn from_peer_ports(peer: &'static [u16]) -> Ports {
         Ports { peer, client: &[] }
     }
 }

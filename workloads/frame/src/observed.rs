@@ -93,7 +93,7 @@ pub struct ObserverSettings {
 
 impl ObserverSettings {
     /// Returns the IP address of the observed server.
-    pub fn ip(&self) -> IpAddr {
+    pub fn server_ip(&self) -> IpAddr {
         self.addresses[&self.host]
     }
 

@@ -122,7 +122,7 @@ async fn serve(
     resource.runtime.mark_connected();
     tokio::select! {
         ended = dispatch => ended,
-        ended = resource.runtime.serve(others, std::future::pending()) => ended,
+        ended = resource.runtime.campaign_and_serve_requests(others, std::future::pending()) => ended,
         ended = log.follow(|event| resource.read_log(event)) => ended,
     }
 }
@@ -169,7 +169,7 @@ impl Resource {
     fn set_leader(&self, leads: bool, reason: &str) {
         self.runtime.step_down(reason);
         if leads {
-            self.runtime.lead(Epoch::NONE, Token::NONE);
+            self.runtime.become_leader(Epoch::NONE, Token::NONE);
         }
     }
 }

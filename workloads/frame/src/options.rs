@@ -2,7 +2,7 @@
 //!
 //! An unknown option is an error, because it may be misspelled.
 use super::processes::path_to_string;
-use super::{Manifest, RequiredProgram, cache_folder};
+use super::{Manifest, RequiredProgram, download_cache_folder};
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::ffi::OsStr;
@@ -23,7 +23,7 @@ pub fn check_known_options(plan: &Plan, manifest: &Manifest) -> Result<(), Strin
 
 /// Validates a plan that tests an installed third-party system, such as etcd. All options must be known, and the plan
 /// must not select a mutant (a planted bug). The environment must not be `sim`.
-pub fn check_installed_system_plan(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
+pub fn validate_third_party_plan(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
     check_known_options(plan, manifest)?;
     let system = &plan.system;
     if let Some(name) = &plan.mutant {
@@ -40,7 +40,7 @@ pub fn check_installed_system_plan(plan: &Plan, manifest: &Manifest) -> Result<(
 }
 
 /// Parses the option `name` as a duration, which may be zero. Returns `default` if the option is not set.
-pub fn non_negative_duration(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
+pub fn parse_non_negative_duration(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
     match plan.options.get(name) {
         None => Ok(default),
         Some(text) => text
@@ -50,8 +50,8 @@ pub fn non_negative_duration(plan: &Plan, name: &str, default: Nanos) -> Result<
 }
 
 /// Parses the option `name` as a positive duration. Returns `default` if the option is not set.
-pub fn positive_duration(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
-    match non_negative_duration(plan, name, default)? {
+pub fn parse_positive_duration(plan: &Plan, name: &str, default: Nanos) -> Result<Nanos, String> {
+    match parse_non_negative_duration(plan, name, default)? {
         Nanos::ZERO => Err(format!("option {name} must be positive")),
         time => Ok(time),
     }
@@ -60,12 +60,12 @@ pub fn positive_duration(plan: &Plan, name: &str, default: Nanos) -> Result<Nano
 /// Returns the value of a time option, or the default value if the option is missing or invalid. Use this function to
 /// compute a system's guarantees, which must be available even for a plan that was not validated.
 pub fn duration_or_default(plan: &Plan, (name, default): (&str, Nanos)) -> Nanos {
-    positive_duration(plan, name, default).unwrap_or(default)
+    parse_positive_duration(plan, name, default).unwrap_or(default)
 }
 
 /// Returns the value of a time option in milliseconds. Returns an error unless the value is from 1 ms to one day.
-pub fn milliseconds(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, String> {
-    match positive_duration(plan, name, default)?.0 / Nanos::millis(1).0 {
+pub fn parse_duration_as_millis(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, String> {
+    match parse_positive_duration(plan, name, default)?.0 / Nanos::millis(1).0 {
         0 => Err(format!("option {name} must be at least 1ms")),
         86_400_001.. => Err(format!("option {name} must be at most one day")),
         milliseconds => Ok(milliseconds),
@@ -74,7 +74,7 @@ pub fn milliseconds(plan: &Plan, (name, default): (&str, Nanos)) -> Result<u64, 
 
 /// Returns an error unless the plan uses `--env local --isolation off`. `rights` names the privileges that the system
 /// needs, for the error message.
-pub fn check_privileged(plan: &Plan, rights: &str) -> Result<(), String> {
+pub fn require_isolation_off(plan: &Plan, rights: &str) -> Result<(), String> {
     match (plan.environment, plan.hosts.isolation) {
         (Environment::Local, Isolation::Off) => Ok(()),
         _ => Err(format!(
@@ -86,7 +86,7 @@ pub fn check_privileged(plan: &Plan, rights: &str) -> Result<(), String> {
 
 /// Returns the value of the option `name`. `values` contains all valid values and their names. If the option is not
 /// set, the function returns the first value in `values`.
-pub fn choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> Result<T, String> {
+pub fn parse_choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> Result<T, String> {
     let Some(text) = plan.options.get(name) else {
         return Ok(values[0].1);
     };
@@ -101,7 +101,7 @@ pub fn choice<T: Copy>(plan: &Plan, name: &str, values: &[(&str, T)]) -> Result<
 }
 
 /// Parses the option `name` as a boolean. Returns `default` if the option is not set.
-pub fn boolean(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
+pub fn parse_bool(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
     match plan.options.get(name).map(String::as_str) {
         None => Ok(default),
         Some("true" | "on" | "yes") => Ok(true),
@@ -118,7 +118,7 @@ pub fn boolean(plan: &Plan, name: &str, default: bool) -> Result<bool, String> {
 pub fn find_program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, String> {
     let (path, option, remedy) = (PathBuf::from(need.path(plan)), need.path_option, need.install_hint());
     let is_on_this_machine = match plan.environment {
-        Environment::Docker => path.starts_with(cache_folder()),
+        Environment::Docker => path.starts_with(download_cache_folder()),
         environment => environment == Environment::Local,
     };
     if !is_on_this_machine || path.is_absolute() && is_executable(&path) {
@@ -140,13 +140,13 @@ pub fn find_program(plan: &Plan, need: &RequiredProgram) -> Result<PathBuf, Stri
 }
 
 /// Returns an error if one of `programs` does not exist, as described at [`find_program`].
-pub fn check_programs(plan: &Plan, programs: &[RequiredProgram]) -> Result<(), String> {
+pub fn check_programs_installed(plan: &Plan, programs: &[RequiredProgram]) -> Result<(), String> {
     programs.iter().try_for_each(|need| find_program(plan, need).map(drop))
 }
 
 /// Returns the path of an installed program as a command-line argument. A missing program is not reported here. Use
-/// `check_programs` first to detect that case.
-pub fn program_path_arg(plan: &Plan, need: &RequiredProgram) -> String {
+/// `check_programs_installed` first to detect that case.
+pub fn resolve_program_path(plan: &Plan, need: &RequiredProgram) -> String {
     find_program(plan, need).map_or_else(|_| need.path(plan), |path| path_to_string(&path))
 }
 
@@ -176,22 +176,22 @@ mod tests {
     fn options_are_parsed_or_refused_by_name() {
         let good = plan(&[("ttl", "5s"), ("pre-vote", "off"), ("mode", "b"), ("work", "0s")]);
         let second = Nanos::secs(1);
-        assert_eq!(positive_duration(&good, "ttl", second), Ok(Nanos::secs(5)));
-        assert_eq!(positive_duration(&good, "other", second), Ok(second));
-        assert_eq!(non_negative_duration(&good, "work", second), Ok(Nanos::ZERO));
-        assert_eq!(boolean(&good, "pre-vote", true), Ok(false));
-        assert_eq!(boolean(&good, "other", true), Ok(true));
-        assert_eq!(choice(&good, "mode", &[("a", 1), ("b", 2)]), Ok(2));
-        assert_eq!(choice(&good, "other", &[("a", 1), ("b", 2)]), Ok(1));
+        assert_eq!(parse_positive_duration(&good, "ttl", second), Ok(Nanos::secs(5)));
+        assert_eq!(parse_positive_duration(&good, "other", second), Ok(second));
+        assert_eq!(parse_non_negative_duration(&good, "work", second), Ok(Nanos::ZERO));
+        assert_eq!(parse_bool(&good, "pre-vote", true), Ok(false));
+        assert_eq!(parse_bool(&good, "other", true), Ok(true));
+        assert_eq!(parse_choice(&good, "mode", &[("a", 1), ("b", 2)]), Ok(2));
+        assert_eq!(parse_choice(&good, "other", &[("a", 1), ("b", 2)]), Ok(1));
         let bad = plan(&[("ttl", "soon"), ("zero", "0s"), ("pre-vote", "maybe")]);
         assert!(
-            positive_duration(&bad, "ttl", second)
+            parse_positive_duration(&bad, "ttl", second)
                 .unwrap_err()
                 .contains("ttl = 'soon'")
         );
-        assert!(positive_duration(&bad, "zero", second).is_err());
-        assert!(boolean(&bad, "pre-vote", true).unwrap_err().contains("'maybe'"));
-        let error = choice(&bad, "ttl", &[("a", 1), ("b", 2)]).unwrap_err();
+        assert!(parse_positive_duration(&bad, "zero", second).is_err());
+        assert!(parse_bool(&bad, "pre-vote", true).unwrap_err().contains("'maybe'"));
+        let error = parse_choice(&bad, "ttl", &[("a", 1), ("b", 2)]).unwrap_err();
         assert_eq!(error, "invalid option ttl = 'soon': expected a or b");
         let manifest = Manifest {
             options: &[("ttl", "")],

@@ -196,7 +196,7 @@ fn parse_error(fields: &str) -> QueryError {
 
 impl RowStore for Postgres {
     fn new(settings: &ObserverSettings) -> Postgres {
-        let (ip, idle) = (settings.ip(), Cell::default());
+        let (ip, idle) = (settings.server_ip(), Cell::default());
         Postgres { ip, idle }
     }
 

@@ -18,7 +18,7 @@ pub fn host_count_or_default(planned: u32, default: usize) -> usize {
 /// true, the runner sends requests to these hosts.
 pub fn numbered_hosts(prefix: &str, count: usize, role: HostRole, asked: bool) -> Vec<HostSpec> {
     let host = |n| HostSpec {
-        name: Name::with_number(prefix, n),
+        name: Name::from_prefix_and_number(prefix, n),
         role,
         accepts_operations: asked,
     };
@@ -45,17 +45,17 @@ pub fn storage_address(site: &ClusterLayout) -> SocketAddr {
 
 /// Returns the specification of the process that runs the storage server. This process must start before all processes
 /// that write to the storage.
-pub fn storage_process(plan: &Plan, site: &ClusterLayout) -> ProcessSpec {
+pub fn storage_process_spec(plan: &Plan, site: &ClusterLayout) -> ProcessSpec {
     let config = StorageConfig {
         listen: storage_address(site),
         fenced: plan.storage == Storage::Fenced,
     };
-    splitbrain_process(site, storage_name(), "storage", ["node", "storage"], &config)
+    splitbrain_process_spec(site, storage_name(), "storage", ["node", "storage"], &config)
 }
 
 /// Returns the specification of a `splitbrain` process that talks to the runner over its standard streams. The command
 /// line has the form `PROGRAM COMMAND KIND CONFIG`.
-pub fn splitbrain_process(
+pub fn splitbrain_process_spec(
     site: &ClusterLayout,
     host: Name,
     name: &str,
@@ -80,7 +80,7 @@ pub fn splitbrain_process(
 
 /// Returns the specification of a process that runs an installed program. The harness stores the output of the program
 /// as a log.
-pub fn installed_process(host: Name, name: &str, argv: Vec<String>) -> ProcessSpec {
+pub fn installed_program_spec(host: Name, name: &str, argv: Vec<String>) -> ProcessSpec {
     ProcessSpec {
         host,
         name: name.to_string(),
@@ -93,7 +93,7 @@ pub fn installed_process(host: Name, name: &str, argv: Vec<String>) -> ProcessSp
 
 /// Returns a command that creates `file` with these lines, and then executes `argv`. An existing file is kept, because
 /// some servers store their state in their configuration file.
-pub fn with_initial_file(file: &Path, lines: &[String], argv: Vec<String>) -> Vec<String> {
+pub fn create_file_then_exec(file: &Path, lines: &[String], argv: Vec<String>) -> Vec<String> {
     // The shell renames only synced files, so a kill or a power cut never leaves an incomplete file.
     let script = concat!(
         r#"[ -e "$0" ] || { printf '%s\n' "$1" > "$0.new" && sync "$0.new" && mv "$0.new" "$0"; }; "#,

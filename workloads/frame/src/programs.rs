@@ -1,7 +1,8 @@
 //! Programs that a system needs, and the places where they are installed.
 //!
 //! A program comes from a Debian package, or from the script `environments/versions/fetch`. The script installs each
-//! version into its own folder below [`cache_folder`]. An option of the plan can replace the path of a program.
+//! version into its own folder below [`download_cache_folder`]. An option of the plan can replace the path of a
+//! program.
 use super::processes::path_to_string;
 use splitbrain_core::Plan;
 use splitbrain_core::system::ProgramRequirement;
@@ -10,14 +11,14 @@ use std::path::{Path, PathBuf};
 /// The Java runtime on the PATH.
 pub const JAVA: RequiredProgram = RequiredProgram {
     program_or_file: "java",
-    package: Package::Debian("default-jre-headless"),
+    package: InstallSource::Debian("default-jre-headless"),
     version_query: VersionQuery::Arguments(&["-version"]),
     min_version: (1, 8),
     path_option: "java-bin",
 };
 
 /// The Java runtime needed by programs that `environments/versions/fetch` installs.
-pub const JAVA_FOR_FETCHED_SCRIPTS: RequiredProgram = RequiredProgram {
+pub const JAVA_FOR_DOWNLOADED_PROGRAMS: RequiredProgram = RequiredProgram {
     min_version: (17, 0),
     path_option: "",
     ..JAVA
@@ -29,7 +30,7 @@ pub struct RequiredProgram {
     /// Name of a program, absolute path of a file, or class path.
     pub program_or_file: &'static str,
     /// Package that contains the program or file.
-    pub package: Package,
+    pub package: InstallSource,
     /// How to find out which version is installed.
     pub version_query: VersionQuery,
     /// Oldest supported version, as major and minor number.
@@ -41,7 +42,7 @@ pub struct RequiredProgram {
 
 /// Where a program is installed from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Package {
+pub enum InstallSource {
     /// Name of a Debian package. The program is on the PATH.
     Debian(&'static str),
     /// Program that `environments/versions/fetch NAME VERSION` installs.
@@ -65,7 +66,7 @@ pub enum VersionQuery {
 }
 
 /// Returns the folder for downloaded programs: `$SPLITBRAIN_CACHE`, or `splitbrain` in the user's cache folder.
-pub fn cache_folder() -> PathBuf {
+pub fn download_cache_folder() -> PathBuf {
     let variable = |name| {
         std::env::var_os(name)
             .filter(|value| !value.is_empty())
@@ -77,16 +78,20 @@ pub fn cache_folder() -> PathBuf {
 }
 
 /// Returns the command that installs a program.
-pub fn fetch_command(name: &str, version: &str) -> String {
+pub fn install_command_line(name: &str, version: &str) -> String {
     format!("environments/versions/fetch {name} {version}")
 }
 
 impl RequiredProgram {
     /// Describes a program from a Debian package. The program must accept `--version`.
-    pub const fn debian(package: &'static str, program: &'static str, path_option: &'static str) -> RequiredProgram {
+    pub const fn from_debian_package(
+        package: &'static str,
+        program: &'static str,
+        path_option: &'static str,
+    ) -> RequiredProgram {
         RequiredProgram {
             program_or_file: program,
-            package: Package::Debian(package),
+            package: InstallSource::Debian(package),
             version_query: VersionQuery::Arguments(&["--version"]),
             min_version: (0, 0),
             path_option,
@@ -95,15 +100,15 @@ impl RequiredProgram {
 
     /// Describes a program that `environments/versions/fetch NAME VERSION` installs. The program must accept
     /// `--version`.
-    pub const fn fetched(
+    pub const fn from_fetch_script(
         name: &'static str,
         version: &'static str,
         program: &'static str,
         path_option: &'static str,
     ) -> RequiredProgram {
         RequiredProgram {
-            package: Package::Fetched { name, version },
-            ..RequiredProgram::debian("", program, path_option)
+            package: InstallSource::Fetched { name, version },
+            ..RequiredProgram::from_debian_package("", program, path_option)
         }
     }
 
@@ -119,7 +124,7 @@ impl RequiredProgram {
 
     /// Returns the path or class path at which `environments/versions/fetch NAME VERSION` installs this program.
     pub fn fetched_path(&self, name: &str, version: &str) -> String {
-        let folder = cache_folder().join(name).join(version);
+        let folder = download_cache_folder().join(name).join(version);
         path_to_string(&match self.version_query {
             VersionQuery::JavaClass(_) => folder.join("lib/*"),
             _ => folder.join("bin").join(self.program_or_file),
@@ -131,16 +136,16 @@ impl RequiredProgram {
     pub fn path(&self, plan: &Plan) -> String {
         match (plan.options.get(self.path_option), self.package) {
             (Some(path), _) => path.clone(),
-            (None, Package::Debian(_)) => self.program_or_file.to_string(),
-            (None, Package::Fetched { name, version }) => self.fetched_path(name, version),
+            (None, InstallSource::Debian(_)) => self.program_or_file.to_string(),
+            (None, InstallSource::Fetched { name, version }) => self.fetched_path(name, version),
         }
     }
 
     /// Returns advice for the user if the program is missing.
     pub fn install_hint(&self) -> String {
         let install = match self.package {
-            Package::Debian(package) => format!("apt-get install {package}"),
-            Package::Fetched { name, version } => format!("run {}", fetch_command(name, version)),
+            InstallSource::Debian(package) => format!("apt-get install {package}"),
+            InstallSource::Fetched { name, version } => format!("run {}", install_command_line(name, version)),
         };
         match self.path_option {
             "" => install,

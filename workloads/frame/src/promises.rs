@@ -46,19 +46,21 @@ const RAFT: [(Guarantee, Holds, &str); 7] = [
 
 /// Returns the guarantees that a third-party Raft system promises. The entries of `others` are added to the Raft
 /// defaults. An entry in `others` overrides the default entry for the same guarantee.
-pub fn raft_promises(timing: Timing, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
-    let mut promises = [&raft_safety()[..], &timing.promises()].concat();
-    others.into_iter().for_each(|other| set_promise(&mut promises, other));
+pub fn raft_promises(timing: ElectionTimeLimits, others: impl IntoIterator<Item = Promise>) -> Vec<Promise> {
+    let mut promises = [&raft_safety_promises()[..], &timing.promises()].concat();
+    others
+        .into_iter()
+        .for_each(|other| add_or_replace_promise(&mut promises, other));
     promises
 }
 
 /// Returns the promises of Raft that do not depend on timers.
-pub fn raft_safety() -> [Promise; 7] {
+pub fn raft_safety_promises() -> [Promise; 7] {
     RAFT.map(|(guarantee, holds, source)| promise(guarantee, holds, source))
 }
 
 /// Adds a promise to the list, or replaces the existing promise for the same guarantee.
-pub fn set_promise(promises: &mut Vec<Promise>, new: Promise) {
+pub fn add_or_replace_promise(promises: &mut Vec<Promise>, new: Promise) {
     match promises.iter_mut().find(|known| known.guarantee == new.guarantee) {
         Some(known) => *known = new,
         None => promises.push(new),
@@ -81,7 +83,7 @@ pub fn recovery_promise(within: Nanos, source: &str) -> Promise {
 
 /// Time limits that a third-party system is expected to meet. The string in each pair explains where the limit comes
 /// from.
-pub struct Timing<'a> {
+pub struct ElectionTimeLimits<'a> {
     /// Time to live of a lease, or election timeout.
     pub failure_timeout: Nanos,
     /// Maximum time to elect a leader while a majority of the hosts can communicate.
@@ -90,7 +92,7 @@ pub struct Timing<'a> {
     pub step_down: (Nanos, &'a str),
 }
 
-impl Timing<'_> {
+impl ElectionTimeLimits<'_> {
     /// Returns the promises about step-down, progress, stability and restarts.
     pub fn promises(self) -> [Promise; 4] {
         // A clock that was set back delays timers even after the healing. A disk fault can damage a server permanently.

@@ -1,5 +1,5 @@
 //! Implements the operations `insert` and `scan`. The checker `durable-writes` uses their results to count lost writes.
-use super::helper::unsupported_outcome;
+use super::helper::unsupported_op_failure;
 use super::observed::ObserverSettings;
 use super::protocol_writer::ProtocolWriter;
 use splitbrain_core::{Answer, Op, Outcome, UnsolicitedEvent};
@@ -23,11 +23,11 @@ impl RowStore for () {
     fn new(_: &ObserverSettings) {}
 
     async fn insert(&self, value: u64) -> Result<(), Outcome> {
-        Err(unsupported_outcome(Op::Insert { value }))
+        Err(unsupported_op_failure(Op::Insert { value }))
     }
 
     async fn scan(&self) -> Result<Vec<u64>, Outcome> {
-        Err(unsupported_outcome(Op::Scan))
+        Err(unsupported_op_failure(Op::Scan))
     }
 }
 
@@ -39,7 +39,7 @@ pub(crate) async fn execute_op(store: &impl RowStore, op: Op, writer: &ProtocolW
                 writer.write_event(UnsolicitedEvent::Rows { values });
             }
         }),
-        _ => Err(unsupported_outcome(op)),
+        _ => Err(unsupported_op_failure(op)),
     };
     result.err().unwrap_or(Outcome::Ok(Answer::Done))
 }

@@ -30,7 +30,7 @@ impl StatusPage {
     }
 
     /// Returns whether the server answers with a successful status code.
-    pub async fn is_successful(&self) -> Result<bool, Outcome> {
+    pub async fn responds_with_success(&self) -> Result<bool, Outcome> {
         let reply = self.http.get(&self.url).send().await;
         reply.map(|reply| reply.status().is_success()).map_err(outcome)
     }

@@ -54,9 +54,9 @@ impl<S: LogSource> LogReader<S> {
 
 /// Returns the settings of the observer for `n1` in a cluster of three servers.
 pub fn observer_settings() -> ObserverSettings {
-    let server = |n: usize| (Name::with_number("n", n), [10, 0, 0, n as u8].into());
+    let server = |n: usize| (Name::from_prefix_and_number("n", n), [10, 0, 0, n as u8].into());
     ObserverSettings {
-        host: Name::with_number("n", 1),
+        host: Name::from_prefix_and_number("n", 1),
         dir: "/data/n1".into(),
         addresses: (1..=3).map(server).collect(),
     }

@@ -5,17 +5,17 @@
 //! increases each time it starts. The script writes its state to a file and then sleeps. Users cannot run this system.
 use super::observed::{ObservedSystem, ObserverSettings};
 use super::options;
-use super::processes::{installed_process, path_to_string};
+use super::processes::{installed_program_spec, path_to_string};
 use super::promises::{promise, recovery_promise};
 use super::status_observer::{self, Observation, PollError, StatusSource};
-use super::{Helper, Manifest, Package, RequiredProgram, VersionQuery};
+use super::{Helper, InstallSource, Manifest, RequiredProgram, VersionQuery};
 use splitbrain_core::{
     ClusterLayout, Environment, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role,
 };
 
 const SHELL: RequiredProgram = RequiredProgram {
     program_or_file: "sh",
-    package: Package::Debian("dash"),
+    package: InstallSource::Debian("dash"),
     version_query: VersionQuery::None,
     min_version: (0, 0),
     path_option: "sh-bin",
@@ -40,7 +40,7 @@ impl ObservedSystem for ToySystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         options::find_program(plan, &SHELL).map(drop)
     }
 
@@ -53,7 +53,7 @@ impl ObservedSystem for ToySystem {
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let role = if host == servers[0] { "leader" } else { "follower" };
-        let shell = options::program_path_arg(plan, &SHELL);
+        let shell = options::resolve_program_path(plan, &SHELL);
         let argv = [
             &shell,
             "-c",
@@ -61,7 +61,7 @@ impl ObservedSystem for ToySystem {
             &path_to_string(&site.host_locations[&host].dir),
             role,
         ];
-        vec![installed_process(host, "toy", argv.map(str::to_string).to_vec())]
+        vec![installed_program_spec(host, "toy", argv.map(str::to_string).to_vec())]
     }
 }
 

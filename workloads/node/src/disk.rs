@@ -11,7 +11,7 @@
 //! **Faults.** A *full* disk accepts half of a write and then returns `ENOSPC`. On a *slow* disk, each sync has an
 //! additional delay. On a *failing* disk, a sync returns `EIO` immediately. A *power cut* kills the process with
 //! SIGKILL during its next write. After the power cut, the disk contains none or only some of the bytes of the
-//! interrupted write. If the process does not write, it is killed after [`POWER_CUT_DELAY`].
+//! interrupted write. If the process does not write, it is killed after [`MAX_POWER_CUT_DELAY`].
 //!
 //! Without disk faults, the cost of this module is one uncontended lock per log operation.
 //!
@@ -29,7 +29,7 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use nix::sys::signal::{Signal, kill};
 use rand::RngExt;
 use splitbrain_core::disk::{
-    DISK_FAULT_REQUEST_FILE, DISK_FAULT_RESPONSE_FILE, DISK_LAYER_FOLDER, DISK_LAYER_READY_FILE, POWER_CUT_DELAY,
+    DISK_FAULT_REQUEST_FILE, DISK_FAULT_RESPONSE_FILE, DISK_LAYER_FOLDER, DISK_LAYER_READY_FILE, MAX_POWER_CUT_DELAY,
 };
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Disk, DiskRequest, DiskResponse, Nanos, UnsyncedWrites};
@@ -322,7 +322,7 @@ fn watch(state: &Mutex<State>, inotify: &Inotify, stopped: &io::PipeReader) {
     loop {
         let armed = lock_state(state).cut != UnsyncedWrites::Kept;
         let timeout = match armed {
-            true => PollTimeout::try_from(POWER_CUT_DELAY.0 / 1_000_000).expect("a short timeout"),
+            true => PollTimeout::try_from(MAX_POWER_CUT_DELAY.0 / 1_000_000).expect("a short timeout"),
             false => PollTimeout::NONE,
         };
         let mut fds = [

@@ -229,7 +229,7 @@ impl Driver {
             self.append(&mut unsynced).await?;
             match output {
                 Output::Persist(_) => unreachable!("handled above"),
-                Output::Compact(records) => self.write(|wal| wal.replace(&records)).await?,
+                Output::Compact(records) => self.write(|wal| wal.replace_all_records(&records)).await?,
                 Output::Send { to, bytes } => self.transport.send(to, &bytes),
                 Output::StoreRequest(request) => {
                     if let Some(store) = &self.store {

@@ -71,7 +71,7 @@ fn write(id: u64, token: u64) -> StoreRequest {
 }
 
 fn name(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 /// Sends three writes with the tokens 2, 1 and 2, and compares the results with `expect`.

@@ -2,7 +2,7 @@ use super::*;
 use tokio::io::AsyncWriteExt;
 
 fn name(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 /// Maximum time that a test waits for an expected event.

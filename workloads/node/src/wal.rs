@@ -4,8 +4,8 @@
 //! requires that "servers update their persistent state before responding to RPCs" (Ongaro's thesis, 3.8).
 //!
 //! The log is one file of frames (see [`crate::frame`]). [`Wal::append`] calls `fdatasync` before it returns, so the
-//! new records are durable. [`Wal::replace`] writes and syncs a new file, and then gives it the name of the old file.
-//! After a crash, the disk contains either the old log or the new log.
+//! new records are durable. [`Wal::replace_all_records`] writes and syncs a new file, and then gives it the name of the
+//! old file. After a crash, the disk contains either the old log or the new log.
 //!
 //! **Torn tail or corruption.** If a process dies during an append, the file may end with an incomplete frame (*torn
 //! tail*). [`Wal::open`] removes a torn tail. The removal is safe: [`Wal::append`] never returned, so no other node
@@ -95,7 +95,7 @@ impl Wal {
         // The disk layer stays locked, so that no disk fault starts while the log is opened.
         let mut held = disk.lock();
         let incarnation = next_incarnation(&mut lock, &mut held).with_context(at)?;
-        // An interrupted call of [`Wal::replace`] leaves this file.
+        // An interrupted call of [`Wal::replace_all_records`] leaves this file.
         match std::fs::remove_file(dir.join("wal.new")) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(e).with_context(at),
             _ => {}
@@ -155,7 +155,7 @@ impl Wal {
     ///
     /// # Errors
     /// `replace` returns the same errors as [`Wal::append`].
-    pub fn replace<R: AsRef<[u8]>>(&mut self, records: &[R]) -> Result<(), WalError> {
+    pub fn replace_all_records<R: AsRef<[u8]>>(&mut self, records: &[R]) -> Result<(), WalError> {
         let bytes = encode_all(records)?;
         self.run_guarded(|log, disk| {
             let new = log.dir.join("wal.new");

@@ -55,7 +55,7 @@ fn appended_records_survive_a_restart() {
     let (mut wal, found) = Wal::open(dir.path()).unwrap();
     assert_eq!(found.records, [b"a", b"b", b"c"]);
     assert_eq!(found.incarnation, 2);
-    wal.replace(&["snapshot"]).unwrap();
+    wal.replace_all_records(&["snapshot"]).unwrap();
     wal.append(&["d"]).unwrap();
     drop(wal);
     let (_wal, found) = Wal::open(dir.path()).unwrap();
@@ -171,7 +171,7 @@ fn a_failed_log_rejects_all_operations() {
     wal.append(&["a"]).unwrap();
     // The new log file cannot be created, because a directory has the same name.
     std::fs::create_dir(dir.path().join("wal.new")).unwrap();
-    wal.replace(&["b"]).unwrap_err();
+    wal.replace_all_records(&["b"]).unwrap_err();
     std::fs::remove_dir(dir.path().join("wal.new")).unwrap();
     assert!(
         wal.append(&["c"])
@@ -206,7 +206,7 @@ fn a_full_disk_leaves_the_log_unchanged() {
         let error = wal.append(&["b", "c"]).unwrap_err();
         assert!(matches!(error, WalError::Full(_)), "{error}");
         assert!(error.to_string().ends_with("no space left on the disk"), "{error}");
-        assert!(matches!(wal.replace(&["d"]), Err(WalError::Full(_))));
+        assert!(matches!(wal.replace_all_records(&["d"]), Err(WalError::Full(_))));
         assert_eq!(
             std::fs::read(dir.path().join("wal")).unwrap(),
             encode_all(&["a"]).unwrap()
@@ -265,7 +265,7 @@ fn any_operation() -> impl Strategy<Value = Operation> {
 fn run(wal: &mut Wal, operation: &Operation, generation: &mut u64) -> bool {
     match operation {
         Operation::Append(records) => wal.append(records).is_ok(),
-        Operation::Replace(records) => wal.replace(records).is_ok(),
+        Operation::Replace(records) => wal.replace_all_records(records).is_ok(),
         Operation::Under(disk, operation) => {
             for (disk, operation) in [(*disk, Some(operation)), (Disk::default(), None)] {
                 *generation += 1;

@@ -98,7 +98,7 @@ impl Workload {
         let is_large = self.schedule.hosts.len() > LARGE_CLUSTER_THRESHOLD;
         let hosts = self.schedule.hosts.iter().enumerate();
         for (index, &host) in hosts.filter(|(_, host)| view.ready_hosts.contains(host)) {
-            let factor = if is_large && !view.leads(host) {
+            let factor = if is_large && !view.is_active_leader(host) {
                 FOLLOWER_GAP_FACTOR
             } else {
                 1

@@ -24,7 +24,8 @@ impl Scans {
 
     pub(crate) fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand {
         let lane = ClientKind::Write;
-        let is_open = |host: &Name| !self.asked.contains(host) || view.leads(*host) && !self.completed.contains(host);
+        let is_open =
+            |host: &Name| !self.asked.contains(host) || view.is_active_leader(*host) && !self.completed.contains(host);
         let mut open: Vec<Name> = view.ready_hosts.iter().copied().filter(is_open).collect();
         open.sort_by_key(|host| self.asked.contains(host));
         match open.iter().find(|host| view.can_invoke(**host, lane)) {

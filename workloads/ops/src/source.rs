@@ -37,7 +37,7 @@ pub(crate) struct Slot<'a> {
 impl Slot<'_> {
     /// Returns `true` if the host of this client believes that it leads.
     pub(crate) fn leads(&self) -> bool {
-        self.view.leads(self.host)
+        self.view.is_active_leader(self.host)
     }
 
     pub(crate) fn has_leader(&self) -> bool {

@@ -11,7 +11,7 @@ const KNOWN: [&str; 10] = [
 fn hosts() -> Vec<HostSpec> {
     (1..=3)
         .map(|i| HostSpec {
-            name: Name::with_number("n", i),
+            name: Name::from_prefix_and_number("n", i),
             role: HostRole::Member,
             accepts_operations: true,
         })
@@ -36,7 +36,8 @@ fn view(phase: RunPhase, leaders: &[u32]) -> RunView {
     };
     view.ready_hosts = hosts().iter().map(|h| h.name).collect();
     for n in leaders {
-        view.beliefs.apply_event(&elected(Name::with_number("n", *n as usize)));
+        view.beliefs
+            .apply_event(&elected(Name::from_prefix_and_number("n", *n as usize)));
     }
     view
 }
@@ -150,7 +151,7 @@ fn every_claimed_leader_is_asked_for_ids() {
         |_, _, _| (),
     );
     for n in 1..=2 {
-        let host = Name::with_number("n", n);
+        let host = Name::from_prefix_and_number("n", n);
         let ids = invoked.iter().filter(|(_, h, _, op)| *h == host && *op == Op::Next);
         assert!((100..400).contains(&ids.count()), "{host}");
     }
@@ -208,7 +209,7 @@ fn a_job_is_offered_until_it_may_have_run() {
 fn the_next_job_waits_for_all_offers_of_the_previous_one() {
     let mut jobs = Jobs::new(&Plan::new("raft", Environment::Sim));
     let run = |job| Body::Run {
-        host: Name::with_number("n", 1),
+        host: Name::from_prefix_and_number("n", 1),
         job,
         token: None,
         seq: None,
@@ -222,7 +223,7 @@ fn the_next_job_waits_for_all_offers_of_the_previous_one() {
         now: at,
         phase: RunPhase::Faults,
         view: &view,
-        host: Name::with_number("n", 2),
+        host: Name::from_prefix_and_number("n", 2),
         lane: ClientKind::Write,
     };
     assert_eq!(jobs.mean_interval(&slot), None);
@@ -239,7 +240,7 @@ fn grant(workload: &mut Workload, view: &mut RunView, (now, host, _, op): Invoke
             view.beliefs.apply_event(&elected(host));
         }
         Op::Release => {
-            assert!(view.leads(host), "{host} does not hold the lock");
+            assert!(view.is_active_leader(host), "{host} does not hold the lock");
             let (reign, why) = (Reign(1), String::new());
             let deposed = event(now, Kind::Info, Body::Deposed { host, reign, why }, None);
             view.beliefs.apply_event(&deposed);

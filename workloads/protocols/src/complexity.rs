@@ -7,7 +7,7 @@
 //! - The node's clock is frozen, so the node never sends periodic heartbeats or retransmits a message.
 //! - A node that is chosen to start the election does so before it handles any message or request.
 //!
-//! The node answers the operations [`GET_SENT_COUNT`] and [`GET_RECEIVED_COUNT`] with its message counts.
+//! The node answers the operations [`SENT_MESSAGE_COUNT_OP`] and [`RECEIVED_MESSAGE_COUNT_OP`] with its message counts.
 use crate::{Input, NodeSpec, Output, Protocol};
 use splitbrain_core::wire::{CandidateLine, Request};
 use splitbrain_core::{Answer, HostRole, Name, Nanos, Op, Outcome};
@@ -15,13 +15,13 @@ use splitbrain_core::{Answer, HostRole, Name, Nanos, Op, Outcome};
 /// Option that makes a node count messages. Its value is the name of a [`StartCondition`].
 pub const COUNT_MESSAGES_OPTION: &str = "count-messages";
 /// Operation that returns how many election messages a node has sent. The node needs the option `count-messages`.
-pub const GET_SENT_COUNT: Op = Op::Read;
+pub const SENT_MESSAGE_COUNT_OP: Op = Op::Read;
 /// Operation that returns how many election messages a node has received. The node needs the option `count-messages`.
-pub const GET_RECEIVED_COUNT: Op = Op::Get;
+pub const RECEIVED_MESSAGE_COUNT_OP: Op = Op::Get;
 
 /// Nodes that start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Initiators {
+pub enum ElectionInitiators {
     /// The node with the highest id.
     Highest,
     /// The node with the lowest id.
@@ -36,7 +36,7 @@ pub struct StartCondition {
     /// Short description, unique within the protocol.
     pub name: &'static str,
     /// Nodes that start the election.
-    pub initiators: Initiators,
+    pub initiators: ElectionInitiators,
     /// Keys and values of the protocol's options. The value [`StartCondition::SEED_PLACEHOLDER`] stands for the seed.
     pub options: &'static [(&'static str, &'static str)],
     /// Expected number of messages for `n` nodes, as text and as a function.
@@ -83,9 +83,9 @@ impl MessageComplexity {
             .ok_or_else(|| format!("unknown start condition '{condition}'"))?
             .initiators
         {
-            Initiators::Highest => candidates.max_by_key(Name::numeric_sort_key) == Some(spec.name),
-            Initiators::Lowest => candidates.min_by_key(Name::numeric_sort_key) == Some(spec.name),
-            Initiators::All => spec.role != HostRole::Server,
+            ElectionInitiators::Highest => candidates.max_by_key(Name::numeric_sort_key) == Some(spec.name),
+            ElectionInitiators::Lowest => candidates.min_by_key(Name::numeric_sort_key) == Some(spec.name),
+            ElectionInitiators::All => spec.role != HostRole::Server,
         };
         Ok(Box::new(MessageCounter {
             inner,
@@ -129,10 +129,13 @@ impl Protocol for MessageCounter {
         }
         let answer = |id, count| Output::from_outcome(id, Outcome::Ok(Answer::Value(Some(count))));
         match input {
-            Input::Request(Request { id, op: GET_SENT_COUNT }) => outputs.push(answer(id, self.sent)),
             Input::Request(Request {
                 id,
-                op: GET_RECEIVED_COUNT,
+                op: SENT_MESSAGE_COUNT_OP,
+            }) => outputs.push(answer(id, self.sent)),
+            Input::Request(Request {
+                id,
+                op: RECEIVED_MESSAGE_COUNT_OP,
             }) => outputs.push(answer(id, self.received)),
             _ => outputs.extend(self.step_inner(input)),
         }

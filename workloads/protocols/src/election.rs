@@ -25,7 +25,7 @@ pub const OPERATIONS: &[&str] = &["observe", "write", "read", "next", "run", "ca
 
 /// Tells the reader of a report where the status of a node comes from (see
 /// [`crate::ProtocolDefinition::status_source`]).
-pub const STATUS_SOURCE: &str = "the node's own state, read in one step";
+pub const STATUS_SOURCE_DESCRIPTION: &str = "the node's own state, read in one step";
 
 /// Maximum time to wait for a reply from the storage.
 const STORE_TIMEOUT: Nanos = Nanos::secs(1);
@@ -116,7 +116,7 @@ impl Context {
     }
 
     /// Returns an epoch above `epoch` that no other node uses. With three nodes, node 2 uses 2, 5, 8 and so on.
-    pub fn next_own_epoch(&self, epoch: u64) -> u64 {
+    pub fn next_unique_epoch(&self, epoch: u64) -> u64 {
         epoch.next_multiple_of(self.node_count() as u64) + self.id as u64
     }
 
@@ -145,7 +145,7 @@ impl Context {
     }
 
     /// Replaces the log on disk. All later outputs wait until the records are durable.
-    pub fn compact(&mut self, records: &[impl Encoded]) {
+    pub fn replace_log(&mut self, records: &[impl Encoded]) {
         self.outputs
             .push(Output::Compact(records.iter().map(codec::encode).collect()));
     }
@@ -156,7 +156,7 @@ impl Context {
     }
 
     /// Answers the runner's request with the given id.
-    pub fn answer(&mut self, id: u64, outcome: Outcome) {
+    pub fn answer_request(&mut self, id: u64, outcome: Outcome) {
         self.outputs.push(Output::from_outcome(id, outcome));
     }
 
@@ -167,7 +167,7 @@ impl Context {
 
     /// Makes this node the leader, unless it already leads. `epoch` is also the fencing token. Algorithms without
     /// epochs pass 0.
-    pub fn lead(&mut self, epoch: u64) {
+    pub fn become_leader(&mut self, epoch: u64) {
         if !self.is_leader() {
             self.leadership.begin_reign(self.now, Epoch(epoch), &mut self.outputs);
         }
@@ -229,7 +229,7 @@ impl Timers {
 
 /// Returns the guarantees of an algorithm whose epochs are unique and durable. `source` explains why the guarantees
 /// hold.
-pub fn epoch_promises(source: &str) -> [Promise; 5] {
+pub fn unique_epoch_promises(source: &str) -> [Promise; 5] {
     use Guarantee::*;
     [
         LeaderPerEpoch,
@@ -243,7 +243,7 @@ pub fn epoch_promises(source: &str) -> [Promise; 5] {
 
 /// Returns the guarantees of an algorithm with check-quorum: the leader steps down unless a majority answers it within
 /// each election timeout.
-pub fn quorum_promises(timeout: Nanos) -> [Promise; 7] {
+pub fn check_quorum_promises(timeout: Nanos) -> [Promise; 7] {
     // A clock fault can stall the monotonic clock, which delays the timers.
     let holds = Holds::Unless(vec![FaultKind::Clock]);
     let failover = timeout * 10 + Nanos::secs(2);
@@ -307,7 +307,7 @@ impl<A: Algorithm> Node<A> {
             _ if algorithm.handle_request(cx, request) => return,
             _ => return cx.leadership.handle_request(cx.now, request, &mut cx.outputs),
         };
-        cx.answer(request.id, Outcome::Ok(answer));
+        cx.answer_request(request.id, Outcome::Ok(answer));
     }
 }
 
@@ -336,7 +336,9 @@ impl<A: Algorithm> Protocol for Node<A> {
     }
 
     fn deadline(&self) -> Nanos {
-        self.algorithm.deadline().min(self.cx.leadership.deadline())
+        self.algorithm
+            .deadline()
+            .min(self.cx.leadership.next_request_deadline())
     }
 
     fn set_wall_time(&mut self, time: Nanos) {

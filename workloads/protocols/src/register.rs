@@ -70,7 +70,7 @@ impl Default for AppliedState {
 
 impl AppliedState {
     /// Returns an event that reports this state to the runner. `server` is the name of the reporting member.
-    pub fn replica_event(&self, server: Name) -> UnsolicitedEvent {
+    pub fn to_digest_event(&self, server: Name) -> UnsolicitedEvent {
         let digest = self.value.map_or(self.digest, |value| self.digest ^ !value);
         UnsolicitedEvent::Replica {
             server,

@@ -16,19 +16,19 @@ use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::{host_number, installed_process, path_to_string};
-use splitbrain_frame::promises::{Timing, raft_promises, recovery_promise};
+use splitbrain_frame::processes::{host_number, installed_program_spec, path_to_string};
+use splitbrain_frame::promises::{ElectionTimeLimits, raft_promises, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::service::CoordinationService;
 use splitbrain_frame::status_page::StatusPage;
-use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe, options};
+use splitbrain_frame::{Helper, InstallSource, Manifest, Ports, RequiredProgram, VersionQuery, log_pipe, options};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
 const HTTP_PORT: u16 = 8500;
 const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "consul",
-    package: Package::Fetched {
+    package: InstallSource::Fetched {
         name: "consul",
         version: "1.14.11",
     },
@@ -71,7 +71,7 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
     check_plan: |plan| options::find_program(plan, &SERVER).map(drop),
     recovery_time: |_| RECOVERY,
     timer: |_, _| None,
-    create_process: |plan, site, servers, host| installed_process(host, "consul", argv(plan, site, servers, host)),
+    create_process: |plan, site, servers, host| installed_program_spec(host, "consul", argv(plan, site, servers, host)),
 };
 
 /// The system `consul`.
@@ -97,14 +97,14 @@ impl ObservedSystem for ConsulSystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         (SERVICE.check_plan)(plan)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
         let elections = "time for five elections after requests with a timeout of 10 s; a follower campaigns 1 to 2 s \
                          after the last heartbeat (hashicorp/raft, DefaultConfig; the documentation gives no bound)";
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: Nanos::secs(1),
             failover: (RECOVERY, elections),
             step_down: (
@@ -116,8 +116,9 @@ impl ObservedSystem for ConsulSystem {
     }
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
-        let argv = log_pipe::redirect_output(&site.host_locations[&host].dir, argv(plan, site, servers, host));
-        vec![installed_process(host, "consul", argv)]
+        let argv =
+            log_pipe::command_with_piped_stdout(&site.host_locations[&host].dir, argv(plan, site, servers, host));
+        vec![installed_program_spec(host, "consul", argv)]
     }
 }
 
@@ -143,7 +144,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<
     });
     // The parser of HCL also accepts JSON.
     vec![
-        options::program_path_arg(plan, &SERVER),
+        options::resolve_program_path(plan, &SERVER),
         "agent".into(),
         format!("-hcl={settings}"),
     ]
@@ -160,7 +161,7 @@ struct RaftLog {
 impl LogSource for RaftLog {
     fn new(settings: ObserverSettings) -> Result<RaftLog> {
         Ok(RaftLog {
-            status: StatusPage::new(SocketAddr::new(settings.ip(), HTTP_PORT), "/v1/status/leader")?,
+            status: StatusPage::new(SocketAddr::new(settings.server_ip(), HTTP_PORT), "/v1/status/leader")?,
             settings,
             won: Cell::default(),
         })

@@ -3,15 +3,15 @@
 //! The class `environments/versions/hazelcast/Member.java` configures and starts a member. The open-source edition
 //! keeps the CP state only in memory. If a majority of the members restarts, the CP subsystem is lost.
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
-use splitbrain_frame::processes::installed_process;
-use splitbrain_frame::programs::JAVA_FOR_FETCHED_SCRIPTS;
+use splitbrain_frame::processes::installed_program_spec;
+use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, option_list, options};
+use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery, option_list, options};
 
 const PORT: u16 = 5701;
 const MEMBER: RequiredProgram = RequiredProgram {
     program_or_file: "hazelcast-member",
-    package: Package::Fetched {
+    package: InstallSource::Fetched {
         name: "hazelcast",
         version: "5.4.0",
     },
@@ -32,7 +32,7 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
         peer: &[PORT],
         client: &[PORT],
     },
-    programs: &[MEMBER, JAVA_FOR_FETCHED_SCRIPTS],
+    programs: &[MEMBER, JAVA_FOR_DOWNLOADED_PROGRAMS],
     options: option_list! {
         TTL_OPTION,
         MEMBER.path_option => "path of the fetched script hazelcast-member on every host",
@@ -48,7 +48,7 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 };
 
 fn session_ttl(plan: &Plan) -> Result<Nanos, String> {
-    let ttl = options::positive_duration(plan, TTL_OPTION.0, Nanos::secs(5))?;
+    let ttl = options::parse_positive_duration(plan, TTL_OPTION.0, Nanos::secs(5))?;
     if ttl < Nanos::secs(2) || !ttl.0.is_multiple_of(Nanos::secs(1).0) {
         return Err(format!(
             "option session-ttl = {ttl} must be whole seconds, and at least 2s"
@@ -63,10 +63,10 @@ fn process(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> P
     let ttl = session_ttl(plan).expect("the plan was checked before the deployment");
     let seconds = (ttl.0 / Nanos::secs(1).0).to_string();
     let argv = vec![
-        options::program_path_arg(plan, &MEMBER),
+        options::resolve_program_path(plan, &MEMBER),
         ip(&host),
         members.join(","),
         seconds,
     ];
-    installed_process(host, "hazelcast", argv)
+    installed_program_spec(host, "hazelcast", argv)
 }

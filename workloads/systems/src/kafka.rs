@@ -18,10 +18,10 @@ use splitbrain_core::{ClusterLayout, Epoch, FaultKind, Name, Nanos, Op, Outcome,
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::processes::{
-    host_number, installed_process, path_to_string, wipe_data_if_replaced, with_initial_file,
+    create_file_then_exec, host_number, installed_program_spec, path_to_string, wipe_data_if_replaced,
 };
-use splitbrain_frame::programs::JAVA_FOR_FETCHED_SCRIPTS;
-use splitbrain_frame::promises::{Timing, raft_promises, recovery_promise};
+use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
+use splitbrain_frame::promises::{ElectionTimeLimits, raft_promises, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, helper, log_pipe, option_list, options};
 use std::cell::Cell;
@@ -32,7 +32,8 @@ use tokio::net::TcpStream;
 const PORT: u16 = 9093;
 /// Local port on which the controller's Java wrapper class accepts membership changes.
 const MEMBERSHIP_PORT: u16 = 9094;
-const CONTROLLER: RequiredProgram = RequiredProgram::fetched("kafka", "3.9.2", "kafka-controller", "kafka-bin");
+const CONTROLLER: RequiredProgram =
+    RequiredProgram::from_fetch_script("kafka", "3.9.2", "kafka-controller", "kafka-bin");
 const FETCH_TIMEOUT: (&str, Nanos) = ("fetch-timeout", Nanos::secs(2));
 const ELECTION_TIMEOUT: (&str, Nanos) = ("election-timeout", Nanos::secs(1));
 
@@ -44,8 +45,8 @@ impl ObservedSystem for Kafka {
         description: "the leader of Kafka's KRaft quorum, observed at every controller",
         marked_lines: &["Completed transition to"],
         belief_source: "each controller's log line 'Completed transition to STATE(epoch=N)'",
-        required_programs: &[CONTROLLER, JAVA_FOR_FETCHED_SCRIPTS],
-        ports: Ports::for_peers(&[PORT]),
+        required_programs: &[CONTROLLER, JAVA_FOR_DOWNLOADED_PROGRAMS],
+        ports: Ports::from_peer_ports(&[PORT]),
         operations: &["observe", "reconfigure"],
         options: option_list! {
             FETCH_TIMEOUT.0 => "time without a successful fetch after which a follower campaigns (default: 2s)",
@@ -62,9 +63,9 @@ impl ObservedSystem for Kafka {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
-        options::milliseconds(plan, FETCH_TIMEOUT)?;
-        options::milliseconds(plan, ELECTION_TIMEOUT)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        options::parse_duration_as_millis(plan, FETCH_TIMEOUT)?;
+        options::parse_duration_as_millis(plan, ELECTION_TIMEOUT)?;
         if !is_dynamic(plan)? && plan.fault_kinds().contains(&FaultKind::Membership) {
             return Err("a static quorum of kafka cannot change its members: add -o quorum=dynamic".into());
         }
@@ -77,7 +78,7 @@ impl ObservedSystem for Kafka {
         let bound = Nanos::secs(20) + fetch + election * 10;
         let source = "time for the start of a JVM (20 s), one fetch timeout and five elections (Kafka documentation, \
                       controller.quorum.fetch.timeout.ms; the documentation gives no bound)";
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: fetch,
             failover: (bound, source),
             step_down: (
@@ -95,7 +96,9 @@ impl ObservedSystem for Kafka {
             let entries = servers.iter().zip(1..).map(|(name, id)| entry(id, address(*name)));
             entries.collect::<Vec<_>>().join(",")
         };
-        let time = |option| options::milliseconds(plan, option).expect("the plan was checked before the deployment");
+        let time = |option| {
+            options::parse_duration_as_millis(plan, option).expect("the plan was checked before the deployment")
+        };
         let mut settings = vec![
             "process.roles=controller".to_string(),
             format!("node.id={}", host_number(servers, host)),
@@ -106,7 +109,7 @@ impl ObservedSystem for Kafka {
             format!("controller.quorum.election.timeout.ms={}", time(ELECTION_TIMEOUT)),
         ];
         let file = dir.join("controller.properties");
-        let mut argv = vec![options::program_path_arg(plan, &CONTROLLER), path_to_string(&file)];
+        let mut argv = vec![options::resolve_program_path(plan, &CONTROLLER), path_to_string(&file)];
         argv.push(format!("--cluster-id={}", uuid(0)));
         if is_dynamic(plan) == Ok(true) {
             let voters = list(&|id, address| format!("{id}@{address}:{}", uuid(id)));
@@ -118,13 +121,13 @@ impl ObservedSystem for Kafka {
             let voters = list(&|id, address| format!("{id}@{address}"));
             settings.push(format!("controller.quorum.voters={voters}"));
         }
-        let argv = log_pipe::redirect_output(dir, with_initial_file(&file, &settings, argv));
-        vec![installed_process(host, "kafka", argv)]
+        let argv = log_pipe::command_with_piped_stdout(dir, create_file_then_exec(&file, &settings, argv));
+        vec![installed_program_spec(host, "kafka", argv)]
     }
 }
 
 fn is_dynamic(plan: &Plan) -> Result<bool, String> {
-    options::choice(plan, "quorum", &[("static", false), ("dynamic", true)])
+    options::parse_choice(plan, "quorum", &[("static", false), ("dynamic", true)])
 }
 
 /// Returns a Kafka UUID (16 bytes in base64) that is derived from `number`. The UUID has a text prefix, because Kafka
@@ -146,7 +149,7 @@ impl LogSource for QuorumState {
         Ok(QuorumState {
             host: settings.host,
             leader: Cell::default(),
-            address: SocketAddr::new(settings.ip(), PORT),
+            address: SocketAddr::new(settings.server_ip(), PORT),
             idle: Cell::default(),
         })
     }
@@ -207,7 +210,7 @@ impl LogSource for QuorumState {
                 true if server == self.host => helper::send_command(MEMBERSHIP_PORT, "join").await,
                 true => Outcome::Fail(Op::START_BEFORE_JOIN_ERROR.into()),
             },
-            _ => helper::unsupported_outcome(op),
+            _ => helper::unsupported_op_failure(op),
         }
     }
 }

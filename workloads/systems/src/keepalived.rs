@@ -12,7 +12,7 @@ use splitbrain_core::{
     ClusterLayout, Epoch, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise, Role,
 };
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::{host_number, installed_process, with_initial_file};
+use splitbrain_frame::processes::{create_file_then_exec, host_number, installed_program_spec};
 use splitbrain_frame::promises::{promise, recovery_promise, restart_promise};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
 use splitbrain_frame::{Helper, Manifest, RequiredProgram, option_list, options};
@@ -20,7 +20,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 
 /// Virtual IP address that the leader holds. The address is in a range that is reserved for documentation (RFC 5737).
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-const KEEPALIVED: RequiredProgram = RequiredProgram::debian("keepalived", "keepalived", "keepalived-bin");
+const KEEPALIVED: RequiredProgram = RequiredProgram::from_debian_package("keepalived", "keepalived", "keepalived-bin");
 const INTERVAL: (&str, Nanos) = ("advert-interval", Nanos::millis(500));
 
 pub(crate) struct Keepalived;
@@ -47,12 +47,12 @@ impl ObservedSystem for Keepalived {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
-        options::check_privileged(plan, "the right to change the addresses of its host")?;
-        if !(100..=40_000).contains(&options::milliseconds(plan, INTERVAL)?) {
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        options::require_isolation_off(plan, "the right to change the addresses of its host")?;
+        if !(100..=40_000).contains(&options::parse_duration_as_millis(plan, INTERVAL)?) {
             return Err("option advert-interval must be from 100ms to 40s".into());
         }
-        options::boolean(plan, "preempt", false)?;
+        options::parse_bool(plan, "preempt", false)?;
         options::find_program(plan, &KEEPALIVED).map(drop)
     }
 
@@ -79,10 +79,11 @@ impl ObservedSystem for Keepalived {
 
     fn server_processes(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<ProcessSpec> {
         let place = &site.host_locations[&host];
-        let interval = options::milliseconds(plan, INTERVAL).expect("the plan was checked before the deployment");
+        let interval =
+            options::parse_duration_as_millis(plan, INTERVAL).expect("the plan was checked before the deployment");
         let peers = servers.iter().filter(|name| **name != host);
         let peers: Vec<String> = peers.map(|name| site.host_locations[name].ip.to_string()).collect();
-        let preempt = options::boolean(plan, "preempt", false) == Ok(true);
+        let preempt = options::parse_bool(plan, "preempt", false) == Ok(true);
         let config = [
             "vrrp_instance leader {\nversion 3\nstate BACKUP\ninterface eth0\nvirtual_router_id 1".to_string(),
             format!("priority {}", 255 - host_number(servers, host)),
@@ -94,9 +95,15 @@ impl ObservedSystem for Keepalived {
         // A killed keepalived leaves its pid files, and another process may have the same pid now.
         let script = r#"rm -f main.pid vrrp.pid; exec "$0" --dont-fork --log-console --no-syslog --vrrp \
             --use-file "$PWD/keepalived.conf" --pid "$PWD/main.pid" --vrrp_pid "$PWD/vrrp.pid""#;
-        let argv = ["/bin/sh", "-c", script, &options::program_path_arg(plan, &KEEPALIVED)].map(str::to_string);
-        let argv = with_initial_file(&place.dir.join("keepalived.conf"), &config, argv.into());
-        vec![installed_process(host, "keepalived", argv)]
+        let argv = [
+            "/bin/sh",
+            "-c",
+            script,
+            &options::resolve_program_path(plan, &KEEPALIVED),
+        ]
+        .map(str::to_string);
+        let argv = create_file_then_exec(&place.dir.join("keepalived.conf"), &config, argv.into());
+        vec![installed_program_spec(host, "keepalived", argv)]
     }
 }
 

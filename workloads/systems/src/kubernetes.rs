@@ -8,15 +8,15 @@
 //! The token is not a secret, because only the hosts of the run can reach the servers.
 use crate::etcd::server as etcd;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
-use splitbrain_frame::processes::{installed_process, path_to_string};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string};
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery, option_list, options};
+use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery, option_list, options};
 
 const PORT: u16 = 6443;
 const ETCD_HOST: &str = "etcd";
 const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "kube-apiserver",
-    package: Package::Fetched {
+    package: InstallSource::Fetched {
         name: "kubernetes",
         version: "1.37.2",
     },
@@ -74,7 +74,7 @@ fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> 
     ];
     let shell = ["/bin/sh", "-c", script, &file("pki"), &file("tokens.csv")];
     let mut argv = shell.map(str::to_string).to_vec();
-    argv.push(options::program_path_arg(plan, &SERVER));
+    argv.push(options::resolve_program_path(plan, &SERVER));
     argv.extend(flags.map(|(flag, value)| format!("{flag}={value}")));
-    installed_process(host, "kube-apiserver", argv)
+    installed_program_spec(host, "kube-apiserver", argv)
 }

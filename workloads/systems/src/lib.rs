@@ -36,7 +36,7 @@ mod services;
 pub mod zookeeper;
 
 pub use splitbrain_frame::{
-    Helper, Manifest, Package, ParticipantKind, RequiredProgram, System, VersionQuery, cache_folder,
+    Helper, InstallSource, Manifest, ParticipantKind, RequiredProgram, System, VersionQuery, download_cache_folder,
 };
 
 use anyhow::{Context, Result};
@@ -51,9 +51,9 @@ pub fn all_systems() -> Vec<Box<dyn System>> {
     let members = listed.map(|kind| Box::new(BuiltinProtocolSystem(*kind)) as Box<dyn System>);
     let others: Vec<Box<dyn System>> = vec![
         Box::new(etcd::EtcdSystem),
-        Box::new(etcd_recipes::Recipe::Election),
-        Box::new(etcd_recipes::Recipe::Lock),
-        Box::new(etcd_recipes::Recipe::Lease),
+        Box::new(etcd_recipes::ElectionRecipe::Election),
+        Box::new(etcd_recipes::ElectionRecipe::Lock),
+        Box::new(etcd_recipes::ElectionRecipe::Lease),
         Box::new(ovsdb::OvsdbSystem),
         Box::new(nats::NatsSystem),
         Box::new(zookeeper::ZookeeperSystem),

@@ -8,7 +8,7 @@ use splitbrain_core::{
 };
 use splitbrain_frame::Ports;
 use splitbrain_frame::processes::{
-    host_count_or_default, numbered_hosts, splitbrain_process, storage_address, storage_host, storage_process,
+    host_count_or_default, numbered_hosts, splitbrain_process_spec, storage_address, storage_host, storage_process_spec,
 };
 use splitbrain_frame::promises::storage_promises;
 use splitbrain_node::driver::NodeConfig;
@@ -143,10 +143,10 @@ impl System for BuiltinProtocolSystem {
             };
             ProcessSpec {
                 is_under_test: true,
-                ..splitbrain_process(site, name, role, ["node", role], &config)
+                ..splitbrain_process_spec(site, name, role, ["node", role], &config)
             }
         };
-        let storage = storage_process(plan, site);
+        let storage = storage_process_spec(plan, site);
         std::iter::once(storage).chain(nodes.into_iter().map(process)).collect()
     }
 }

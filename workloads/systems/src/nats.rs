@@ -34,12 +34,12 @@ use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outco
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string};
-use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery_promise};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, raft_promises, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::service::CoordinationService;
 use splitbrain_frame::status_page::StatusPage;
-use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, log_pipe};
+use splitbrain_frame::{Helper, InstallSource, Manifest, Ports, RequiredProgram, VersionQuery, log_pipe};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
@@ -48,7 +48,7 @@ const ROUTE_PORT: u16 = 6222;
 const MONITOR_PORT: u16 = 8222;
 const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "nats-server",
-    package: Package::Debian("nats-server"),
+    package: InstallSource::Debian("nats-server"),
     version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (2, 2),
     path_option: SERVER_OPTION,
@@ -76,7 +76,9 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
     check_plan: |plan| options::find_program(plan, &SERVER).map(drop),
     recovery_time: |_| RECOVERY,
     timer: |_, _| None,
-    create_process: |plan, site, servers, host| installed_process(host, "nats-server", argv(plan, site, servers, host)),
+    create_process: |plan, site, servers, host| {
+        installed_program_spec(host, "nats-server", argv(plan, site, servers, host))
+    },
 };
 
 /// The system `nats`.
@@ -111,14 +113,14 @@ impl ObservedSystem for NatsSystem {
     }
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         raftz::is_selected(plan)?;
         (SERVICE.check_plan)(plan)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
         let unsynced = "a server writes its term asynchronously (nats-server 2.9, server/raft.go, writeTermVote)";
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: Nanos::secs(4),
             failover: (
                 RECOVERY,
@@ -154,17 +156,17 @@ impl ObservedSystem for NatsSystem {
         let dir = &site.host_locations[&host].dir;
         let mut argv = argv(plan, site, servers, host);
         if raftz::is_selected(plan) == Ok(true) {
-            return vec![installed_process(host, "nats-server", argv)];
+            return vec![installed_program_spec(host, "nats-server", argv)];
         }
         argv.extend([
             "--log".to_string(),
-            path_to_string(&log_pipe::path(dir)),
+            path_to_string(&log_pipe::pipe_path(dir)),
             "--debug".to_string(),
         ]);
-        vec![installed_process(
+        vec![installed_program_spec(
             host,
             "nats-server",
-            log_pipe::create_and_exec(dir, argv),
+            log_pipe::command_with_log_pipe(dir, argv),
         )]
     }
 }
@@ -188,7 +190,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], host: Name) -> Vec<
             ("--routes", servers.iter().map(route).collect::<Vec<_>>().join(",")),
         ]);
     }
-    let mut argv = vec![options::program_path_arg(plan, &SERVER), "--jetstream".to_string()];
+    let mut argv = vec![options::resolve_program_path(plan, &SERVER), "--jetstream".to_string()];
     argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
     argv
 }
@@ -203,7 +205,7 @@ struct MetaGroup {
 impl LogSource for MetaGroup {
     fn new(settings: ObserverSettings) -> Result<MetaGroup> {
         Ok(MetaGroup {
-            status: StatusPage::new(SocketAddr::new(settings.ip(), MONITOR_PORT), "/jsz?raft=true")?,
+            status: StatusPage::new(SocketAddr::new(settings.server_ip(), MONITOR_PORT), "/jsz?raft=true")?,
             campaign: Cell::default(),
         })
     }

@@ -18,19 +18,19 @@ use serde_json::{Value, json};
 use splitbrain_core::{
     Answer, ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
-use splitbrain_frame::helper::unsupported_outcome;
+use splitbrain_frame::helper::unsupported_op_failure;
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::installed_process;
-use splitbrain_frame::programs::JAVA_FOR_FETCHED_SCRIPTS;
-use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery_promise};
+use splitbrain_frame::processes::installed_program_spec;
+use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, raft_promises, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, log_pipe, option_list, options};
 use std::time::Duration;
 
 const PROGRAMS: [RequiredProgram; 2] = [
-    RequiredProgram::fetched("elasticsearch", "7.10.2", "elasticsearch-node", "server-bin"),
-    RequiredProgram::fetched("opensearch", "2.19.6", "opensearch-node", "server-bin"),
+    RequiredProgram::from_fetch_script("elasticsearch", "7.10.2", "elasticsearch-node", "server-bin"),
+    RequiredProgram::from_fetch_script("opensearch", "2.19.6", "opensearch-node", "server-bin"),
 ];
 const CHECK_INTERVAL: (&str, Nanos) = ("check-interval", Nanos::millis(500));
 const CHECK_TIMEOUT: (&str, Nanos) = ("check-timeout", Nanos::secs(1));
@@ -49,8 +49,8 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         ][IS_OPENSEARCH as usize],
         marked_lines: &["coordinator becoming"],
         belief_source: "each node's log line 'coordinator becoming MODE in term N', confirmed by its cluster state",
-        required_programs: &[PROGRAMS[IS_OPENSEARCH as usize], JAVA_FOR_FETCHED_SCRIPTS],
-        ports: Ports::for_peers(&[9300]),
+        required_programs: &[PROGRAMS[IS_OPENSEARCH as usize], JAVA_FOR_DOWNLOADED_PROGRAMS],
+        ports: Ports::from_peer_ports(&[9300]),
         operations: &["observe", "get", "set", "cas"],
         options: option_list! {
             CHECK_INTERVAL.0 => "time between two checks (default: 500ms)",
@@ -66,9 +66,9 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
-        options::milliseconds(plan, CHECK_TIMEOUT)?;
-        if options::milliseconds(plan, CHECK_INTERVAL)? < 100 {
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        options::parse_duration_as_millis(plan, CHECK_TIMEOUT)?;
+        if options::parse_duration_as_millis(plan, CHECK_INTERVAL)? < 100 {
             return Err("option check-interval must be at least 100ms".into());
         }
         options::find_program(plan, &Self::MANIFEST.required_programs[0]).map(drop)
@@ -82,7 +82,7 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
                       (10 s) (Elasticsearch Reference, Discovery and cluster formation settings)";
         let step_down = "a leader steps down if it cannot publish the removal of a failed node within 30 s \
                          (Elasticsearch Reference, Publishing the cluster state)";
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: detection,
             failover: (bound, source),
             step_down: (publication, step_down),
@@ -102,7 +102,7 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
         let list = |entry: &dyn Fn(&Name) -> String| servers.iter().map(entry).collect::<Vec<_>>().join(",");
         let manager = if IS_OPENSEARCH { "cluster_manager" } else { "master" };
         let mut argv = vec![
-            options::program_path_arg(plan, &Self::MANIFEST.required_programs[0]),
+            options::resolve_program_path(plan, &Self::MANIFEST.required_programs[0]),
             format!("node.name={host}"),
             format!("node.roles={manager},data"),
             format!("network.host={}", place.ip),
@@ -117,15 +117,16 @@ impl<const IS_OPENSEARCH: bool> ObservedSystem for SearchEngine<IS_OPENSEARCH> {
             "indices.breaker.total.use_real_memory=false".to_string(),
         ];
         for (setting, option) in [("interval", CHECK_INTERVAL), ("timeout", CHECK_TIMEOUT)] {
-            let time = options::milliseconds(plan, option).expect("the plan was checked before the deployment");
+            let time =
+                options::parse_duration_as_millis(plan, option).expect("the plan was checked before the deployment");
             argv.extend(
                 ["leader", "follower"].map(|of| format!("cluster.fault_detection.{of}_check.{setting}={time}ms")),
             );
         }
-        vec![installed_process(
+        vec![installed_program_spec(
             host,
             "server",
-            log_pipe::redirect_output(&place.dir, argv),
+            log_pipe::command_with_piped_stdout(&place.dir, argv),
         )]
     }
 }
@@ -194,7 +195,7 @@ impl Coordinator {
                     to,
                 ),
             },
-            _ => return Err(unsupported_outcome(op)),
+            _ => return Err(unsupported_op_failure(op)),
         };
         let (path, body) = (format!("{DOCUMENT}{condition}"), json!({"value": value}));
         let written = self.call(Method::PUT, &path, Some(body)).await;
@@ -203,7 +204,7 @@ impl Coordinator {
 
     /// Sends one request. If the index is missing, the method also asks the node to create the index.
     async fn call(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, Outcome> {
-        let url = |path: &str| format!("http://{}:9200/{path}", self.settings.ip());
+        let url = |path: &str| format!("http://{}:9200/{path}", self.settings.server_ip());
         let request = body
             .iter()
             .fold(self.http.request(method, url(path)), |request, body| request.json(body));

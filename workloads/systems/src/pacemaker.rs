@@ -5,15 +5,17 @@
 //! `election = dc`, the leader is the host that Pacemaker elects as its Designated Controller (DC).
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
-use splitbrain_frame::processes::{self, host_count_or_default, installed_process, numbered_hosts, with_initial_file};
+use splitbrain_frame::processes::{
+    self, create_file_then_exec, host_count_or_default, installed_program_spec, numbered_hosts,
+};
 use splitbrain_frame::promises::{promise, recovery_promise, restart_promise, storage_promises};
 use splitbrain_frame::{Helper, Manifest, RequiredProgram, System, VersionQuery, ocf_resource, option_list, options};
 
 const PROGRAMS: [RequiredProgram; 2] = [
-    RequiredProgram::debian("pacemaker", "/usr/sbin/pacemakerd", ""),
+    RequiredProgram::from_debian_package("pacemaker", "/usr/sbin/pacemakerd", ""),
     RequiredProgram {
         version_query: VersionQuery::Arguments(&["-v"]),
-        ..RequiredProgram::debian("corosync", "/usr/sbin/corosync", "")
+        ..RequiredProgram::from_debian_package("corosync", "/usr/sbin/corosync", "")
     },
 ];
 const TOKEN: (&str, Nanos) = ("token", Nanos::secs(1));
@@ -77,41 +79,41 @@ impl System for Pacemaker {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.manifest())?;
-        options::check_privileged(plan, "its own mounts")?;
+        options::validate_third_party_plan(plan, &self.manifest())?;
+        options::require_isolation_off(plan, "its own mounts")?;
         if plan.stonith.is_some() {
             return Err("pacemaker has its own STONITH: remove --stonith, and use the option stonith-enabled".into());
         }
         has_stonith(plan)?;
         resource(plan)?;
         client_system::parse_work_duration(plan)?;
-        options::milliseconds(plan, TOKEN)?;
-        options::check_programs(plan, &PROGRAMS)
+        options::parse_duration_as_millis(plan, TOKEN)?;
+        options::check_programs_installed(plan, &PROGRAMS)
     }
 
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let hosts = client_system::host_names_with_role(&self.hosts(plan), HostRole::Member);
-        let mut specs = vec![processes::storage_process(plan, site)];
+        let mut specs = vec![processes::storage_process_spec(plan, site)];
         let resource = resource(plan).expect("the plan was checked before the deployment");
         for &host in &hosts {
             let shell = ["unshare", "--mount", "--uts", "/bin/sh", "-c", START, host.as_str()];
             let mut argv = shell.map(str::to_string).into();
             for (name, text) in files(plan, site, &hosts) {
-                argv = with_initial_file(&site.host_locations[&host].dir.join(name), &[text], argv);
+                argv = create_file_then_exec(&site.host_locations[&host].dir.join(name), &[text], argv);
             }
             specs.push(ocf_resource::process_spec(resource, plan, site, host));
-            specs.push(installed_process(host, "pacemaker", argv));
+            specs.push(installed_program_spec(host, "pacemaker", argv));
         }
         specs
     }
 }
 
 fn has_stonith(plan: &Plan) -> Result<bool, String> {
-    options::boolean(plan, "stonith-enabled", true)
+    options::parse_bool(plan, "stonith-enabled", true)
 }
 
 fn resource(plan: &Plan) -> Result<Helper, String> {
-    options::choice(
+    options::parse_choice(
         plan,
         "election",
         &[("resource", ocf_resource::RESOURCE_HELPER), ("dc", DC)],
@@ -129,7 +131,7 @@ fn is_dc(line: &str) -> Option<bool> {
 
 /// Returns the names and contents of the files that [`START`] needs.
 fn files(plan: &Plan, site: &ClusterLayout, hosts: &[Name]) -> [(&'static str, String); 3] {
-    let token = options::milliseconds(plan, TOKEN).expect("the plan was checked before the deployment");
+    let token = options::parse_duration_as_millis(plan, TOKEN).expect("the plan was checked before the deployment");
     let nodes = String::from_iter(hosts.iter().zip(1..).map(|(name, id)| {
         let ip = site.host_locations[name].ip;
         format!("node {{\nname: {name}\nnodeid: {id}\nring0_addr: {ip}\n}}\n")

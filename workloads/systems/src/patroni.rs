@@ -14,16 +14,16 @@ use splitbrain_core::environment::Isolation;
 use splitbrain_core::{ClusterLayout, Environment, Epoch, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::postgres::{Postgres, ReplicationStatus};
-use splitbrain_frame::processes::{installed_process, path_to_string, with_initial_file};
+use splitbrain_frame::processes::{create_file_then_exec, installed_program_spec, path_to_string};
 use splitbrain_frame::promises::{promise, recovery_promise, restart_promise};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
 use splitbrain_frame::status_page::StatusPage;
 use splitbrain_frame::{Helper, Manifest, Ports, RequiredProgram, option_list, options, rows};
 use std::path::Path;
 
-const PATRONI: RequiredProgram = RequiredProgram::debian("patroni", "patroni", "patroni-bin");
+const PATRONI: RequiredProgram = RequiredProgram::from_debian_package("patroni", "patroni", "patroni-bin");
 const POSTGRES: RequiredProgram =
-    RequiredProgram::debian("postgresql-15", "/usr/lib/postgresql/15/bin/postgres", "postgres-bin");
+    RequiredProgram::from_debian_package("postgresql-15", "/usr/lib/postgresql/15/bin/postgres", "postgres-bin");
 /// Option name and minimum value in seconds for each Patroni timer. The minimum is also the default.
 const TIMERS: [(&str, u64); 3] = [("ttl", 20), ("loop-wait", 1), ("retry-timeout", 3)];
 const KEY_OBSERVER: Helper = Helper {
@@ -41,7 +41,7 @@ impl ObservedSystem for Patroni {
         marked_lines: &["promot", "emoting", "demoted", "session lock", "new timeline"],
         belief_source: "each PostgreSQL server: it leads while it is not in recovery; the epoch is its timeline",
         required_programs: &[PATRONI, POSTGRES, etcd::NEEDS[0]],
-        ports: Ports::for_peers(&[2379, 2380, 5432, 8008]),
+        ports: Ports::from_peer_ports(&[2379, 2380, 5432, 8008]),
         operations: rows::OPERATIONS,
         options: option_list! {
             "ttl" => "time to live of the leader key (default and minimum: 20s)",
@@ -66,14 +66,14 @@ impl ObservedSystem for Patroni {
     }
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         if plan.environment != Environment::Local || plan.hosts.isolation == Isolation::Off {
             return Err("patroni needs --env local with isolation, because PostgreSQL refuses root".into());
         }
         timers(plan)?;
         observer(plan)?;
-        options::boolean(plan, "synchronous-mode", false)?;
-        options::check_programs(plan, Self::MANIFEST.required_programs)
+        options::parse_bool(plan, "synchronous-mode", false)?;
+        options::check_programs_installed(plan, Self::MANIFEST.required_programs)
     }
 
     fn promises(plan: &Plan) -> Vec<Promise> {
@@ -97,7 +97,7 @@ impl ObservedSystem for Patroni {
                 time_bound: Some(ttl),
                 ..cite(StepDown, Unless(vec![Kill, Pause, Clock]), demotion)
             },
-            match options::boolean(plan, "synchronous-mode", false) {
+            match options::parse_bool(plan, "synchronous-mode", false) {
                 Ok(true) => cite(DurableWrites, Unless(vec![Disk]), synchronous),
                 _ => cite(DurableWrites, Never, asynchronous),
             },
@@ -125,7 +125,7 @@ impl ObservedSystem for Patroni {
             "bootstrap": {
                 "dcs": {
                     "ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout,
-                    "synchronous_mode": options::boolean(plan, "synchronous-mode", false) == Ok(true),
+                    "synchronous_mode": options::parse_bool(plan, "synchronous-mode", false) == Ok(true),
                     "postgresql": {"use_pg_rewind": true, "parameters": {"wal_keep_size": "128MB"}},
                 },
                 "initdb": ["data-checksums", "no-sync", {"locale": "C"}, {"wal-segsize": "1"}],
@@ -134,7 +134,7 @@ impl ObservedSystem for Patroni {
                 "listen": format!("{ip}:5432"),
                 "connect_address": format!("{ip}:5432"),
                 "data_dir": dir.join("postgresql"),
-                "bin_dir": Path::new(&options::program_path_arg(plan, &POSTGRES)).parent(),
+                "bin_dir": Path::new(&options::resolve_program_path(plan, &POSTGRES)).parent(),
                 "pg_hba": ["host all all all trust", "host replication all all trust"],
                 "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
                 "parameters": {"unix_socket_directories": "", "shared_buffers": "16MB"},
@@ -144,23 +144,23 @@ impl ObservedSystem for Patroni {
         });
         // JSON is valid YAML.
         let file = dir.join("patroni.yml");
-        let argv = vec![options::program_path_arg(plan, &PATRONI), path_to_string(&file)];
-        let argv = with_initial_file(&file, &[config.to_string()], argv);
+        let argv = vec![options::resolve_program_path(plan, &PATRONI), path_to_string(&file)];
+        let argv = create_file_then_exec(&file, &[config.to_string()], argv);
         vec![
             etcd::process(plan, site, servers, host),
-            installed_process(host, "patroni", argv),
+            installed_program_spec(host, "patroni", argv),
         ]
     }
 }
 
 fn observer(plan: &Plan) -> Result<Helper, String> {
     let observers = [("postgresql", Patroni::OBSERVER), ("patroni", KEY_OBSERVER)];
-    options::choice(plan, "belief", &observers)
+    options::parse_choice(plan, "belief", &observers)
 }
 
 /// Returns the values of [`TIMERS`] in seconds.
 fn timers(plan: &Plan) -> Result<[u64; 3], String> {
-    let seconds = |(name, min)| match options::milliseconds(plan, (name, Nanos::secs(min)))? {
+    let seconds = |(name, min)| match options::parse_duration_as_millis(plan, (name, Nanos::secs(min)))? {
         time if time % 1000 == 0 && time / 1000 >= min => Ok(time / 1000),
         _ => Err(format!("option {name} must be whole seconds, and at least {min}s")),
     };
@@ -194,7 +194,7 @@ impl<const NEEDS_KEY: bool> StatusSource for Member<NEEDS_KEY> {
     async fn poll(&mut self) -> Result<Observation, PollError> {
         let seen = self.postgres.poll().await?;
         self.has_joined = self.has_joined || seen.epoch != Epoch(1) || is_configured(&self.settings).await == Ok(true);
-        if NEEDS_KEY && seen.role == Role::Leader && self.key.is_successful().await != Ok(true) {
+        if NEEDS_KEY && seen.role == Role::Leader && self.key.responds_with_success().await != Ok(true) {
             return Err(PollError::NotLeading("Patroni does not confirm the leader key".into()));
         }
         Ok(seen)
@@ -206,7 +206,7 @@ impl<const NEEDS_KEY: bool> StatusSource for Member<NEEDS_KEY> {
 }
 
 fn page(settings: &ObserverSettings, path: &str) -> StatusPage {
-    StatusPage::new((settings.ip(), 8008).into(), path).expect("a client without TLS can be created")
+    StatusPage::new((settings.server_ip(), 8008).into(), path).expect("a client without TLS can be created")
 }
 
 /// Returns `true` if Patroni has selected a synchronous replica or does not need one.

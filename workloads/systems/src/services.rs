@@ -5,7 +5,7 @@
 use crate::{consul, etcd, hazelcast, kubernetes, nats, redis, zookeeper};
 use splitbrain_core::{Environment, HostRole, HostSpec, Plan};
 use splitbrain_frame::processes::{host_count_or_default, numbered_hosts};
-use splitbrain_frame::programs::fetch_command;
+use splitbrain_frame::programs::install_command_line;
 use splitbrain_frame::service::CoordinationService;
 use std::fmt;
 use std::path::Path;
@@ -97,7 +97,7 @@ impl<'a> Selection<'a> {
             if is_on_this_machine && !Path::new(path.trim_end_matches('*')).exists() {
                 return Err(format!(
                     "{name} {version} is not installed: run {}",
-                    fetch_command(name, version)
+                    install_command_line(name, version)
                 ));
             }
         }

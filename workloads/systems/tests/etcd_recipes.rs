@@ -9,13 +9,13 @@ use splitbrain_core::{
 };
 use splitbrain_systems::System;
 use splitbrain_systems::etcd_json::{EtcdClient, encode_base64};
-use splitbrain_systems::etcd_recipes::Recipe;
+use splitbrain_systems::etcd_recipes::ElectionRecipe;
 use std::time::{Duration, Instant};
 
 /// A running test system with several etcd servers, two candidates, and a process that reports the writes of the
 /// leaders.
 struct Election {
-    recipe: Recipe,
+    recipe: ElectionRecipe,
     servers: Processes,
     storage: Helper,
     candidates: Vec<Helper>,
@@ -24,7 +24,7 @@ struct Election {
 }
 
 impl Election {
-    fn start(recipe: Recipe, kind: Storage, number: u8, servers: u32) -> Election {
+    fn start(recipe: ElectionRecipe, kind: Storage, number: u8, servers: u32) -> Election {
         let dir = tempfile::tempdir().unwrap();
         let mut plan = Plan::new(recipe.manifest().name, Environment::Local);
         (plan.nodes, plan.candidates, plan.storage) = (servers, 2, kind);
@@ -74,9 +74,9 @@ impl Election {
 
     fn leaders_key(&self) -> serde_json::Value {
         let (from, to) = match self.recipe {
-            Recipe::Election => ("splitbrain/election/", "splitbrain/election0"),
-            Recipe::Lock => ("splitbrain/lock/", "splitbrain/lock0"),
-            Recipe::Lease => ("splitbrain/leader", "splitbrain/leades"),
+            ElectionRecipe::Election => ("splitbrain/election/", "splitbrain/election0"),
+            ElectionRecipe::Lock => ("splitbrain/lock/", "splitbrain/lock0"),
+            ElectionRecipe::Lease => ("splitbrain/leader", "splitbrain/leades"),
         };
         let oldest = json!({
             "key": encode_base64(from), "range_end": encode_base64(to), "sort_order": "ASCEND",
@@ -128,25 +128,25 @@ fn status(candidate: &mut Helper) -> Status {
 
 #[test]
 fn the_next_candidate_leads_after_the_lease_of_an_election() {
-    hand_over(Recipe::Election, Storage::Fenced, 1);
+    hand_over(ElectionRecipe::Election, Storage::Fenced, 1);
 }
 
 #[test]
 fn the_next_candidate_leads_after_the_lease_of_a_lock() {
-    hand_over(Recipe::Lock, Storage::Fenced, 4);
+    hand_over(ElectionRecipe::Lock, Storage::Fenced, 4);
 }
 
 #[test]
 fn the_next_candidate_leads_after_the_lease_of_a_key() {
-    hand_over(Recipe::Lease, Storage::Fenced, 5);
+    hand_over(ElectionRecipe::Lease, Storage::Fenced, 5);
 }
 
 #[test]
 fn the_mirror_reports_writes_to_the_guarded_storage() {
-    hand_over(Recipe::Lease, Storage::Guarded, 6);
+    hand_over(ElectionRecipe::Lease, Storage::Guarded, 6);
 }
 
-fn hand_over(recipe: Recipe, storage: Storage, number: u8) {
+fn hand_over(recipe: ElectionRecipe, storage: Storage, number: u8) {
     let mut election = Election::start(recipe, storage, number, 1);
     let (first, epoch) = election.first_elected();
     election.candidates.swap(0, first);
@@ -190,7 +190,7 @@ fn hand_over(recipe: Recipe, storage: Storage, number: u8) {
 
     assert_eq!(b.request(Op::Resign), Outcome::Ok(Answer::Done));
     assert_eq!(deposed(b, Reign(1)), "resigned");
-    if recipe == Recipe::Lease {
+    if recipe == ElectionRecipe::Lease {
         // The recipe `etcd-lease` has no queue, so the candidate that resigned may be elected again.
         let (_, event) = election.next_elected();
         assert!(matches!(event, UnsolicitedEvent::Elected { epoch, reign: Reign(2) | Reign(1), .. } if second < epoch));
@@ -205,7 +205,7 @@ fn hand_over(recipe: Recipe, storage: Storage, number: u8) {
 
 #[test]
 fn a_leader_without_servers_leads_until_its_deadline() {
-    let mut election = Election::start(Recipe::Election, Storage::Fenced, 2, 1);
+    let mut election = Election::start(ElectionRecipe::Election, Storage::Fenced, 2, 1);
     let (first, epoch) = election.first_elected();
     election.servers.kill();
     let leader = &mut election.candidates[first];
@@ -228,15 +228,15 @@ fn a_leader_without_servers_leads_until_its_deadline() {
 
 #[test]
 fn a_candidate_whose_server_dies_uses_another() {
-    server_dies(Recipe::Election, 3);
+    server_dies(ElectionRecipe::Election, 3);
 }
 
 #[test]
 fn a_lost_lock_request_is_repeated_at_another_server() {
-    server_dies(Recipe::Lock, 7);
+    server_dies(ElectionRecipe::Lock, 7);
 }
 
-fn server_dies(recipe: Recipe, number: u8) {
+fn server_dies(recipe: ElectionRecipe, number: u8) {
     let mut election = Election::start(recipe, Storage::Guarded, number, 3);
     let (first, epoch) = election.first_elected();
     let leader = &mut election.candidates[first];
@@ -272,7 +272,11 @@ fn server_dies(recipe: Recipe, number: u8) {
 
 #[test]
 fn etcd_refuses_the_write_of_a_leader_without_its_key() {
-    for (recipe, number) in [(Recipe::Election, 8), (Recipe::Lock, 9), (Recipe::Lease, 10)] {
+    for (recipe, number) in [
+        (ElectionRecipe::Election, 8),
+        (ElectionRecipe::Lock, 9),
+        (ElectionRecipe::Lease, 10),
+    ] {
         let mut election = Election::start(recipe, Storage::Guarded, number, 1);
         let (first, epoch) = election.first_elected();
         election.candidates.swap(0, first);

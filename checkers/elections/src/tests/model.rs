@@ -93,7 +93,7 @@ const RECENT: usize = 1000;
 impl Model {
     pub fn new(sort: Sort, fenced: bool, seed: u64) -> Model {
         let host = |n| Host {
-            name: Name::with_number("n", n),
+            name: Name::from_prefix_and_number("n", n),
             up: true,
             incarnation: 1,
             reigns: 0,

@@ -4,7 +4,7 @@
 //! builder therefore reserves a slot for the call at the invocation, and fills the slot at the completion. If an
 //! operation gives no information, for example a failed write, its slot stays empty, and `finish` removes the slot.
 use super::encoder::{Completion, Encoder, OpOf};
-use super::history::{CallSource, History, Partition};
+use super::history::{CallLocation, History, Partition};
 use super::options::Options;
 use crate::formats::{EventKind, OpEvent, Process, ReadError, Value};
 use crate::{Call, NEVER_COMPLETED};
@@ -33,7 +33,7 @@ struct Partial<E: Encoder> {
     /// Position of the next event of this object.
     position: u32,
     slots: Vec<Option<Call<OpOf<E>>>>,
-    sources: Vec<CallSource>,
+    sources: Vec<CallLocation>,
 }
 
 /// Histories of all objects while they are being built.
@@ -96,7 +96,7 @@ impl<E: Encoder + 'static> Partitions<E> {
         let partial = &mut self.partitions[partition];
         let slot = partial.slots.len();
         partial.slots.push(None);
-        partial.sources.push(CallSource {
+        partial.sources.push(CallLocation {
             process,
             invocation_line: line,
             completion_line: 0,

@@ -19,7 +19,7 @@ pub struct History {
 
 /// Describes where a call was recorded: its process and its lines in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallSource {
+pub struct CallLocation {
     /// Numeric ID of the process that invoked the operation. If the file has names instead of numbers,
     /// [`History::invoking_process`] returns the name.
     pub process: i64,
@@ -54,14 +54,14 @@ pub(super) struct Partition<E: Encoder> {
     /// Calls, ordered by invocation.
     pub calls: Vec<Call<OpOf<E>>>,
     /// For each call, the process that invoked it and its line numbers in the history file.
-    pub sources: Vec<CallSource>,
+    pub sources: Vec<CallLocation>,
 }
 
 /// Type-erased list of per-object histories, so that `History` need not be generic over the model.
 trait Erased: Send + Sync {
     fn partition_count(&self) -> usize;
     fn check_partition(&self, partition: usize, limits: &Limits) -> PartitionVerdict;
-    fn describe_call(&self, partition: usize, call: usize) -> (CallSource, String);
+    fn describe_call(&self, partition: usize, call: usize) -> (CallLocation, String);
     fn call_count(&self, partition: usize) -> usize;
     fn find_valid_order(&self, partition: usize, limits: &Limits) -> Option<Vec<u32>>;
     fn explain_violation(&self, partition: usize, limits: &Limits) -> Option<Explanation>;
@@ -96,7 +96,7 @@ impl<E: Encoder> Erased for Vec<Partition<E>> {
         partition.verdict(decide::decide(&partition.encoder, &partition.calls, limits))
     }
 
-    fn describe_call(&self, partition: usize, call: usize) -> (CallSource, String) {
+    fn describe_call(&self, partition: usize, call: usize) -> (CallLocation, String) {
         let partition = &self[partition];
         let op = &partition.calls[call].op;
         (partition.sources[call], partition.encoder.describe_op(op))
@@ -175,7 +175,7 @@ impl History {
     }
 
     /// Returns the process that invoked a call.
-    pub fn invoking_process(&self, source: CallSource) -> Process {
+    pub fn invoking_process(&self, source: CallLocation) -> Process {
         let name = usize::try_from(source.process.abs_diff(i64::MIN))
             .ok()
             .and_then(|n| self.names.get(n));
@@ -198,7 +198,7 @@ impl History {
     }
 
     /// Returns where a call was recorded, and a description of the call, such as `read 3`.
-    pub fn describe_call(&self, partition: usize, call: u32) -> (CallSource, String) {
+    pub fn describe_call(&self, partition: usize, call: u32) -> (CallLocation, String) {
         self.partitions.describe_call(partition, call as usize)
     }
 

@@ -36,7 +36,7 @@ mod state_table;
 mod tests;
 mod verdict;
 
-pub use history::{CallSource, Explanation, History};
+pub use history::{CallLocation, Explanation, History};
 pub use kind::ModelKind;
 pub use options::{FailedCasMeaning, Options};
 pub use verdict::{PartitionVerdict, Validity, Verdict};

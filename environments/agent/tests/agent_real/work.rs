@@ -2,7 +2,7 @@
 use crate::Case;
 use crate::rig::{Agent, Place, gone, hello, runs, state};
 use nix::mount::{MsFlags, mount};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Skew, UnsyncedWrites};
 use splitbrain_host::executor::HostCommand;
@@ -320,7 +320,7 @@ fn clocks_of_processes_go_wrong_and_right() {
         offset: splitbrain_core::time::ClockOffset(3600 * 1_000_000_000),
         ..Skew::default()
     };
-    let saw = agent.done(HostCommand::Clock(hour, ClockTarget::Process));
+    let saw = agent.done(HostCommand::Clock(hour, ClockFaultScope::Process));
     assert!(
         saw.contains("toy (pid ") && saw.contains("sleep (pid ") && saw.contains("reads +1h"),
         "{saw}"
@@ -328,7 +328,7 @@ fn clocks_of_processes_go_wrong_and_right() {
     // A process that starts later also gets the skewed clock.
     let (_, later) = agent.start(&place, &["bash", "-c", "while read x; do printf '%(%s)T\n' -1; done"]);
     assert!((3590..=3610).contains(&ahead(&mut agent, later)));
-    let saw = agent.done(HostCommand::Clock(Skew::default(), ClockTarget::Process));
+    let saw = agent.done(HostCommand::Clock(Skew::default(), ClockFaultScope::Process));
     assert!(saw.contains("clocks correct"), "{saw}");
     assert!((-10..=10).contains(&ahead(&mut agent, later)));
     let place = Place::new();
@@ -337,6 +337,8 @@ fn clocks_of_processes_go_wrong_and_right() {
         Agent::sabotaged(&place, FaultBypass(FaultKind::Clock))
     };
     agent.start(&place, &["sleep", "1000"]);
-    let error = agent.order(HostCommand::Clock(hour, ClockTarget::Process)).unwrap_err();
+    let error = agent
+        .order(HostCommand::Clock(hour, ClockFaultScope::Process))
+        .unwrap_err();
     assert!(error.starts_with("n1: toy: "), "{error}");
 }

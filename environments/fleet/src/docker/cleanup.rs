@@ -81,7 +81,10 @@ fn select_leftovers(
 pub(super) fn heal(engine: &Engine, scope: Scope) -> Result<Vec<String>> {
     let current = ControlProcess::for_current_process()?;
     let all = list_resources(engine, RUN)?;
-    remove_all(engine, select_leftovers(all, scope, |label| current.status_of(label)))
+    remove_all(
+        engine,
+        select_leftovers(all, scope, |label| current.check_owner_status(label)),
+    )
 }
 
 /// Removes all containers and networks of a run, and verifies that none is left.
@@ -106,7 +109,7 @@ pub(super) fn remove_run(engine: &Engine, run: &str) -> Result<()> {
 /// Removes the container `name` if it belongs to `run`. Returns `false` if the container belongs to another run or
 /// program.
 pub(super) fn remove_container_of_run(engine: &Engine, name: &str, run: &str) -> Result<bool> {
-    let Some(container) = engine.call_if_exists(&format!("GET /containers/{name}/json"), &[])? else {
+    let Some(container) = engine.request_json_if_exists(&format!("GET /containers/{name}/json"), &[])? else {
         return Ok(true);
     };
     if container["Config"]["Labels"][RUN] != run {
@@ -131,10 +134,10 @@ fn remove(engine: &Engine, kind: ResourceKind, id: &str) -> Result<()> {
         // Without `noprune`, the engine would also remove a base image that has no name.
         ResourceKind::Image => ("images", &[("noprune", "true")]),
     };
-    match engine.call_if_exists(&format!("DELETE /{collection}/{id}"), query) {
+    match engine.request_json_if_exists(&format!("DELETE /{collection}/{id}"), query) {
         // The engine is already removing the container.
         Err(error) if kind == ResourceKind::Container && is_conflict(&error) => {
-            engine.call_if_exists(&format!("POST /containers/{id}/wait"), &[("condition", "removed")])
+            engine.request_json_if_exists(&format!("POST /containers/{id}/wait"), &[("condition", "removed")])
         }
         result => result,
     }
@@ -149,10 +152,10 @@ fn list_resources(engine: &Engine, label: &str) -> Result<Vec<Resource>> {
         (ResourceKind::Container, "GET /containers/json"),
         (ResourceKind::Network, "GET /networks"),
     ] {
-        let listed = engine.list(request, label, true)?;
+        let listed = engine.list_resources_by_label(request, label, true)?;
         found.extend(listed.iter().filter_map(|listed| resource(kind, listed)));
     }
-    let mut images = engine.list("GET /images/json", label, true)?;
+    let mut images = engine.list_resources_by_label("GET /images/json", label, true)?;
     while let Some(at) = images
         .iter()
         .position(|image| is_unnamed(image) && images.iter().all(|other| other["ParentId"] != image["Id"]))

@@ -78,7 +78,7 @@ impl Cluster {
     }
 
     /// Waits until fewer than [`MAX_CONCURRENT_REQUESTS`] requests are active, and then calls `request`.
-    pub fn with_request_limit<T>(&self, request: impl FnOnce() -> T) -> T {
+    pub fn run_with_concurrency_limit<T>(&self, request: impl FnOnce() -> T) -> T {
         let _ = self.active_requests.0.send(());
         let result = request();
         let _ = self.active_requests.1.lock().map(|receiver| receiver.recv());
@@ -120,6 +120,6 @@ fn create_network(engine: &Engine, name: &str, labels: &HashMap<String, String>)
         "Options": { "com.docker.network.bridge.inhibit_ipv4": "true" },
         "Labels": labels,
     });
-    let created = engine.create("POST /networks/create", &[], &spec);
+    let created = engine.create_resource("POST /networks/create", &[], &spec);
     created.with_context(|| format!("failed to create the network {name}"))
 }

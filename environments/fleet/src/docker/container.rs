@@ -113,7 +113,7 @@ impl Container {
         uploaded.context("failed to upload the splitbrain binary")?;
         // The streams are attached before the start, so that no output is lost.
         let streams = engine.attach(&id).context("failed to attach to the container")?;
-        let started = engine.call(&format!("POST /containers/{id}/start"), &[]);
+        let started = engine.request_json(&format!("POST /containers/{id}/start"), &[]);
         started.context("failed to start the container")?;
         *self.address.lock().expect("the mutex is not poisoned") = self.find_address(&id)?;
         Ok(streams)
@@ -121,7 +121,7 @@ impl Container {
 
     fn create(&self, spec: &Value) -> Result<String> {
         let (engine, name) = (&self.cluster.engine, &self.name);
-        let try_create = || engine.create("POST /containers/create", &[("name", name)], spec);
+        let try_create = || engine.create_resource("POST /containers/create", &[("name", name)], spec);
         let created = match try_create() {
             // The container of an earlier agent still has this name.
             Err(error) if is_conflict(&error) => {
@@ -141,7 +141,10 @@ impl Container {
     /// misleading error "no such file".
     fn check_loader(&self, id: &str, loader: &str) -> Result<()> {
         let request = format!("HEAD /containers/{id}/archive");
-        let file = self.cluster.engine.call_if_exists(&request, &[("path", loader)]);
+        let file = self
+            .cluster
+            .engine
+            .request_json_if_exists(&request, &[("path", loader)]);
         ensure!(
             file.context("failed to inspect the image's files")?.is_some(),
             "the image has no {loader}, which the splitbrain binary needs: use an image of Debian 12, Ubuntu 22.04 or \
@@ -153,7 +156,7 @@ impl Container {
     /// Returns the container's address, or `None` if the engine has already removed the container.
     fn find_address(&self, id: &str) -> Result<Option<IpAddr>> {
         let request = format!("GET /containers/{id}/json");
-        let container = self.cluster.engine.call_if_exists(&request, &[]);
+        let container = self.cluster.engine.request_json_if_exists(&request, &[]);
         let container = container
             .context("failed to inspect the container")?
             .unwrap_or_default();
@@ -179,7 +182,7 @@ impl Remote for Container {
             .get_or_load(program, Archive::pack)
             .with_context(context)?;
         let streams = cluster
-            .with_request_limit(|| self.start(&archive, args))
+            .run_with_concurrency_limit(|| self.start(&archive, args))
             .with_context(context)?;
         pump::start(streams, log).with_context(context)
     }

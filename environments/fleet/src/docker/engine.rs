@@ -59,7 +59,7 @@ impl Engine {
     }
 
     /// Describes the engine: its socket and API version.
-    pub fn describe(&self) -> String {
+    pub fn describe_connection(&self) -> String {
         format!(
             "{} with API version 1.{}",
             self.socket,
@@ -68,13 +68,13 @@ impl Engine {
     }
 
     /// Sends a request without a body. Returns `null` for an empty response.
-    pub fn call(&self, request: &str, query: Query) -> Result<Value> {
+    pub fn request_json(&self, request: &str, query: Query) -> Result<Value> {
         read_json(self.send(request, query, &[], &[], REQUEST_TIMEOUT)?)
     }
 
-    /// Like [`Engine::call`], but returns `None` if the container, network, image or file does not exist.
-    pub fn call_if_exists(&self, request: &str, query: Query) -> Result<Option<Value>> {
-        match self.call(request, query) {
+    /// Like [`Engine::request_json`], but returns `None` if the container, network, image or file does not exist.
+    pub fn request_json_if_exists(&self, request: &str, query: Query) -> Result<Option<Value>> {
+        match self.request_json(request, query) {
             Err(error) if status_of(&error) == Some(404) => Ok(None),
             result => result.map(Some),
         }
@@ -82,18 +82,18 @@ impl Engine {
 
     /// Lists the containers, networks or images that have the given label. `label` has the form `NAME` or `NAME=VALUE`.
     /// If `all` is true, the list includes stopped containers and intermediate images.
-    pub fn list(&self, request: &str, label: &str, all: bool) -> Result<Vec<Value>> {
+    pub fn list_resources_by_label(&self, request: &str, label: &str, all: bool) -> Result<Vec<Value>> {
         let filters = json!({ "label": [label] }).to_string();
         let query = [("filters", filters.as_str()), ("all", &all.to_string())];
         let failed = || format!("failed to list the resources of the docker engine ({request})");
-        match self.call(request, &query).with_context(failed)? {
+        match self.request_json(request, &query).with_context(failed)? {
             Value::Array(resources) => Ok(resources),
             _ => bail!("{}: the response is not a list", failed()),
         }
     }
 
     /// Creates a container or a network, and returns its id.
-    pub fn create(&self, request: &str, query: Query, spec: &Value) -> Result<String> {
+    pub fn create_resource(&self, request: &str, query: Query, spec: &Value) -> Result<String> {
         id_of(&read_json(self.send(
             request,
             query,

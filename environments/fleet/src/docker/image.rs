@@ -75,7 +75,7 @@ fn default_tag(name: &str) -> Option<&'static str> {
 
 /// Returns the id of the image with this name or id. Fails if the image is for another CPU architecture.
 fn find(engine: &Engine, name: &str) -> Result<Option<String>> {
-    let image = engine.call_if_exists(&format!("GET /images/{name}/json"), &[]);
+    let image = engine.request_json_if_exists(&format!("GET /images/{name}/json"), &[]);
     let Some(image) = image.with_context(|| format!("failed to inspect the image {name}"))? else {
         return Ok(None);
     };
@@ -109,7 +109,7 @@ fn build(engine: &Engine, base: &str, labels: &HashMap<String, String>) -> Resul
             output = Vec::from(output).join("\n  ")
         );
     }
-    let images = engine.list("GET /images/json", &format!("{RUN}={}", labels[RUN]), false)?;
+    let images = engine.list_resources_by_label("GET /images/json", &format!("{RUN}={}", labels[RUN]), false)?;
     let newest = images.iter().max_by_key(|image| image["Created"].as_i64());
     id_of(newest.with_context(|| format!("the docker engine built an image from {base}, but does not list it"))?)
 }
@@ -143,9 +143,9 @@ pub(super) fn remove_unused(engine: &Engine) -> Result<Vec<String>> {
     // A parent image can be removed only after its child images, so several passes are necessary.
     loop {
         let before = removed.len();
-        for image in engine.list("GET /images/json", IMAGE, false)? {
+        for image in engine.list_resources_by_label("GET /images/json", IMAGE, false)? {
             let (id, is_cached) = (id_of(&image)?, is_unnamed(&image) && image["Labels"][RUN].is_null());
-            if is_cached && engine.call(&format!("DELETE /images/{id}"), &[]).is_ok() {
+            if is_cached && engine.request_json(&format!("DELETE /images/{id}"), &[]).is_ok() {
                 removed.push(format!("image {}", short_id(&id)));
             }
         }

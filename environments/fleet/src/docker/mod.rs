@@ -116,7 +116,7 @@ pub fn remove_leftovers(images: bool) -> Result<Vec<String>> {
 /// Checks whether a docker engine can be used.
 pub fn check_requirements() -> Check {
     const NAME: &str = "docker engine";
-    match Engine::connect().map(|engine| engine.describe()) {
+    match Engine::connect().map(|engine| engine.describe_connection()) {
         Ok(detail) => Check::passed(NAME, &detail),
         Err(error) => {
             let text = format!("{error:#}");

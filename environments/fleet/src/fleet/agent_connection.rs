@@ -178,7 +178,7 @@ impl AgentConnection {
         time.ok_or_else(|| format!("{host} did not answer a heartbeat", host = self.label))
     }
 
-    pub fn notify_watcher(&self, event: WatcherEvent) {
+    pub fn notify_watcher_thread(&self, event: WatcherEvent) {
         let _ = self.watcher.send(event);
     }
 
@@ -309,7 +309,7 @@ impl AgentConnection {
         };
         let _ = self.socket.shutdown(Shutdown::Both);
         self.state_changed.notify_all();
-        self.notify_watcher(WatcherEvent::CheckConnection);
+        self.notify_watcher_thread(WatcherEvent::CheckConnection);
         for command in commands.into_values() {
             let _ = command.send(Err(self.lost_message(reason)));
         }
@@ -366,7 +366,7 @@ impl AgentConnection {
         state.last_message = Instant::now();
         match frame {
             Frame::Data(stream, data) => match state.streams.receive(stream, &data) {
-                Received::SendCredit(bytes) => self.notify_watcher(WatcherEvent::SendCredit { stream, bytes }),
+                Received::SendCredit(bytes) => self.notify_watcher_thread(WatcherEvent::SendCredit { stream, bytes }),
                 Received::Accepted => {}
                 Received::LimitExceeded => {
                     return Err(format!("the agent sent more data on stream {stream} than allowed"));

@@ -1,9 +1,9 @@
 //! Checks before a run whether the hosts can inject and verify a kind of fault.
 use super::Fleet;
 use super::verify::{ExpectedLink, verify};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{FaultKind, Link, Name, TrafficShape};
-use splitbrain_host::network::PORT as PROBE_PORT;
+use splitbrain_host::network::PROBE_UDP_PORT;
 
 impl Fleet {
     /// Returns the problems that prevent faults of this kind.
@@ -28,7 +28,7 @@ impl Fleet {
                 .map(|link| (*link, ExpectedLink::Open { shape, old: shape }))
                 .collect();
             let error = verify(self, &open, super::VERIFY_TIMEOUT).err();
-            problems.extend(error.map(|why| format!("{why}: allow UDP port {PROBE_PORT} between all hosts")));
+            problems.extend(error.map(|why| format!("{why}: allow UDP port {PROBE_UDP_PORT} between all hosts")));
         }
         problems
     }
@@ -36,7 +36,7 @@ impl Fleet {
     fn missing_clock_support(&self, host: Name) -> Option<String> {
         match self.clock_scopes(&[host]) {
             Err(why) => Some(why),
-            Ok(scopes) if scopes[&host] == ClockTarget::Host => self.missing(host, "host-clock"),
+            Ok(scopes) if scopes[&host] == ClockFaultScope::Host => self.missing(host, "host-clock"),
             Ok(_) => self.missing(host, "vdso"),
         }
     }

@@ -82,7 +82,7 @@ pub(super) fn connect(
     exits: &Arc<ProcessExits>,
 ) -> Result<ConnectedHost> {
     let label = format!("host {name} ({machine})", machine = remote.describe());
-    let log = logs.process_log(name, AGENT_SUBCOMMAND)?;
+    let log = logs.log_for_process(name, AGENT_SUBCOMMAND)?;
     let started = remote.start_agent(&config.program, &["serve".to_string()], log.writer()?);
     let mut stream = started.map_err(|error| match log.tail(0) {
         Some(last_lines) => anyhow!("{error:#}: {last_lines}"),

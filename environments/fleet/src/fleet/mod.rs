@@ -48,7 +48,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use process_exits::ProcessExits;
 use process_io::{RemoteStdin, RemoteStdout};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::system::{HostLocation, Stdio};
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Link, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchRequest, LaunchResult, ProcessExit};
@@ -237,7 +237,7 @@ impl Fleet {
     /// Sends heartbeats immediately, to measure the current offset between each host's clock and the runner's clock.
     fn request_heartbeats(&self, hosts: &BTreeSet<Name>) {
         for host in hosts.iter().flat_map(|host| self.host(*host)) {
-            host.connection.notify_watcher(WatcherEvent::Heartbeat);
+            host.connection.notify_watcher_thread(WatcherEvent::Heartbeat);
         }
     }
 
@@ -269,14 +269,14 @@ impl Fleet {
     }
 
     /// Selects whether a clock fault changes a host's own clock or the clocks of its processes.
-    fn clock_scopes(&self, hosts: &[Name]) -> Result<BTreeMap<Name, ClockTarget>, String> {
+    fn clock_scopes(&self, hosts: &[Name]) -> Result<BTreeMap<Name, ClockFaultScope>, String> {
         let scope = |host: &Name| match (self.config.settings.clock, self.shared_clocks.get(host)) {
-            (ClockTarget::Host, Some(with)) => Err(format!(
+            (ClockFaultScope::Host, Some(with)) => Err(format!(
                 "{host} shares its clock with {with}, so the clock cannot be changed: set clock = \"process\" in \
                  [hosts]",
                 host = self.host(*host)?.connection.label
             )),
-            (ClockTarget::Auto, Some(_)) => Ok((*host, ClockTarget::Process)),
+            (ClockFaultScope::Auto, Some(_)) => Ok((*host, ClockFaultScope::Process)),
             (requested, _) => Ok((*host, requested)),
         };
         hosts.iter().map(scope).collect()
@@ -338,7 +338,7 @@ impl HostBackend for Fleet {
         let connection = &host.connection;
         let log = self
             .logs
-            .process_log(launch.host, &launch.process)
+            .log_for_process(launch.host, &launch.process)
             .and_then(|log| log.writer())
             .map_err(|error| format!("{error:#}"))?;
         let protocol = launch.stdio == Stdio::Protocol;

@@ -37,7 +37,7 @@ impl ProcessExits {
         *self.sender.lock().expect("the mutex is not poisoned") = None;
     }
 
-    pub fn add_connection(&self) {
+    pub fn mark_host_connected(&self) {
         *self.connected.lock().expect("the mutex is not poisoned") += 1;
     }
 

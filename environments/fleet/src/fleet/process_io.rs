@@ -94,7 +94,7 @@ impl Read for RemoteStdout {
             let bytes = std::mem::take(&mut self.bytes_since_credit);
             let stream = self.stream;
             self.connection
-                .notify_watcher(WatcherEvent::SendCredit { stream, bytes });
+                .notify_watcher_thread(WatcherEvent::SendCredit { stream, bytes });
         }
         Ok(length)
     }

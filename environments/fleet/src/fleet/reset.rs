@@ -35,8 +35,8 @@ impl Fleet {
     }
 
     fn run_reset_command(&self, name: Name, command: &str) -> Result<()> {
-        let log = self.logs.process_log(name, "reset")?;
-        let (start, deadline, output) = (log.position(), Instant::now() + RESET_TIMEOUT, log.writer()?);
+        let log = self.logs.log_for_process(name, "reset")?;
+        let (start, deadline, output) = (log.total_bytes_logged(), Instant::now() + RESET_TIMEOUT, log.writer()?);
         // The command has its own process group, so that Ctrl-C does not leave the machine powered off.
         let mut child = Command::new("sh")
             .args(["-c", command])
@@ -65,7 +65,7 @@ impl Fleet {
         let network = self.network.as_ref().and_then(|network| network.parse().ok());
         let new = handshake::connect(&self.config, name, &old.remote, network, &self.logs, &self.exits)
             .context("the command must reset this machine, and wait until it accepts connections")?;
-        self.exits.add_connection();
+        self.exits.mark_host_connected();
         old.connection.close();
         let is_reset = new.greeting.boot_id != old.greeting.boot_id;
         let host = Host {

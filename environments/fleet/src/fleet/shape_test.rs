@@ -33,8 +33,8 @@ use super::clock_bounds::{NanosRange, to_i64};
 use super::observations::LinkProbes;
 use splitbrain_core::{Nanos, TrafficShape};
 use splitbrain_host::sample_size::{
-    MAX_PAYLOAD, MAX_PROBES, MIN_PAYLOAD, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION, effect_probabilities,
-    probes_needed,
+    MAX_PROBE_PAYLOAD_BYTES, MAX_PROBES, MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION,
+    effect_probabilities, probes_needed,
 };
 use std::time::Duration;
 
@@ -90,11 +90,13 @@ impl ShapeTest {
         };
         let (payload, rate_probes) = match rate {
             0 if shape.corrupt_ppm + old.corrupt_ppm > 0 => (CORRUPT_PAYLOAD, 1),
-            0 => (MIN_PAYLOAD, 1),
-            _ if random(&shape) || random(&old) => (MIN_PAYLOAD, 3),
+            0 => (MIN_PROBE_PAYLOAD_BYTES, 1),
+            _ if random(&shape) || random(&old) => (MIN_PROBE_PAYLOAD_BYTES, 3),
             rate => {
                 let bytes = (u128::from(rate) * u128::from(RATE_TEST_DURATION.0) / 1_000_000_000) as usize;
-                let payload = bytes.saturating_sub(HEADERS).clamp(MIN_PAYLOAD, MAX_PAYLOAD);
+                let payload = bytes
+                    .saturating_sub(HEADERS)
+                    .clamp(MIN_PROBE_PAYLOAD_BYTES, MAX_PROBE_PAYLOAD_BYTES);
                 (payload, (bytes / (payload + HEADERS)).clamp(3, 64) as u32)
             }
         };

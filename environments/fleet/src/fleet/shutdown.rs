@@ -57,7 +57,7 @@ impl Fleet {
             let label = &host.connection.label;
             let log = self
                 .logs
-                .process_log(host.connection.host, AGENT_SUBCOMMAND)?
+                .log_for_process(host.connection.host, AGENT_SUBCOMMAND)?
                 .writer()?;
             let dead_man = splitbrain_core::time::format_exact(self.config.settings.dead_man);
             Ok(match heal_host(&*host.remote, &self.config.program, log) {

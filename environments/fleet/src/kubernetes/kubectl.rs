@@ -83,7 +83,7 @@ impl Kubectl {
 
     /// Lists the Kubernetes objects of one kind, for example `pods`. `selector` is a filter flag such as
     /// `--selector=app`.
-    pub fn list(&self, kind: &str, selector: &str) -> Result<Vec<Value>> {
+    pub fn list_objects(&self, kind: &str, selector: &str) -> Result<Vec<Value>> {
         let text = self.run(&["get", kind, selector, "--output=json"], "")?;
         let mut list: Value = serde_json::from_str(&text).context("invalid output of `kubectl get`")?;
         Ok(list["items"].as_array_mut().map(std::mem::take).unwrap_or_default())

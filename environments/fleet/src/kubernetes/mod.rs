@@ -168,7 +168,7 @@ impl Cluster {
         let mut most_pods = 0;
         loop {
             ensure!(!was_interrupted(), "the start of the pods was interrupted");
-            let pods = self.kubectl.list("pods", &selector(&self.run_id));
+            let pods = self.kubectl.list_objects("pods", &selector(&self.run_id));
             let (pods, mut running, mut waiting) = (pods.context(ApiServerLost)?, vec![], None);
             for host in hosts {
                 let Some(pod) = pods
@@ -208,7 +208,9 @@ impl Cluster {
     /// Fails if Kubernetes has refused to create a pod, for example because of the namespace's Pod Security level or
     /// quota. Kubernetes reports these refusals only as events.
     fn check_admission(&self) -> Result<()> {
-        let events = self.kubectl.list("events", "--field-selector=reason=FailedCreate");
+        let events = self
+            .kubectl
+            .list_objects("events", "--field-selector=reason=FailedCreate");
         for event in events.unwrap_or_default() {
             let (job, message) = (event["involvedObject"]["name"].as_str(), event["message"].as_str());
             // A new namespace gets its service account after a moment.
@@ -276,7 +278,7 @@ pub fn run_cleanup_guard(args: &[String]) -> i32 {
 /// A kubelet that has lost its connection to the API server does not notice that a pod was deleted. `kubectl attach`
 /// still works, because the API server opens a new connection to the kubelet.
 fn stop_containers(kubectl: &Kubectl, run_id: &str) -> Result<()> {
-    let mut pods = kubectl.list("pods", &selector(run_id))?;
+    let mut pods = kubectl.list_objects("pods", &selector(run_id))?;
     pods.retain(|pod| pod_state(pod).is_ok());
     map_concurrently(&pods, |pod| {
         // The command fails if the container has already exited.
@@ -320,14 +322,14 @@ pub fn remove_leftovers(settings: &Kubernetes) -> Result<Vec<String>> {
         namespace,
     };
     let kind = settings.namespace.as_ref().map_or("namespaces", |_| "jobs");
-    for object in in_namespace(settings.namespace.clone()).list(kind, &format!("--selector={RUN}"))? {
+    for object in in_namespace(settings.namespace.clone()).list_objects(kind, &format!("--selector={RUN}"))? {
         let text = |value: &Value| value.as_str().map(String::from);
         let run_id = text(&object["metadata"]["labels"][RUN]).unwrap_or_default();
         let kubectl = in_namespace(settings.namespace.clone().or(text(&object["metadata"]["name"])));
-        let has_ended = match current.status_of(text(&object["metadata"]["annotations"][CONTROL]).as_ref()) {
+        let has_ended = match current.check_owner_status(text(&object["metadata"]["annotations"][CONTROL]).as_ref()) {
             ControlStatus::Alive => false,
             ControlStatus::Dead => true,
-            ControlStatus::Unknown => kubectl.list("jobs", &selector(&run_id))?.is_empty(),
+            ControlStatus::Unknown => kubectl.list_objects("jobs", &selector(&run_id))?.is_empty(),
         };
         let description = format!("removed the Kubernetes objects of the run {run_id}");
         if has_ended && object["metadata"]["deletionTimestamp"].is_null() && !removed.contains(&description) {

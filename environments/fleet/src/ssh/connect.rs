@@ -95,9 +95,9 @@ fn check_host_key(connection: &Connection, route: &Route) -> Result<()> {
         return Ok(());
     }
     let shown = format!("{} {}", key.kind(), key.fingerprint());
-    match (known.status(target, &key)?, known.unknown_key_policy) {
+    match (known.check_key(target, &key)?, known.unknown_key_policy) {
         (KeyStatus::Known, _) => Ok(()),
-        (KeyStatus::Unknown, UnknownKey::AcceptAndSave | UnknownKey::Accept) => known.save(target, &key),
+        (KeyStatus::Unknown, UnknownKey::AcceptAndSave | UnknownKey::Accept) => known.save_key(target, &key),
         (KeyStatus::Unknown, UnknownKey::Reject) => {
             let files: Vec<String> = known.files.iter().map(|file| file.display().to_string()).collect();
             bail!(

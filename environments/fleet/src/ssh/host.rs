@@ -209,7 +209,7 @@ impl AgentStart {
         let (channel, early_output) = installed.start(&connection, &self.args)?;
         let (near, far) = UnixStream::pair()?;
         let peer = connection.peer;
-        let pump = ChannelForwarder::new(connection, channel, near, Some(log))?.with_early_output(&early_output);
+        let pump = ChannelForwarder::new(connection, channel, near, Some(log))?.with_already_read_output(&early_output);
         Ok((far, peer, pump))
     }
 }

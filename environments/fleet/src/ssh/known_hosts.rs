@@ -96,7 +96,7 @@ struct Entry {
 
 impl KnownHosts {
     /// Compares `key` with the known keys of `target`.
-    pub fn status(&self, target: &Target, key: &HostKey) -> Result<KeyStatus> {
+    pub fn check_key(&self, target: &Target, key: &HostKey) -> Result<KeyStatus> {
         let entries = self.entries()?;
         let name = known_name(target);
         let key = STANDARD.encode(&key.0);
@@ -138,11 +138,11 @@ impl KnownHosts {
     }
 
     /// Appends the key of `target` to the first `known_hosts` file, unless the key is already known.
-    pub fn save(&self, target: &Target, key: &HostKey) -> Result<()> {
+    pub fn save_key(&self, target: &Target, key: &HostKey) -> Result<()> {
         // This lock ensures that only one thread writes to the file at a time.
         static WRITE_LOCK: Mutex<()> = Mutex::new(());
         let _lock = WRITE_LOCK.lock().expect("the mutex is not poisoned");
-        if self.status(target, key)? == KeyStatus::Known {
+        if self.check_key(target, key)? == KeyStatus::Known {
             return Ok(());
         }
         let path = self.files.first().context("no known_hosts file is configured")?;

@@ -26,7 +26,7 @@ fn check(text: &str, target: &str, host_key: &str, want: &str) {
     let (_dir, known) = known_hosts(text);
     let target = Target::parse(target).unwrap();
     let line = |at: String| at.rsplit(':').next().unwrap().to_string();
-    let got = match known.status(&target, &key(host_key)).unwrap() {
+    let got = match known.check_key(&target, &key(host_key)).unwrap() {
         KeyStatus::Known => "known".to_string(),
         KeyStatus::Unknown => "unknown".to_string(),
         KeyStatus::Changed(at) => format!("changed {}", line(at)),
@@ -119,8 +119,8 @@ fn prefers_known_key_types() {
 fn saves_a_key_once_on_a_separate_line() {
     let (_dir, known) = known_hosts("# no end");
     let target = Target::parse("root@n1:2222").unwrap();
-    known.save(&target, &key(A)).unwrap();
-    known.save(&target, &key(A)).unwrap();
+    known.save_key(&target, &key(A)).unwrap();
+    known.save_key(&target, &key(A)).unwrap();
     let text = fs::read_to_string(&known.files[0]).unwrap();
     assert_eq!(text, format!("# no end\n[n1]:2222 ssh-ed25519 {A}\n"));
 }

@@ -127,7 +127,7 @@ impl ChannelForwarder {
 
     /// Makes the forwarder also deliver `output`, which the caller has already read from the SSH channel. The local
     /// socket receives this output first.
-    pub fn with_early_output(mut self, output: &[u8]) -> ChannelForwarder {
+    pub fn with_already_read_output(mut self, output: &[u8]) -> ChannelForwarder {
         self.to_local = Buffer::new(output);
         self
     }

@@ -60,7 +60,7 @@ pub fn start_agent(remote: &dyn Remote, program: &Path, script: &str, log: &Path
 /// Creates the configuration of a run with the hosts `n1`, `n2`, ...
 pub fn config(run: &str, dir: &Path, program: &Path, hosts: usize) -> HostBackendConfig {
     let host = |n| HostSpec {
-        name: Name::with_number("n", n),
+        name: Name::from_prefix_and_number("n", n),
         role: HostRole::Member,
         accepts_operations: true,
     };

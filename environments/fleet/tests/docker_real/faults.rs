@@ -20,7 +20,7 @@ fn start_fleet(run: &mut Run, hosts: usize, sabotage: Option<FaultBypass>) -> Fl
 }
 
 fn host(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 fn start_cat(fleet: &Fleet, host: Name, incarnation: u32) -> LaunchResult {

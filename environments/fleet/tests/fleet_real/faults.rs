@@ -1,7 +1,7 @@
 //! Tests faults on hosts and links, and the proofs that the faults took effect.
 use crate::rig::Network;
 use crate::world::{host, link};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::time::ClockOffset;
 use splitbrain_core::{
@@ -229,7 +229,7 @@ pub fn ineffective_faults_are_detected() {
 pub fn a_shared_clock_is_not_changed() {
     let network = Network::new(2);
     let mut config = network.config(2, None);
-    config.settings.clock = ClockTarget::Host;
+    config.settings.clock = ClockFaultScope::Host;
     let fleet = Fleet::start(config, network.remotes(), None).expect("start two hosts");
     let skew = Skew {
         offset: ClockOffset(3_600_000_000_000),

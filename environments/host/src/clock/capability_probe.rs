@@ -26,7 +26,7 @@ fn attempt() -> Result<(), String> {
     let words = SkewParams::default().with_skew(&skew, &UnskewedTimes::now());
     let tried = TargetProcess::from_pid(copy.0).and_then(|target| {
         target.apply_skew(&words, false)?;
-        target.restore()
+        target.restore_clocks()
     });
     match tried {
         Ok(_) => Ok(()),

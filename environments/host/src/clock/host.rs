@@ -194,7 +194,7 @@ impl Fault {
 
     /// Makes a strobing clock jump forward or back, if the next jump is due (see `Skew::strobe`). Does nothing if the
     /// offset is constant.
-    pub fn update_clock(&mut self) -> Result<(), String> {
+    pub fn toggle_offset_if_due(&mut self) -> Result<(), String> {
         let (_, raw) = read_both();
         let Some(turns) = (raw - self.since).checked_div(i64::try_from(self.skew.strobe.0).unwrap_or(i64::MAX)) else {
             return Ok(());

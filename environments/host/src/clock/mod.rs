@@ -34,7 +34,7 @@ pub use host::HostClockUndo;
 use nix::unistd::Pid;
 use process::{ExecIdentity, Restored, Seen, TargetProcess};
 use skew_params::{SkewParams, UnskewedTimes};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Proof, Skew};
 use std::collections::BTreeMap;
@@ -78,10 +78,10 @@ enum Method {
 
 /// Decides whether to skew the host's own clock or the clocks of its processes. The host's clock supports only jumps in
 /// the time of day and small rate changes.
-fn choose_method(skew: &Skew, of: ClockTarget, missing: Option<String>) -> Result<Method, String> {
+fn choose_method(skew: &Skew, of: ClockFaultScope, missing: Option<String>) -> Result<Method, String> {
     match of {
-        ClockTarget::Process => Ok(Method::Processes),
-        ClockTarget::Host => {
+        ClockFaultScope::Process => Ok(Method::Processes),
+        ClockFaultScope::Host => {
             host::check_skew(skew)?;
             if skew.strobe.0 > 0 && skew.strobe < host::MIN_STROBE {
                 let finest = splitbrain_core::time::format_exact(host::MIN_STROBE);
@@ -91,7 +91,7 @@ fn choose_method(skew: &Skew, of: ClockTarget, missing: Option<String>) -> Resul
             }
             missing.map_or(Ok(Method::Host), Err)
         }
-        ClockTarget::Auto => Ok(choose_method(skew, ClockTarget::Host, missing).unwrap_or(Method::Processes)),
+        ClockFaultScope::Auto => Ok(choose_method(skew, ClockFaultScope::Host, missing).unwrap_or(Method::Processes)),
     }
 }
 
@@ -120,7 +120,7 @@ impl ClockFaults {
 
     /// Returns the data that is needed to restore the host's own clock. The caller must write this data to a file
     /// before it calls [`ClockFaults::set_skew`]. Returns `None` if the skew does not change the host's own clock.
-    pub fn undo_data(&self, skew: Skew, of: ClockTarget) -> Result<Option<HostClockUndo>, String> {
+    pub fn host_clock_restore_data(&self, skew: Skew, of: ClockFaultScope) -> Result<Option<HostClockUndo>, String> {
         if let Some(fault) = &self.host {
             return Ok(Some(fault.undo.clone()));
         }
@@ -143,7 +143,12 @@ impl ClockFaults {
     /// of each proof.
     ///
     /// This method takes about 1 ms per process, and another 50 ms if the skew changes the rate of a clock.
-    pub fn set_skew(&mut self, skew: Skew, of: ClockTarget, processes: &[(String, Pid)]) -> Result<Vec<Proof>, String> {
+    pub fn set_skew(
+        &mut self,
+        skew: Skew,
+        of: ClockFaultScope,
+        processes: &[(String, Pid)],
+    ) -> Result<Vec<Proof>, String> {
         skew.check_ranges()?;
         let means = choose_method(&skew, of, host::missing())?;
         let mut proofs = Vec::new();
@@ -187,7 +192,7 @@ impl ClockFaults {
     pub fn update_skew(&mut self, processes: &[(String, Pid)]) -> Result<(), String> {
         trace::release_late_threads();
         if let Some(fault) = &mut self.host {
-            fault.update_clock()?;
+            fault.toggle_offset_if_due()?;
         }
         self.known
             .retain(|known, _| processes.iter().any(|(_, pid)| pid.as_raw() == *known));
@@ -222,7 +227,7 @@ impl ClockFaults {
         if let Some(fault) = &self.host {
             return fault.verify();
         }
-        let mut observed = Proof::NO_PROCESS;
+        let mut observed = Proof::PROCESS_ALREADY_DEAD;
         for (pid, known) in &self.known {
             match known.target.as_ref().map(|target| target.verify_skew(&self.params)) {
                 Some(Ok(())) => observed = "the processes still read the skewed time",
@@ -403,11 +408,11 @@ impl ClockFaults {
 /// Restores the clocks of a process. Returns `None` if its clock functions were not patched.
 fn restore(pid: Pid, known: Option<&TargetProcess>) -> Result<Option<Restored>, TraceError> {
     if let Some(target) = known {
-        return target.restore().map(Some);
+        return target.restore_clocks().map(Some);
     }
     // If this program cannot access the process's memory, it cannot have patched the process.
     match TargetProcess::from_pid(pid) {
-        Ok(target) if target.is_patched()? => target.restore().map(Some),
+        Ok(target) if target.is_vdso_patched()? => target.restore_clocks().map(Some),
         _ => Ok(None),
     }
 }
@@ -466,13 +471,13 @@ mod tests {
             (quick, [processes, processes, none]),
         ] {
             for (of, want) in [
-                (ClockTarget::Auto, auto),
-                (ClockTarget::Process, process),
-                (ClockTarget::Host, only_host),
+                (ClockFaultScope::Auto, auto),
+                (ClockFaultScope::Process, process),
+                (ClockFaultScope::Host, only_host),
             ] {
                 assert_eq!(choose_method(&skew, of, None).ok(), want, "{skew} of {of:?}");
                 let missing = Some("no right".to_string());
-                let want = if of == ClockTarget::Host { none } else { processes };
+                let want = if of == ClockFaultScope::Host { none } else { processes };
                 assert_eq!(
                     choose_method(&skew, of, missing).ok(),
                     want,

@@ -127,7 +127,7 @@ impl TargetProcess {
     }
 
     /// Whether the vDSO of the process is patched, by this program or by another splitbrain process.
-    pub fn is_patched(&self) -> Result<bool, TraceError> {
+    pub fn is_vdso_patched(&self) -> Result<bool, TraceError> {
         Ok(self.block(&self.memory()?)?.is_some())
     }
 
@@ -222,7 +222,7 @@ impl TargetProcess {
             let next = block.params_version().wrapping_add(1);
             writes.push((
                 self.block_at() + block.parameter_offset(next) as u64,
-                params.bytes().to_vec(),
+                params.to_bytes().to_vec(),
             ));
             writes.push((self.block_at() + stub::SEQUENCE as u64, next.to_ne_bytes().to_vec()));
         }
@@ -286,7 +286,7 @@ impl TargetProcess {
             let plan = self.plan(&self.memory()?, &given)?;
             let still = self.hold(&plan.leave)?;
             for (at, bytes) in &plan.writes {
-                self.write(still.memory(), *at, bytes)?;
+                self.write(still.memory_file(), *at, bytes)?;
             }
             let readings = self.readings(&still, &plan.block);
             let held = still.resume_process();
@@ -378,7 +378,7 @@ impl TargetProcess {
     }
 
     /// Restores the clocks and the original bytes of the vDSO.
-    pub fn restore(&self) -> Result<Restored, TraceError> {
+    pub fn restore_clocks(&self) -> Result<Restored, TraceError> {
         let begin = Instant::now();
         retry(PATIENCE, || match self.remove_patch(true) {
             // A signal handler may still return into the code block, so `remove_patch(false)` does not remove the code
@@ -398,11 +398,11 @@ impl TargetProcess {
         }
         let still = self.hold(&bytes)?;
         for (at, old, _) in block.patched_functions() {
-            self.write(still.memory(), self.at(at), &old)?;
+            self.write(still.memory_file(), self.at(at), &old)?;
         }
         if whole {
-            self.write(still.memory(), self.block_at(), &vec![0; block.length()])?;
-            self.compare_bytes(still.memory())?;
+            self.write(still.memory_file(), self.block_at(), &vec![0; block.length()])?;
+            self.compare_bytes(still.memory_file())?;
         }
         Ok(Restored {
             stopped_for: still.resume_process(),

@@ -136,7 +136,7 @@ impl ClockParams {
     }
 
     #[cfg(test)]
-    pub fn skew_start(&self) -> i64 {
+    pub fn skew_start_time(&self) -> i64 {
         self.base
     }
 
@@ -176,7 +176,7 @@ impl SkewParams {
         words
     }
 
-    pub fn bytes(&self) -> [u8; BYTES] {
+    pub fn to_bytes(self) -> [u8; BYTES] {
         let words = self.0.iter().flat_map(|e| [e.drift, e.base, e.gain, e.swing, e.strobe]);
         let bytes: Vec<u8> = words.flat_map(i64::to_ne_bytes).collect();
         bytes.try_into().expect("five words per clock")

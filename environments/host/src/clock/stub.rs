@@ -138,7 +138,7 @@ impl VdsoCodeBlock {
     /// Overwrites the active skew parameters with `words`.
     pub fn write_parameters(&mut self, words: &SkewParams) {
         let at = self.parameter_offset(self.params_version());
-        self.put(at, &words.bytes());
+        self.put(at, &words.to_bytes());
     }
 }
 
@@ -242,7 +242,8 @@ mod tests {
             let running = Running::with(&words);
             for index in 0..CLOCKS {
                 for _ in 0..50 {
-                    let t = words.0[index].skew_start() + rng.random_range(-1_000_000_000_000..=1_000_000_000_000_000);
+                    let t =
+                        words.0[index].skew_start_time() + rng.random_range(-1_000_000_000_000..=1_000_000_000_000_000);
                     assert_eq!(
                         running.apply(t, index),
                         words.0[index].skewed_time(t),
@@ -382,7 +383,7 @@ mod tests {
             for n in 1..100_000_u32 {
                 let slot = base + slots[(n & 1) as usize];
                 memory
-                    .write_all_at(&words(i64::from(n) * 1_000_003).bytes(), slot as u64)
+                    .write_all_at(&words(i64::from(n) * 1_000_003).to_bytes(), slot as u64)
                     .unwrap();
                 memory.write_all_at(&n.to_ne_bytes(), (base + SEQUENCE) as u64).unwrap();
             }

@@ -15,7 +15,7 @@
 mod signal_frames;
 
 use super::regs::Regs;
-use crate::processes::tree::Stat;
+use crate::processes::tree::ProcStat;
 use crate::processes::tree::read_proc;
 use nix::errno::Errno;
 use nix::sys::signal::Signal;
@@ -81,7 +81,7 @@ enum Event {
 impl StoppedProcess {
     /// Stops all threads of a process. `bytes` lists the address ranges of the code that the caller will overwrite.
     pub fn stop_process(pid: i32, memory: File, bytes: &[Range<u64>]) -> Result<StoppedProcess, TraceError> {
-        let is_paused = Stat::from_pid(pid).is_ok_and(|stat| stat.state == 'T');
+        let is_paused = ProcStat::from_pid(pid).is_ok_and(|stat| stat.state == 'T');
         let mut still = StoppedProcess {
             pid,
             threads: Vec::new(),
@@ -102,7 +102,7 @@ impl StoppedProcess {
     }
 
     /// Returns the file that gives access to the process's memory.
-    pub fn memory(&self) -> &File {
+    pub fn memory_file(&self) -> &File {
         &self.memory
     }
 
@@ -439,7 +439,7 @@ fn event(pid: i32, tid: i32) -> Event {
             }
         }
         _ => {
-            let ours = Stat::from_pid(pid).is_ok_and(|stat| stat.parent == std::process::id().cast_signed());
+            let ours = ProcStat::from_pid(pid).is_ok_and(|stat| stat.parent == std::process::id().cast_signed());
             if !(ours && tid == pid) {
                 // The parent of the process receives the exit status only after this program has read it.
                 let _: Result<_, Errno> = look(libc::WEXITED);

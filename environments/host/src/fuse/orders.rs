@@ -4,12 +4,12 @@
 //! writes and syncs a test file on the mounted disk.
 use super::volume::Volume;
 use crate::isolation::{open_untrusted, read_untrusted, write_untrusted};
-use crate::processes::tree::{Process, Stat};
+use crate::processes::tree::{ProcStat, Process};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use splitbrain_core::disk::{
     DISK_FAULT_REQUEST_FILE, DISK_FAULT_RESPONSE_FILE, DISK_LAYER_FOLDER, DISK_LAYER_READY_FILE, FUSE_LAYER_NAME,
-    POWER_CUT_DELAY,
+    MAX_POWER_CUT_DELAY,
 };
 use splitbrain_core::{Disk, DiskRequest, DiskResponse, Nanos, UnsyncedWrites};
 use std::fs::{self, File};
@@ -131,7 +131,7 @@ impl Orders {
     /// Waits until a write triggers the requested power cut. If no write comes in time, this method triggers the power
     /// cut. Returns a description of the lost data, or an error if faults are disabled (`--sabotage`).
     fn await_cut(&self) -> Result<String, String> {
-        let deadline = Instant::now() + Duration::from(POWER_CUT_DELAY);
+        let deadline = Instant::now() + Duration::from(MAX_POWER_CUT_DELAY);
         if !self.volume.is_power_cut_pending() {
             return Err("no simulated power cut took place".to_string());
         }
@@ -147,7 +147,7 @@ impl Orders {
         // No write has triggered the power cut, so the power is cut now. The processes must end before their unsynced
         // writes are undone.
         let gone = |writer: &Process| {
-            Stat::from_pid(writer.pid).map_or(true, |stat| stat.is_dead() || stat.process() != *writer)
+            ProcStat::from_pid(writer.pid).map_or(true, |stat| stat.is_dead() || stat.process_identity() != *writer)
         };
         let writers = self.volume.kill_writers();
         let deadline = Instant::now() + Duration::from_secs(2);

@@ -1,5 +1,5 @@
 //! Simulates the effect of disk faults on writes and syncs, and undoes unsynced writes after a power cut.
-use crate::processes::tree::{Process, Stat, read_proc};
+use crate::processes::tree::{ProcStat, Process, read_proc};
 use nix::sys::signal::Signal;
 use rand::RngExt;
 use splitbrain_core::environment::WriteBack;
@@ -243,7 +243,7 @@ impl Volume {
 fn writer(thread: i32) -> Option<Process> {
     let status = read_proc(format!("/proc/{thread}/status")).ok()?;
     let group = status.lines().find_map(|line| line.strip_prefix("Tgid:"))?;
-    Some(Stat::from_pid(group.trim().parse().ok()?).ok()?.process())
+    Some(ProcStat::from_pid(group.trim().parse().ok()?).ok()?.process_identity())
 }
 
 impl State {

@@ -13,9 +13,9 @@ mod mounts;
 mod restrictions;
 mod root;
 
-pub use mounts::{Mount, command_mounts, is_real_root_user, program_mounts};
+pub use mounts::{Mount, is_real_root_user, mounts_for_program, mounts_for_shell_command};
 pub use restrictions::SANDBOX_USER;
-pub use root::enter_root;
+pub use root::pivot_to_isolated_root;
 
 use crate::threads::in_new_thread;
 use anyhow::{Context, Result};
@@ -66,7 +66,7 @@ impl ProcessIsolation {
             let mut mounts = [&mounts[..], &[Mount::writable(dir)]].concat();
             // This folder contains the commands for the disk, so a process could use it to undo a fault.
             mounts.extend(has_fault_disk.then(|| Mount::read_only(dir.join(DISK_LAYER_FOLDER))));
-            enter_root(&mounts, run_dir).context("failed to isolate the process")?;
+            pivot_to_isolated_root(&mounts, run_dir).context("failed to isolate the process")?;
             command.spawn().map_err(|e| match e.kind() {
                 io::ErrorKind::PermissionDenied => anyhow::anyhow!("{e}: allow all users to run it (chmod a+rx)"),
                 _ => e.into(),

@@ -114,7 +114,7 @@ pub(super) fn is_open_to_sandbox_user(path: &Path, access: u32) -> bool {
 
 /// Returns read-only mounts for a program or file and for its dependencies, such as libraries. The argument is a path,
 /// or the name of a program on the PATH.
-pub fn program_mounts(what: &str) -> Vec<Mount> {
+pub fn mounts_for_program(what: &str) -> Vec<Mount> {
     let mut paths = BTreeSet::new();
     add_with_dependencies(&find_program(what).unwrap_or_else(|| what.into()), &mut paths);
     paths
@@ -126,7 +126,7 @@ pub fn program_mounts(what: &str) -> Vec<Mount> {
 
 /// Returns the mounts that a shell command needs: the programs on the PATH, and the files whose absolute paths are in
 /// the command.
-pub fn command_mounts(command: &str) -> Vec<Mount> {
+pub fn mounts_for_shell_command(command: &str) -> Vec<Mount> {
     let search_path = std::env::var("PATH").unwrap_or_default();
     let folders = search_path
         .split(':')
@@ -137,7 +137,7 @@ pub fn command_mounts(command: &str) -> Vec<Mount> {
     folders
         .chain(files)
         .filter(is_wanted)
-        .flat_map(program_mounts)
+        .flat_map(mounts_for_program)
         .collect()
 }
 
@@ -209,6 +209,9 @@ mod tests {
         for folder in [&bin, &lib, &share] {
             std::fs::create_dir(folder).unwrap();
         }
-        assert_eq!(program_mounts(bin.to_str().unwrap()), [bin, lib].map(Mount::read_only));
+        assert_eq!(
+            mounts_for_program(bin.to_str().unwrap()),
+            [bin, lib].map(Mount::read_only)
+        );
     }
 }

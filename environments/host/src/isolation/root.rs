@@ -30,7 +30,7 @@ const TEMPORARY_FOLDERS: [&str; 3] = ["/tmp", "/var/tmp", "/dev/shm"];
 /// can still be mounted inside that folder.
 ///
 /// Fails if the source of a mount is missing, if the caller has no CAP_SYS_ADMIN, or if Linux is older than 5.12.
-pub fn enter_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
+pub fn pivot_to_isolated_root(mounts: &[Mount], hidden: &Path) -> Result<()> {
     unshare(CloneFlags::CLONE_NEWNS).context("unshare")?;
     let system = SYSTEM_FOLDERS
         .iter()

@@ -111,7 +111,12 @@ pub struct FirewallRules {
 
 /// Returns the command that replaces the old rules (`before`) with the new rules (`after`), or `None` if the rules are
 /// equal. `number` identifies the netfilter queue.
-pub fn change_rules(family: IpFamily, before: &FirewallRules, after: &FirewallRules, number: u16) -> Option<Command> {
+pub fn firewall_update_command(
+    family: IpFamily,
+    before: &FirewallRules,
+    after: &FirewallRules,
+    number: u16,
+) -> Option<Command> {
     let filter = table(
         family,
         "filter",

@@ -205,7 +205,7 @@ impl DelayQueues {
 
     /// Delivers all packets whose release time has passed.
     pub fn release_due_packets(&mut self, now: Nanos, emit: &mut impl FnMut(PacketAction)) {
-        while self.deadline().is_some_and(|at| at <= now) {
+        while self.next_release_time().is_some_and(|at| at <= now) {
             let Reverse(held) = self.held.pop().expect("a deadline exists only for a queued packet");
             if let Some(lane) = self.lanes.get_mut(&held.lane) {
                 lane.held -= 1;
@@ -217,7 +217,7 @@ impl DelayQueues {
 
     /// Returns the time at which [`DelayQueues::release_due_packets`] must be called next. Returns `None` if all queues
     /// are empty.
-    pub fn deadline(&self) -> Option<Nanos> {
+    pub fn next_release_time(&self) -> Option<Nanos> {
         self.held.peek().map(|Reverse(held)| held.key.0)
     }
 }

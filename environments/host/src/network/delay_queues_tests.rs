@@ -60,10 +60,10 @@ fn a_delayed_packet_is_accepted_when_its_time_has_come_and_others_at_once() {
         put(&mut lanes, Nanos::ZERO, 4, b"no packet"),
         [PacketAction::Accept(4, None)]
     );
-    assert_eq!(lanes.deadline(), Some(Nanos::millis(30)));
+    assert_eq!(lanes.next_release_time(), Some(Nanos::millis(30)));
     assert_eq!(release(&mut lanes, Nanos::millis(29)), []);
     assert_eq!(release(&mut lanes, Nanos::millis(30)), [PacketAction::Accept(1, None)]);
-    assert_eq!(lanes.deadline(), None);
+    assert_eq!(lanes.next_release_time(), None);
 }
 
 #[test]
@@ -84,9 +84,9 @@ fn a_new_shape_shortens_the_wait_and_the_old_one_changes_nothing() {
     let mut lanes = lanes(delay(3_600_000));
     put(&mut lanes, Nanos::ZERO, 1, &packet(1, 8));
     lanes.set_shape(Nanos::secs(1), &[name(N1)], delay(3_600_000));
-    assert_eq!(lanes.deadline(), Some(Nanos::secs(3600)));
+    assert_eq!(lanes.next_release_time(), Some(Nanos::secs(3600)));
     lanes.set_shape(Nanos::secs(1), &[name("n2")], TrafficShape::default());
-    assert_eq!(lanes.deadline(), Some(Nanos::secs(3600)));
+    assert_eq!(lanes.next_release_time(), Some(Nanos::secs(3600)));
     lanes.set_shape(Nanos::secs(1), &[name(N1)], TrafficShape::default());
     assert_eq!(release(&mut lanes, Nanos::secs(1)), [PacketAction::Accept(1, None)]);
 }

@@ -45,7 +45,7 @@ impl Duplicator {
 
     /// Returns the index of the TUN interface. Packets from this interface are already duplicates, so they must bypass
     /// fault injection.
-    pub fn interface(&self) -> Option<u32> {
+    pub fn tun_interface_index(&self) -> Option<u32> {
         self.tun.as_ref().map(|(_, index)| *index)
     }
 

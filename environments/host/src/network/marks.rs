@@ -25,7 +25,7 @@ fn findings() -> Result<Vec<Finding>, String> {
         all.push(netem::find_own_qdiscs(&listing));
     }
     if let Some(listing) = run_if_installed(&netem::list_interfaces())? {
-        all.push(netem::find_own_interfaces(&listing));
+        all.push(netem::find_temporary_interfaces(&listing));
     }
     Ok(all)
 }

@@ -29,7 +29,7 @@ mod run;
 mod script_tests;
 mod shaper;
 
-pub use prober::{PORT, monotonic_raw_now};
+pub use prober::{PROBE_UDP_PORT, monotonic_raw_now};
 
 use crate::proto::{ProbeArrival, ProbeBurst};
 use commands::{FirewallRules, IpFamily};
@@ -191,7 +191,7 @@ impl NetworkFaults {
                 .iter()
                 .flat_map(|(name, ips)| ips.iter().map(|ip| (*ip, *name)));
             shaper.set_shape(owners.collect(), names, shape)?;
-            match shaper.count_overflows()? {
+            match shaper.count_queue_overflow_drops()? {
                 0 => {}
                 dropped => words += &format!(", {dropped} packets dropped because the queue was too slow"),
             }
@@ -251,7 +251,7 @@ impl NetworkFaults {
             }
         }
         Ok(ProbeReport {
-            arrived_probes: self.post.take_arrivals()?,
+            arrived_probes: self.post.take_received_probes()?,
             dropped_packets: dropped,
             damaged_packets: self.post.corrupted_packet_count()?,
         })
@@ -275,7 +275,7 @@ impl NetworkFaults {
         }
         self.shaper
             .as_ref()
-            .map_or(Ok(()), |shaper| shaper.count_overflows().map(drop))
+            .map_or(Ok(()), |shaper| shaper.count_queue_overflow_drops().map(drop))
     }
 
     /// Updates the firewall rules. After an error, restores the previous sets of blocked and queued peers (`before`).
@@ -304,7 +304,7 @@ impl NetworkFaults {
                 }
             }
             let before = self.rules.entry(family).or_default();
-            if let Some(command) = commands::change_rules(family, before, &rules, number) {
+            if let Some(command) = commands::firewall_update_command(family, before, &rules, number) {
                 run::run(&command)?;
             }
             *before = rules;

@@ -329,7 +329,7 @@ pub fn add_capability_check_veth() -> Result<[Command; 2], String> {
         ..TrafficShape::default()
     };
     let addresses = ["192.0.2.1", "2001:db8::1"].map(|ip| ip.parse().expect("an address"));
-    let wanted = [(Name::with_number("n", 1), (addresses.to_vec(), shape))].into();
+    let wanted = [(Name::from_prefix_and_number("n", 1), (addresses.to_vec(), shape))].into();
     let (_, set) = change_qdiscs(name, &InterfaceQdiscs::default(), &wanted)?;
     Ok([make, set.expect("the first link faults need a command")])
 }
@@ -367,7 +367,7 @@ pub fn list_interfaces() -> Command {
 
 /// Finds temporary interfaces of Splitbrain in the output of [`list_interfaces`]. Returns descriptions of the
 /// interfaces, and the command that removes the interfaces.
-pub fn find_own_interfaces(listing: &str) -> (Vec<String>, Option<Command>) {
+pub fn find_temporary_interfaces(listing: &str) -> (Vec<String>, Option<Command>) {
     let names = listing.lines().filter_map(|line| line.split_whitespace().nth(1));
     let ours = names
         .filter(|name| name.split(['@', ':']).next() == Some(CAPABILITY_CHECK_VETHS[0]))

@@ -23,12 +23,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 
 /// UDP port of probes (test packets). No system under test uses this port.
-pub const PORT: u16 = 7999;
+pub const PROBE_UDP_PORT: u16 = 7999;
 /// Minimum size of a probe in bytes. A probe starts with an 8-byte magic number and an 8-byte serial number.
 pub const MIN_PROBE_SIZE: usize = 16;
 /// Maximum size of a probe in bytes.
 pub const MAX_PROBE_SIZE: usize = 60_000;
-/// Maximum number of arrived probes that are stored until [`Prober::take_arrivals`] is called.
+/// Maximum number of arrived probes that are stored until [`Prober::take_received_probes`] is called.
 const MAX_ARRIVALS: usize = 100_000;
 /// Requested size of the receive buffer, in bytes.
 const ROOM: usize = 16 << 20;
@@ -59,7 +59,7 @@ struct Inbox {
 impl Prober {
     /// Binds the sockets and starts the receiving thread.
     pub fn open() -> Result<Prober, String> {
-        let v4 = UdpSocket::bind(("0.0.0.0", PORT)).map_err(|e| taken(&e))?;
+        let v4 = UdpSocket::bind(("0.0.0.0", PROBE_UDP_PORT)).map_err(|e| taken(&e))?;
         let v6 = match bind_v6() {
             Ok(socket) => Some(socket),
             Err(e) if e.kind() == io::ErrorKind::AddrInUse => return Err(taken(&e)),
@@ -102,7 +102,7 @@ impl Prober {
                 "invalid probe size {size}: expected {MIN_PROBE_SIZE} to {MAX_PROBE_SIZE} bytes"
             ));
         }
-        let to = SocketAddr::new(ip, PORT);
+        let to = SocketAddr::new(ip, PROBE_UDP_PORT);
         let socket = match ip {
             IpAddr::V4(_) => &self.v4,
             IpAddr::V6(_) => self
@@ -122,7 +122,7 @@ impl Prober {
     }
 
     /// Returns the probes that arrived since the last call.
-    pub fn take_arrivals(&self) -> Result<Vec<ProbeArrival>, String> {
+    pub fn take_received_probes(&self) -> Result<Vec<ProbeArrival>, String> {
         let mut inbox = lock(&self.inbox);
         if let Some(failure) = &inbox.failure {
             return Err(format!("failed to receive probes: {failure}"));
@@ -158,8 +158,8 @@ impl Drop for Prober {
 
 fn taken(error: &io::Error) -> String {
     format!(
-        "failed to bind UDP port {PORT} for probes: {error}: end the program that uses this port (`ss -ulpn 'sport = \
-         :{PORT}'`)"
+        "failed to bind UDP port {PROBE_UDP_PORT} for probes: {error}: end the program that uses this port \
+         (`ss -ulpn 'sport = :{PROBE_UDP_PORT}'`)"
     )
 }
 
@@ -172,7 +172,7 @@ fn bind_v6() -> io::Result<UdpSocket> {
     }
     let fd = unsafe { OwnedFd::from_raw_fd(fd) };
     setsockopt(&fd, sockopt::Ipv6V6Only, &true)?;
-    let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, PORT));
+    let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, PROBE_UDP_PORT));
     bind(fd.as_raw_fd(), &SockaddrStorage::from(any))?;
     Ok(UdpSocket::from(fd))
 }

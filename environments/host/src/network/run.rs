@@ -4,7 +4,7 @@
 //! the shell itself is not used, because another thread of the agent may reap the shell. Input and output are files in
 //! memory, because a full pipe would block the command.
 use super::commands::Command;
-use crate::processes::tree::pidfd;
+use crate::processes::tree::pidfd_open;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::memfd::{MFdFlags, memfd_create};
@@ -125,7 +125,7 @@ fn execute(command: &Command) -> io::Result<(Option<i32>, String, String)> {
 
 /// Waits for a process to exit. Returns `false` if the process still runs after the time limit.
 fn ended(pid: u32) -> io::Result<bool> {
-    let fd = match pidfd(pid) {
+    let fd = match pidfd_open(pid) {
         Ok(fd) => fd,
         // The process has ended and was already reaped.
         Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(true),

@@ -44,7 +44,7 @@ impl Host {
             "marked-v4" => self.marked(|listing| commands::find_own_rules(IpFamily::V4, listing)),
             "marked-v6" => self.marked(|listing| commands::find_own_rules(IpFamily::V6, listing)),
             "marked-tc" => self.marked(netem::find_own_qdiscs),
-            "marked-ip" => self.marked(netem::find_own_interfaces),
+            "marked-ip" => self.marked(netem::find_temporary_interfaces),
             "counted" => {
                 let counts = commands::parse_drop_counters(&std::mem::take(&mut self.listing));
                 writeln!(self.output, "{counts:?}").expect("writing to a string cannot fail");
@@ -85,7 +85,7 @@ impl Host {
                 }
             }
             let before = self.rules.insert(family, after.clone()).unwrap_or_default();
-            if let Some(command) = commands::change_rules(family, &before, &after, 23325) {
+            if let Some(command) = commands::firewall_update_command(family, &before, &after, 23325) {
                 self.print(&command);
             }
         }

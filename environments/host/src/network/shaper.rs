@@ -8,7 +8,7 @@
 //!
 //! Caveats: when a fault duplicates a packet, the copy does not reach sockets that are bound to a specific interface.
 //! Multicast packets are never duplicated. If the thread is too slow, the kernel drops packets
-//! ([`Shaper::count_overflows`]).
+//! ([`Shaper::count_queue_overflow_drops`]).
 use super::commands::IpFamily;
 use super::delay_queues::{DelayQueues, PacketAction};
 use super::duplicator::Duplicator;
@@ -83,7 +83,7 @@ impl Shaper {
         self.ask(move |engine| {
             if shape.duplicate_ppm > 0 {
                 engine.duplicator.open(owners.keys().map(IpFamily::from_ip))?;
-                engine.queue.exempt_interface = engine.duplicator.interface();
+                engine.queue.exempt_interface = engine.duplicator.tun_interface_index();
             }
             engine.lanes.set_peer_addresses(owners);
             engine.lanes.set_shape(now(), &names, shape);
@@ -110,7 +110,7 @@ impl Shaper {
 
     /// Returns the number of packets that the kernel dropped because the thread was too slow. Fails if the queue no
     /// longer exists.
-    pub fn count_overflows(&self) -> Result<u64, String> {
+    pub fn count_queue_overflow_drops(&self) -> Result<u64, String> {
         if self.thread.as_ref().is_none_or(JoinHandle::is_finished) {
             return Err(self.gone());
         }
@@ -228,7 +228,7 @@ impl Engine {
     }
 
     fn arm(&mut self) -> io::Result<()> {
-        let deadline = self.lanes.deadline();
+        let deadline = self.lanes.next_release_time();
         if deadline == self.armed {
             return Ok(());
         }

@@ -83,8 +83,8 @@ pub fn verify_disk_fault(members: &ProcessTable, host: Name, disk: Disk) -> Resu
     }
     match (has_layer, has_effect) {
         (false, _) => Err("the disk layer is missing: another program has unmounted or deleted it".to_string()),
-        (true, true) => Ok(Proof::DISK_USED.to_string()),
-        (true, false) => Ok(Proof::DISK_UNUSED.to_string()),
+        (true, true) => Ok(Proof::DISK_FAULT_HAD_EFFECT.to_string()),
+        (true, false) => Ok(Proof::DISK_FAULT_WITHOUT_EFFECT.to_string()),
     }
 }
 

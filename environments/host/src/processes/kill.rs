@@ -53,7 +53,7 @@ fn end_all(
         strays.extend(left.iter().copied());
         // The signal is sent repeatedly, because a process may start another process before it receives the signal.
         if !sabotage {
-            members.signal(hosts, Signal::SIGKILL);
+            members.signal_processes_on(hosts, Signal::SIGKILL);
         }
         ended.extend(members.reap(hosts)?);
         if left.is_empty() && members.direct_children_on(hosts).next().is_none() {
@@ -90,7 +90,7 @@ fn proof(host: Name, ended: &[KilledProcess], strays: &BTreeSet<(Name, nix::unis
         saw.push(format!("{others} child processes ended too"));
     }
     if saw.is_empty() {
-        saw.push(Proof::NO_PROCESS.into());
+        saw.push(Proof::PROCESS_ALREADY_DEAD.into());
     }
     Proof {
         host_or_link: host.to_string(),

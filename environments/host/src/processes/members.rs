@@ -75,7 +75,7 @@ impl ProcessTable {
     }
 
     /// Sets the method that is used to find the processes of a host.
-    pub fn set_scope(&mut self, scope: ProcessLookup) {
+    pub fn set_process_lookup(&mut self, scope: ProcessLookup) {
         self.scope = scope;
     }
 
@@ -210,7 +210,7 @@ impl ProcessTable {
     }
 
     /// Returns all processes on one host, like [`ProcessTable::processes_on`], with their names.
-    pub fn named_processes(&self, host: Name) -> Vec<(String, Pid)> {
+    pub fn names_and_pids_on(&self, host: Name) -> Vec<(String, Pid)> {
         let named = |(_, pid): (Name, Pid)| {
             let member = self.running.iter().find(|member| member.pid == pid);
             let name = member.map(|member| member.process.clone());
@@ -221,13 +221,13 @@ impl ProcessTable {
     }
 
     /// Sends a signal to all processes on these hosts.
-    pub fn signal(&self, hosts: &[Name], signal: Signal) {
+    pub fn signal_processes_on(&self, hosts: &[Name], signal: Signal) {
         // Errors are ignored, because the caller verifies the effect of the signal.
         for member in self.direct_children_on(hosts) {
             let _ = killpg(member.pid, signal);
         }
         for (_, process) in self.scope.processes_on(hosts) {
-            self.scope.signal(process, signal);
+            self.scope.send_signal(process, signal);
         }
     }
 }

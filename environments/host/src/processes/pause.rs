@@ -34,7 +34,7 @@ pub fn resume(members: &mut ProcessTable, hosts: &[Name], patience: Duration) ->
 pub fn verify_paused(members: &ProcessTable, host: Name) -> Result<String, String> {
     // A new stop report shows that a process was continued and then stopped again.
     let changes = WaitPidFlag::WCONTINUED | WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT;
-    let mut processes = members.named_processes(host);
+    let mut processes = members.names_and_pids_on(host);
     // Without access to `/proc`, only the started processes are known.
     processes.extend(
         members
@@ -48,7 +48,7 @@ pub fn verify_paused(members: &ProcessTable, host: Name) -> Result<String, Strin
         Some((name, pid)) => Err(format!(
             "{name} (pid {pid}) was continued: another program has sent SIGCONT, for example a process supervisor"
         )),
-        None if processes.is_empty() => Ok(Proof::NO_PROCESS.to_string()),
+        None if processes.is_empty() => Ok(Proof::PROCESS_ALREADY_DEAD.to_string()),
         None => Ok("all processes are still stopped".to_string()),
     }
 }
@@ -94,7 +94,7 @@ fn change(
     loop {
         // The signal is sent repeatedly, because a process may start another process before it receives the signal.
         if !sabotage {
-            members.signal(hosts, change.signal);
+            members.signal_processes_on(hosts, change.signal);
         }
         members.reap(&[])?;
         for member in members.running.iter_mut().filter(|member| hosts.contains(&member.host)) {
@@ -166,7 +166,7 @@ fn proof(host: Name, members: &ProcessTable, everything: &[(Name, Pid)], before:
         saw.push(format!("{others} child processes {state} too", state = change.word));
     }
     if saw.is_empty() {
-        saw.push(Proof::NO_PROCESS.into());
+        saw.push(Proof::PROCESS_ALREADY_DEAD.into());
     }
     Proof {
         host_or_link: host.to_string(),

@@ -6,7 +6,7 @@
 //!
 //! Caveats: a process that leaves its network namespace is not found. Processes that a service manager starts
 //! (`systemd-run`, `docker run`) are not descendants of the agent and are not found.
-use super::tree::{self, Process, Stat};
+use super::tree::{self, ProcStat, Process};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getpid};
 use splitbrain_core::Name;
@@ -33,14 +33,14 @@ impl ProcessLookup {
                 let all = tree::all_processes().unwrap_or_default();
                 let own = BTreeSet::from([getpid().as_raw()]);
                 let found = tree::descendants(&all, &own, &BTreeSet::new());
-                found.iter().map(|stat| (*host, stat.process())).collect()
+                found.iter().map(|stat| (*host, stat.process_identity())).collect()
             }
             ProcessLookup::Descendants(_) => Vec::new(),
         }
     }
 
     /// Sends a signal to a process that [`ProcessLookup::processes_on`] has returned.
-    pub fn signal(&self, process: Process, signal: Signal) {
+    pub fn send_signal(&self, process: Process, signal: Signal) {
         // Errors are ignored, because the caller verifies the effect of the signal.
         match self {
             // A signal to a reused pid does no harm, because all processes in this pid namespace belong to the sandbox.
@@ -63,7 +63,7 @@ fn in_namespaces(inodes: &BTreeMap<u64, Name>, hosts: &[Name]) -> Vec<(Name, Pro
                 .find_map(|thread| thread.path().join("ns/net").metadata().ok())?
                 .ino();
             let host = *inodes.get(&inode)?;
-            let process = || Stat::from_pid(pid).ok().map(|stat| stat.process());
+            let process = || ProcStat::from_pid(pid).ok().map(|stat| stat.process_identity());
             hosts
                 .contains(&host)
                 .then(process)

@@ -23,7 +23,7 @@ pub fn signal_process(
 ) -> Result<Proof, String> {
     members.reap(&[])?;
     let Some(pid) = find(members, host, process) else {
-        return Ok(Proof::new(host, Proof::NO_PROCESS));
+        return Ok(Proof::new(host, Proof::PROCESS_ALREADY_DEAD));
     };
     let (number, effect) = match signal {
         ProcessSignal::Kill => (Signal::SIGKILL, "ended"),
@@ -42,7 +42,7 @@ pub fn signal_process(
                 exits.retain(|exit| exit.host != host || exit.process != process.as_str());
                 break;
             }
-            (_, None) => return Ok(Proof::new(host, Proof::NO_PROCESS)),
+            (_, None) => return Ok(Proof::new(host, Proof::PROCESS_ALREADY_DEAD)),
             (ProcessSignal::Stop, _) if is_stopped(pid) => break,
             (ProcessSignal::Continue, _) if !is_stopped(pid) => break,
             _ if Instant::now() >= deadline => {
@@ -67,7 +67,7 @@ pub fn verify_signal(
 ) -> Result<String, String> {
     match (signal, find(members, host, process)) {
         (ProcessSignal::Kill, None) => Ok(format!("{process} does not run")),
-        (_, None) => Ok(Proof::NO_PROCESS.to_string()),
+        (_, None) => Ok(Proof::PROCESS_ALREADY_DEAD.to_string()),
         (ProcessSignal::Stop, Some(pid)) if is_stopped(pid) => Ok(format!("{process} is still stopped")),
         (_, Some(pid)) => Err(format!(
             "{process} (pid {pid}) runs: another program has started or continued it"

@@ -24,7 +24,7 @@ pub struct Process {
 
 /// Fields of `/proc/PID/stat` (`proc(5)`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stat {
+pub struct ProcStat {
     /// Process id.
     pub pid: i32,
     /// Process id of the parent.
@@ -38,14 +38,14 @@ pub struct Stat {
 /// Maximum number of attempts to read a complete process table.
 const LOOKS: usize = 20;
 
-impl Stat {
+impl ProcStat {
     /// Reads `/proc/PID/stat` for one process.
-    pub fn from_pid(pid: i32) -> io::Result<Stat> {
+    pub fn from_pid(pid: i32) -> io::Result<ProcStat> {
         let text = read_proc(format!("/proc/{pid}/stat"))?;
-        Stat::parse(&text).ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat is invalid")))
+        ProcStat::parse(&text).ok_or_else(|| io::Error::other(format!("/proc/{pid}/stat is invalid")))
     }
 
-    fn parse(text: &str) -> Option<Stat> {
+    fn parse(text: &str) -> Option<ProcStat> {
         let pid = text.split_whitespace().next()?.parse().ok()?;
         // The process name may contain spaces and parentheses, so the fields are counted from the last parenthesis.
         let mut fields = text.rsplit_once(')')?.1.split_whitespace();
@@ -55,7 +55,7 @@ impl Stat {
         let began = fields.nth(1)?.parse().ok()?;
         // If only the main thread has ended, the kernel reports a zombie, but the process still runs.
         let state = if state == 'Z' && threads > 1 { 'S' } else { state };
-        Some(Stat {
+        Some(ProcStat {
             pid,
             parent,
             state,
@@ -69,7 +69,7 @@ impl Stat {
     }
 
     /// Returns pid and start time, which together identify the process.
-    pub fn process(&self) -> Process {
+    pub fn process_identity(&self) -> Process {
         Process {
             pid: self.pid,
             start_time: self.start_time,
@@ -83,12 +83,12 @@ pub(crate) fn read_proc(path: impl AsRef<std::path::Path>) -> io::Result<String>
 }
 
 /// Returns the start time of the process `pid`, in clock ticks since boot.
-pub fn start_time(pid: i32) -> io::Result<u64> {
-    Stat::from_pid(pid).map(|stat| stat.start_time)
+pub fn process_start_time(pid: i32) -> io::Result<u64> {
+    ProcStat::from_pid(pid).map(|stat| stat.start_time)
 }
 
 /// Reads `/proc/PID/stat` for all visible processes.
-pub fn all_processes() -> io::Result<Vec<Stat>> {
+pub fn all_processes() -> io::Result<Vec<ProcStat>> {
     let mut all = Vec::new();
     for _ in 0..LOOKS {
         all = look()?;
@@ -101,16 +101,16 @@ pub fn all_processes() -> io::Result<Vec<Stat>> {
     Ok(all)
 }
 
-fn look() -> io::Result<Vec<Stat>> {
+fn look() -> io::Result<Vec<ProcStat>> {
     let pids = fs::read_dir("/proc")?.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     // A process that ends between the listing and the read is ignored.
-    Ok(pids.filter_map(|pid| Stat::from_pid(pid).ok()).collect())
+    Ok(pids.filter_map(|pid| ProcStat::from_pid(pid).ok()).collect())
 }
 
 /// Searches a process table (`all`) for the live descendants of `roots`. `except` lists pids that are skipped together
 /// with their descendants.
-pub fn descendants(all: &[Stat], roots: &BTreeSet<i32>, except: &BTreeSet<i32>) -> Vec<Stat> {
-    let mut children: BTreeMap<i32, Vec<&Stat>> = BTreeMap::new();
+pub fn descendants(all: &[ProcStat], roots: &BTreeSet<i32>, except: &BTreeSet<i32>) -> Vec<ProcStat> {
+    let mut children: BTreeMap<i32, Vec<&ProcStat>> = BTreeMap::new();
     for stat in all {
         children.entry(stat.parent).or_default().push(stat);
     }
@@ -128,7 +128,7 @@ pub fn descendants(all: &[Stat], roots: &BTreeSet<i32>, except: &BTreeSet<i32>) 
 }
 
 /// Returns the pids of the calling process and of all its ancestors.
-pub fn own_ancestors(all: &[Stat]) -> BTreeSet<i32> {
+pub fn own_and_ancestor_pids(all: &[ProcStat]) -> BTreeSet<i32> {
     let parents: BTreeMap<i32, i32> = all.iter().map(|stat| (stat.pid, stat.parent)).collect();
     let mut line = BTreeSet::new();
     let mut next = Some(getpid().as_raw());
@@ -146,13 +146,13 @@ pub fn own_ancestors(all: &[Stat]) -> BTreeSet<i32> {
 impl Process {
     /// Opens a pidfd, or returns `None` if the process has ended.
     pub fn open_pidfd(self) -> io::Result<Option<OwnedFd>> {
-        let fd = match pidfd(self.pid.cast_unsigned()) {
+        let fd = match pidfd_open(self.pid.cast_unsigned()) {
             Ok(fd) => fd,
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(None),
             Err(error) => return Err(error),
         };
         // The start time shows whether the pid was reused before the pidfd was opened.
-        Ok((start_time(self.pid).ok() == Some(self.start_time)).then_some(fd))
+        Ok((process_start_time(self.pid).ok() == Some(self.start_time)).then_some(fd))
     }
 
     /// Sends a signal. Does nothing if the process has ended.
@@ -162,7 +162,7 @@ impl Process {
             Ok(None) => return Ok(()),
             // Linux before 5.3 does not support pidfds, so the start time is checked before the signal is sent.
             Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => {
-                return match start_time(self.pid) {
+                return match process_start_time(self.pid) {
                     Ok(began) if began == self.start_time => gone_is_fine(kill(Pid::from_raw(self.pid), signal)),
                     _ => Ok(()),
                 };
@@ -174,7 +174,7 @@ impl Process {
 }
 
 /// Opens a pidfd (`pidfd_open(2)`). The descriptor refers to the same process even after the kernel has reused the pid.
-pub fn pidfd(pid: u32) -> io::Result<OwnedFd> {
+pub fn pidfd_open(pid: u32) -> io::Result<OwnedFd> {
     // SAFETY: the system call has no pointer arguments.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, libc::c_long::from(pid), 0) };
     if fd < 0 {
@@ -209,8 +209,8 @@ fn gone_is_fine(result: nix::Result<()>) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn stat(pid: i32, parent: i32, state: char) -> Stat {
-        Stat {
+    fn stat(pid: i32, parent: i32, state: char) -> ProcStat {
+        ProcStat {
             pid,
             parent,
             state,
@@ -221,16 +221,16 @@ mod tests {
     #[test]
     fn a_name_may_look_like_the_fields_after_it() {
         let rest = "S 7 12 12 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 5551 1 1";
-        let want = Stat {
+        let want = ProcStat {
             pid: 12,
             parent: 7,
             state: 'S',
             start_time: 5551,
         };
         for name in ["sh", "a b", "x) Z 1 (y", ")"] {
-            assert_eq!(Stat::parse(&format!("12 ({name}) {rest}")), Some(want), "{name}");
+            assert_eq!(ProcStat::parse(&format!("12 ({name}) {rest}")), Some(want), "{name}");
         }
-        assert_eq!(Stat::parse("12 (sh) S 7"), None);
+        assert_eq!(ProcStat::parse("12 (sh) S 7"), None);
     }
 
     #[test]
@@ -257,7 +257,7 @@ mod tests {
     fn another_process_with_the_same_pid_gets_no_signal() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        let own = Stat::from_pid(pid).unwrap().process();
+        let own = ProcStat::from_pid(pid).unwrap().process_identity();
         let former = Process {
             start_time: own.start_time - 1,
             ..own

@@ -4,7 +4,7 @@ use crate::moved::Etcd;
 use crate::subject::{HOUR, Subject, set, skew, stop, vdso};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_core::{Nanos, Skew, SkewedClocks as Which};
 use splitbrain_host::clock::ClockFaults;
@@ -242,7 +242,7 @@ fn what_ends_meanwhile_is_no_error() {
         // A process that calls `exec` repeatedly is either patched or reported as an error.
         let told = clocks.set_skew(
             skew(Which::Both, HOUR, 1_000_000),
-            ClockTarget::Process,
+            ClockFaultScope::Process,
             &again.processes(),
         );
         if let Err(why) = told {
@@ -310,7 +310,11 @@ fn a_skew_that_does_nothing_is_noticed() {
         (Which::Both, 0, 1_100_000),
     ] {
         let mut clocks = ClockFaults::new(Some(FaultBypass(FaultKind::Clock)));
-        let told = clocks.set_skew(skew(which, offset, rate), ClockTarget::Process, &subject.processes());
+        let told = clocks.set_skew(
+            skew(which, offset, rate),
+            ClockFaultScope::Process,
+            &subject.processes(),
+        );
         let why = told.expect_err("it does nothing");
         assert!(why.contains("subject: ") && why.contains("instead of"), "{why}");
     }
@@ -325,7 +329,7 @@ fn a_debugged_process_is_refused() {
         unsafe { libc::ptrace(libc::PTRACE_SEIZE, pid, 0, 0) };
         let processes = [("subject".to_string(), Pid::from_raw(pid))];
         std::thread::spawn(move || {
-            ClockFaults::new(None).set_skew(skew(Which::Both, HOUR, 1_000_000), ClockTarget::Process, &processes)
+            ClockFaults::new(None).set_skew(skew(Which::Both, HOUR, 1_000_000), ClockFaultScope::Process, &processes)
         })
         .join()
         .expect("no panic")

@@ -1,7 +1,7 @@
 //! Starts a program under test and reads its clocks.
 use crate::programs::read;
 use nix::unistd::Pid;
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{ClockOffset, Nanos, Proof, Skew, SkewedClocks as Which};
 use splitbrain_host::clock::ClockFaults;
 use std::fs::File;
@@ -145,7 +145,7 @@ pub fn skew(clocks: Which, offset: i64, rate_ppm: u32) -> Skew {
 /// Sets a skew, and panics if this fails. Returns descriptions of the observed clock readings.
 pub fn set(clocks: &mut ClockFaults, skew: Skew, processes: &[(String, Pid)]) -> Vec<Proof> {
     clocks
-        .set_skew(skew, ClockTarget::Process, processes)
+        .set_skew(skew, ClockFaultScope::Process, processes)
         .unwrap_or_else(|why| panic!("{skew}: {why}"))
 }
 

@@ -3,7 +3,7 @@ use super::Case;
 use super::rig::{Ends, Net, PATIENCE, burst};
 use splitbrain_core::Name;
 use splitbrain_core::{FaultBypass, FaultKind};
-use splitbrain_host::network::{NetworkFaults, PORT, ProbeReport, monotonic_raw_now};
+use splitbrain_host::network::{NetworkFaults, PROBE_UDP_PORT, ProbeReport, monotonic_raw_now};
 use std::net::{IpAddr, UdpSocket};
 use std::time::Instant;
 
@@ -199,7 +199,7 @@ fn damaged() {
     let net = Net::new(2);
     let mut n2 = net.wire(1, None);
     let before = net.hosts[1].inside(|| n2.take_probe_report().unwrap()).damaged_packets;
-    let to = (net.hosts[1].addresses[0], PORT);
+    let to = (net.hosts[1].addresses[0], PROBE_UDP_PORT);
     net.hosts[0].inside(|| {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         let probe = [&b"sb-probe"[..], &77_u64.to_le_bytes(), b"wrong"].concat();
@@ -219,7 +219,7 @@ fn damaged() {
 fn refusals() {
     let net = Net::new(2);
     let mut n2 = net.wire(1, None);
-    let [n1, n9] = [1, 9].map(|n| Name::with_number("n", n));
+    let [n1, n9] = [1, 9].map(|n| Name::from_prefix_and_number("n", n));
     let ip: IpAddr = net.hosts[0].addresses[0];
     let check = |result: Result<(), String>, words: &str| {
         let why = result.unwrap_err();

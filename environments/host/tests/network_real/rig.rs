@@ -84,7 +84,7 @@ impl Host {
             "ip link add port{n} type veth peer name eth0 netns {there} && ip link set port{n} master br0 up"
         ));
         let host = Host {
-            name: Name::with_number("n", n),
+            name: Name::from_prefix_and_number("n", n),
             netns,
             addresses: [format!("10.9.0.{n}"), format!("fd09::{n}")]
                 .map(|ip| ip.parse().expect("an address"))

@@ -22,7 +22,7 @@ pub struct Rig {
 }
 
 pub fn host(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 pub fn link(src: usize, dst: usize) -> Link {

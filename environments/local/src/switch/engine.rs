@@ -112,16 +112,16 @@ impl SwitchThread {
     }
 
     /// Returns the number of frames that the kernel dropped at each port because this thread was too slow.
-    pub fn kernel_drops(&mut self) -> Vec<(Name, u64)> {
+    pub fn frames_dropped_by_kernel(&mut self) -> Vec<(Name, u64)> {
         for (sum, port) in self.overruns.iter_mut().zip(&self.ports) {
-            *sum += socket::kernel_drops(port);
+            *sum += socket::take_kernel_drop_count(port);
         }
         self.names.iter().copied().zip(self.overruns.iter().copied()).collect()
     }
 
     /// Returns the error that ended the packet capture early, or `None` if there was no error.
     pub fn pcap_error(&self) -> Option<String> {
-        let error = self.pcap.iter().find_map(Pcap::error)?;
+        let error = self.pcap.iter().find_map(Pcap::io_error)?;
         Some(format!("failed to write the capture file: {error}"))
     }
 

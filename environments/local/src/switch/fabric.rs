@@ -132,7 +132,7 @@ impl Fabric {
             self.strays += 1;
             return;
         };
-        if frame::is_group_address(mac) {
+        if frame::is_broadcast_or_multicast(mac) {
             for dst in (0..self.ports).filter(|dst| *dst != src) {
                 self.link(now, src, dst, frame, emit);
             }
@@ -179,7 +179,9 @@ impl Fabric {
             return;
         };
         wire.counters.reordered += u64::from(copy.skipped_delay);
-        let flip = copy.bit_flip_seed.and_then(|random| frame::bit_to_flip(frame, random));
+        let flip = copy
+            .bit_flip_seed
+            .and_then(|random| frame::choose_bit_to_corrupt(frame, random));
         if let Some((at, mask)) = flip {
             wire.counters.corrupted += 1;
             frame[at] ^= mask;

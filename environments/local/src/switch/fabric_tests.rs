@@ -5,7 +5,7 @@ use crate::switch::frame::HEADER_BYTES;
 const SEED: u64 = 11;
 
 fn name(i: usize) -> Name {
-    Name::with_number("n", i)
+    Name::from_prefix_and_number("n", i)
 }
 
 fn link(src: usize, dst: usize) -> Link {

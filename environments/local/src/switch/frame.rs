@@ -18,13 +18,13 @@ pub fn destination(frame: &[u8]) -> Option<Mac> {
 }
 
 /// Whether `mac` is a broadcast or multicast address.
-pub fn is_group_address(mac: Mac) -> bool {
+pub fn is_broadcast_or_multicast(mac: Mac) -> bool {
     mac[0] & 1 == 1
 }
 
 /// Selects a random bit after the IP header. Returns the index of the byte and the mask of the bit, or `None` if the
 /// frame has no IP payload.
-pub fn bit_to_flip(frame: &[u8], random: u64) -> Option<(usize, u8)> {
+pub fn choose_bit_to_corrupt(frame: &[u8], random: u64) -> Option<(usize, u8)> {
     let kind = u16::from_be_bytes([*frame.get(12)?, *frame.get(13)?]);
     let packet = &frame[HEADER_BYTES..];
     let version = packet.first()? >> 4;
@@ -54,10 +54,10 @@ mod tests {
         for ihl in [5, 15] {
             let f = ipv4(ihl, 8);
             let start = HEADER_BYTES + usize::from(ihl) * 4;
-            let hit: Vec<(usize, u8)> = (0..64).map(|r| bit_to_flip(&f, r).unwrap()).collect();
+            let hit: Vec<(usize, u8)> = (0..64).map(|r| choose_bit_to_corrupt(&f, r).unwrap()).collect();
             let all: Vec<(usize, u8)> = (0..64).map(|i| (start + i / 8, 1 << (i % 8))).collect();
             assert_eq!(hit, all);
-            assert_eq!(bit_to_flip(&f, 64), bit_to_flip(&f, 0));
+            assert_eq!(choose_bit_to_corrupt(&f, 64), choose_bit_to_corrupt(&f, 0));
         }
     }
 
@@ -67,15 +67,15 @@ mod tests {
         f[12..14].copy_from_slice(&[0x86, 0xdd]);
         f[14] = 0x60;
         f[18..20].copy_from_slice(&2_u16.to_be_bytes());
-        assert_eq!(bit_to_flip(&f, 15), Some((HEADER_BYTES + 41, 0x80)));
+        assert_eq!(choose_bit_to_corrupt(&f, 15), Some((HEADER_BYTES + 41, 0x80)));
     }
 
     #[test]
     fn leaves_alone_what_no_checksum_covers() {
         let mut arp = ipv4(5, 20);
         arp[12..14].copy_from_slice(&[0x08, 0x06]);
-        assert_eq!(bit_to_flip(&arp, 3), None);
-        assert_eq!(bit_to_flip(&ipv4(5, 0), 3), None, "no payload, only padding");
+        assert_eq!(choose_bit_to_corrupt(&arp, 3), None);
+        assert_eq!(choose_bit_to_corrupt(&ipv4(5, 0), 3), None, "no payload, only padding");
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
             f[16] = 0xff;
             f.truncate(len);
             for r in [0, 77, u64::MAX] {
-                assert!(bit_to_flip(&f, r).is_none_or(|(at, _)| at < len));
+                assert!(choose_bit_to_corrupt(&f, r).is_none_or(|(at, _)| at < len));
             }
             destination(&f);
         }
@@ -93,9 +93,9 @@ mod tests {
 
     #[test]
     fn tells_groups_from_hosts() {
-        assert!(is_group_address([0xff; 6]));
-        assert!(is_group_address([0x33, 0x33, 0, 0, 0, 1]));
-        assert!(!is_group_address([2, 0, 0, 0, 0, 1]));
+        assert!(is_broadcast_or_multicast([0xff; 6]));
+        assert!(is_broadcast_or_multicast([0x33, 0x33, 0, 0, 0, 1]));
+        assert!(!is_broadcast_or_multicast([2, 0, 0, 0, 0, 1]));
         assert_eq!(destination(&[7; 13]), None);
     }
 }

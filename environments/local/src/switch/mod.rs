@@ -20,7 +20,8 @@
 //! - A delay of 50 ms in each direction gives a round trip of 100.2 ms (100.1 to 100.9), on an idle or busy machine.
 //! - While a host floods the switch with frames, blocking a link takes 3 us (median) and at most 10 ms.
 //! - An idle switch uses no CPU.
-//! - If hosts send frames too fast for the switch, the kernel drops frames and counts them ([`Health::kernel_drops`]).
+//! - If hosts send frames too fast for the switch, the kernel drops frames and counts them
+//!   ([`SwitchErrorStats::kernel_drops`]).
 //!
 //! Caveats: only IP packets can be corrupted. VLAN tags are lost, because the kernel removes them. On a busy machine,
 //! the counters may miss a frame that the kernel has not yet passed to the switch. While a write to the capture file
@@ -64,7 +65,7 @@ pub struct Port {
 
 /// Errors and packet losses that no injected fault has caused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Health {
+pub struct SwitchErrorStats {
     /// Number of frames that have no receiver, for example because the address is unknown.
     pub undeliverable_frames: u64,
     /// Number of frames from each host that the kernel dropped because the switch was too slow.
@@ -88,7 +89,7 @@ pub struct Switch {
 
 impl Switch {
     /// Starts the switch in a new thread. Each port needs its socket from [`open_port`]. The random decisions of the
-    /// links depend on `seed`. `pcap` contains the open [`pcap::CAPTURE_FILES`].
+    /// links depend on `seed`. `pcap` contains the open [`pcap::CAPTURE_FILE_NAMES`].
     pub fn start(ports: Vec<(Port, OwnedFd)>, seed: u64, pcap: Option<[File; 2]>) -> io::Result<Switch> {
         let wake = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         let mut engine = SwitchThread::new(ports, seed, pcap, wake.clone())?;
@@ -157,10 +158,10 @@ impl Switch {
     }
 
     /// Returns the packet losses and errors that no injected fault has caused.
-    pub fn health(&self) -> io::Result<Health> {
-        self.ask(|e| Health {
+    pub fn health(&self) -> io::Result<SwitchErrorStats> {
+        self.ask(|e| SwitchErrorStats {
             undeliverable_frames: e.fabric.undeliverable_frames(),
-            kernel_drops: e.kernel_drops(),
+            kernel_drops: e.frames_dropped_by_kernel(),
             pcap_error: e.pcap_error(),
         })
     }

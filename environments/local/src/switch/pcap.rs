@@ -1,7 +1,7 @@
 //! Writes Ethernet frames to a capture file in the classic libpcap format. The file is little-endian and has nanosecond
 //! timestamps.
 //!
-//! The format is described in pcap-savefile(5). The switch writes the two files [`CAPTURE_FILES`]. The file of the
+//! The format is described in pcap-savefile(5). The switch writes the two files [`CAPTURE_FILE_NAMES`]. The file of the
 //! delivered frames does not contain lost or blocked frames. In that file, a duplicated frame appears twice, and a
 //! broadcast frame appears once per receiver.
 //!
@@ -15,7 +15,7 @@ use std::io::{self, Write};
 pub const FLUSH_EVERY: Nanos = Nanos::millis(100);
 
 /// Names of the two capture files. The first file has the sent frames, and the second file has the delivered frames.
-pub const CAPTURE_FILES: [&str; 2] = ["network-sent.pcap", "network.pcap"];
+pub const CAPTURE_FILE_NAMES: [&str; 2] = ["network-sent.pcap", "network.pcap"];
 
 const FILE_HEADER: usize = 24;
 const BUFFER: usize = 256 * 1024;
@@ -87,7 +87,7 @@ impl<W: Write> Pcap<W> {
     }
 
     /// Returns the error that ended the capture early, or `None` if there was no error.
-    pub fn error(&self) -> Option<&io::Error> {
+    pub fn io_error(&self) -> Option<&io::Error> {
         self.error.as_ref()
     }
 }
@@ -144,9 +144,9 @@ mod tests {
         }
         let mut pcap = Pcap::new(Full(30), 0).unwrap();
         pcap.write_frame(Nanos::ZERO, &[1; 100]);
-        assert!(pcap.error().is_none());
+        assert!(pcap.io_error().is_none());
         pcap.flush();
-        assert_eq!(pcap.error().unwrap().kind(), io::ErrorKind::StorageFull);
+        assert_eq!(pcap.io_error().unwrap().kind(), io::ErrorKind::StorageFull);
         pcap.write_frame(Nanos::ZERO, &[1; 100]);
         assert_eq!(pcap.flush_deadline(), None, "the buffer stays empty after an error");
     }

@@ -77,7 +77,7 @@ pub fn receive<'b>(port: &OwnedFd, buffer: &'b mut [u8]) -> Option<&'b mut [u8]>
 
 /// Returns the number of frames that the kernel has dropped since the last call. The kernel drops frames when the
 /// switch reads them too slowly.
-pub fn kernel_drops(port: &OwnedFd) -> u64 {
+pub fn take_kernel_drop_count(port: &OwnedFd) -> u64 {
     // The fields of `struct tpacket_stats` are `packets` and `drops`.
     let mut stats = [0_u32; 2];
     let mut len = size_of_val(&stats) as libc::socklen_t;

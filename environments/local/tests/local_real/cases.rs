@@ -43,7 +43,7 @@ fn hosts_answer_and_hear_each_other() {
     rig.hears(1, 2);
     rig.hears(2, 3);
     rig.hears(3, 1);
-    let traffic = site.read_traffic().expect("counters");
+    let traffic = site.read_traffic_counters().expect("counters");
     assert_eq!(traffic.len(), 6);
     assert!(traffic.iter().all(|link| link.packets > 0), "{traffic:?}");
     // The sandbox checks the switch several times per second, and logs a message only if a check finds a problem.

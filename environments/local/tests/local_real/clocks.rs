@@ -1,7 +1,7 @@
 //! Tests clock faults of local hosts with the clock readings of test candidates.
 use crate::Case;
 use crate::rig::{Rig, config, host, toys};
-use splitbrain_core::environment::ClockTarget;
+use splitbrain_core::environment::ClockFaultScope;
 use splitbrain_core::{Action, Answer, ClockOffset, Op, Skew, SkewedClocks};
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_live::LiveWorld;
@@ -172,7 +172,7 @@ fn a_skew_that_does_nothing_is_noticed() {
 fn this_machines_clock_is_not_touched() {
     let dir = tempfile::tempdir().unwrap();
     let config = LocalConfig {
-        clock: ClockTarget::Host,
+        clock: ClockFaultScope::Host,
         ..config(dir.path(), 3)
     };
     let site = LocalCluster::create(config).expect("make the hosts");

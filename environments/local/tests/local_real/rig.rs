@@ -1,7 +1,7 @@
 //! Creates the cluster that all cases use: three test candidates in a sandbox.
 pub use crate::world::*;
 use splitbrain_core::FaultBypass;
-use splitbrain_core::environment::{ClockTarget, Isolation};
+use splitbrain_core::environment::{ClockFaultScope, Isolation};
 use splitbrain_live::LiveWorld;
 use splitbrain_local::{LocalCluster, LocalConfig};
 use std::path::Path;
@@ -17,7 +17,7 @@ pub fn config(dir: &Path, hosts: usize) -> LocalConfig {
         mounts: Vec::new(),
         seed: 7,
         pcap: false,
-        clock: ClockTarget::Auto,
+        clock: ClockFaultScope::Auto,
         use_fault_disks: false,
         write_back: Default::default(),
         fault_bypass: None,

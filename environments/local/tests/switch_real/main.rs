@@ -140,7 +140,7 @@ impl Net {
 }
 
 fn name(host: usize) -> Name {
-    Name::with_number("n", host)
+    Name::from_prefix_and_number("n", host)
 }
 
 fn link(src: usize, dst: usize) -> Link {

@@ -26,7 +26,7 @@ pub fn link(s: &str) -> Link {
 
 pub fn hosts(members: usize) -> Vec<HostSpec> {
     let member = |n| HostSpec {
-        name: Name::with_number("n", n),
+        name: Name::from_prefix_and_number("n", n),
         role: HostRole::Member,
         accepts_operations: true,
     };

@@ -1,7 +1,7 @@
 //! Flags of the command `matrix`.
 use super::shard::Shard;
 use super::store;
-use crate::exit::FailOn;
+use crate::exit::FailOnArgs;
 use clap::Args;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Environment, Nanos};
@@ -52,7 +52,7 @@ pub struct MatrixArgs {
     #[arg(long)]
     pub skip_missing: bool,
     #[command(flatten)]
-    pub fail_on: FailOn,
+    pub fail_on: FailOnArgs,
     #[command(flatten)]
     pub ci: store::CiArgs,
     /// Folder in which runs are stored

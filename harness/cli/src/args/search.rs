@@ -81,7 +81,7 @@ pub struct ShrinkArgs {
     pub runs: Option<u32>,
     /// On real hosts, accept a shrunk schedule only if at least this percentage of trial runs reproduce the anomaly.
     /// There are only a few trial runs, so the true rate may be lower
-    #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_RATE)]
+    #[arg(long, value_name = "PERCENT", default_value_t = DEFAULT_MIN_REPRODUCTION_PERCENT)]
     #[arg(value_parser = clap::value_parser!(u8).range(1..=65))]
     pub min_rate: u8,
     /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
@@ -96,7 +96,7 @@ pub struct ShrinkArgs {
 }
 
 /// Default of the flag `--min-rate`.
-pub const DEFAULT_MIN_RATE: u8 = 20;
+pub const DEFAULT_MIN_REPRODUCTION_PERCENT: u8 = 20;
 
 #[derive(Debug, Args)]
 pub struct MutantsArgs {

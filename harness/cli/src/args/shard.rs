@@ -46,7 +46,7 @@ impl Shard {
     }
 
     /// Returns how many runs this shard executes. `runs` is the total for all shards.
-    pub fn share_of_runs(self, runs: u64) -> u64 {
+    pub fn assigned_run_count(self, runs: u64) -> u64 {
         runs / self.count + u64::from(self.number <= runs % self.count)
     }
 }
@@ -106,6 +106,6 @@ mod tests {
         let shards = [1, 2, 3].map(|number| Shard { number, count: 3 });
         let runs = shards.map(|shard| Vec::from_iter((0..5).filter(|index| shard.contains(*index))));
         assert_eq!(runs, [vec![0, 3], vec![1, 4], vec![2]]);
-        assert_eq!(shards.map(|shard| shard.share_of_runs(5)), [2, 2, 1]);
+        assert_eq!(shards.map(|shard| shard.assigned_run_count(5)), [2, 2, 1]);
     }
 }

@@ -2,7 +2,7 @@
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::PossibleValuesParser};
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_linear::models::ModelKind;
-use splitbrain_serve::Filter;
+use splitbrain_serve::RunFilter;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -118,7 +118,7 @@ pub struct RunFilterArgs {
     #[arg(long)]
     fault: Option<FaultKind>,
     /// Verdict or state of the run
-    #[arg(long, value_parser = PossibleValuesParser::new(Filter::OUTCOMES))]
+    #[arg(long, value_parser = PossibleValuesParser::new(RunFilter::OUTCOMES))]
     outcome: Option<String>,
     /// Checker that has found an anomaly
     #[arg(long)]
@@ -129,9 +129,9 @@ pub struct RunFilterArgs {
 }
 
 impl RunFilterArgs {
-    pub fn filter(&self) -> Filter {
+    pub fn to_filter(&self) -> RunFilter {
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
-        Filter {
+        RunFilter {
             system: text(&self.system),
             version: text(&self.program_version),
             fault: self.fault.map_or("", FaultKind::name).to_string(),

@@ -1,5 +1,5 @@
 //! Starts runs in all environments, and cleans up after killed runs.
-use super::{HealReport, HealScope};
+use super::{HealOptions, HealReport};
 use crate::exit::Failure;
 use crate::fault_inputs;
 use crate::uploads::Uploads;
@@ -13,7 +13,7 @@ use splitbrain_core::{Environment, FaultBypass, Nanos, Plan, World};
 use splitbrain_fleet::kubernetes::ApiServerLost;
 use splitbrain_fleet::{Fleet, docker, heal_host};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
-use splitbrain_host::isolation::{Mount, command_mounts, program_mounts};
+use splitbrain_host::isolation::{Mount, mounts_for_program, mounts_for_shell_command};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
 use splitbrain_live::{LiveWorld, StartOptions, preflight};
@@ -77,7 +77,7 @@ impl RunStartInput<'_> {
     }
 
     fn upgraded_plan(&self) -> Option<Plan> {
-        fault_inputs::plan_after_server_upgrade(self.plan, self.system).expect("the plan was checked")
+        fault_inputs::plan_with_upgraded_servers(self.plan, self.system).expect("the plan was checked")
     }
 
     /// Returns the programs and connections that the system needs. If the plan upgrades the servers, the new program
@@ -129,7 +129,8 @@ impl RunStartInput<'_> {
         }
         let processes = |plan: &Plan| (self.system).process_specs(plan, self.header.seed, hosts.cluster_layout());
         let options = StartOptions {
-            log_patterns: fault_inputs::log_patterns(self.plan, self.system).map_err(Failure::usage_error)?,
+            log_patterns: fault_inputs::fault_trigger_log_patterns(self.plan, self.system)
+                .map_err(Failure::usage_error)?,
             upgraded: self.upgraded_plan().as_ref().map(processes).unwrap_or_default(),
         };
         let processes = processes(self.plan);
@@ -180,7 +181,7 @@ pub fn create_simulator(plan: &Plan, header: &Header, bypass: Option<FaultBypass
 }
 
 /// Returns the command that starts the sandbox of a local run.
-pub fn sandbox_program() -> Result<Vec<String>, Failure> {
+pub fn sandbox_command_line() -> Result<Vec<String>, Failure> {
     Ok(vec![this_program()?.display().to_string(), SANDBOX_COMMAND.to_string()])
 }
 
@@ -202,7 +203,7 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Failure> {
         }
     }
     let config = LocalConfig {
-        program: sandbox_program()?,
+        program: sandbox_command_line()?,
         dir: launch.dir.path.clone(),
         logs: launch.log_config(),
         hosts: launch.header.hosts.clone(),
@@ -232,7 +233,7 @@ fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<
         requirements
             .programs
             .iter()
-            .flat_map(|(_, program)| program_mounts(&program.path)),
+            .flat_map(|(_, program)| mounts_for_program(&program.path)),
     );
     let deploy = &plan.deploy;
     let programs = deploy
@@ -240,7 +241,7 @@ fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<
         .iter()
         .chain([&deploy.candidate])
         .filter(|program| !program.command.is_empty());
-    mounts.extend(programs.flat_map(|program| command_mounts(&program.command)));
+    mounts.extend(programs.flat_map(|program| mounts_for_shell_command(&program.command)));
     let mut declared = Vec::new();
     for text in &plan.hosts.mounts {
         let mount = Mount::parse(text)?;
@@ -287,7 +288,7 @@ pub fn start_remote(
 
 /// Returns the folders of all required programs that `environments/versions/fetch` has installed.
 fn fetched_folders(requirements: &Requirements) -> BTreeSet<String> {
-    let cache = splitbrain_systems::cache_folder();
+    let cache = splitbrain_systems::download_cache_folder();
     let folder = |path: &str| {
         let name_and_version: PathBuf = Path::new(path).strip_prefix(&cache).ok()?.iter().take(2).collect();
         Some(cache.join(name_and_version).display().to_string())
@@ -300,7 +301,7 @@ fn fetched_folders(requirements: &Requirements) -> BTreeSet<String> {
 }
 
 /// Stops the remaining processes of killed local runs.
-pub fn heal_local(_: &HealScope) -> Result<HealReport, Failure> {
+pub fn heal_local(_: &HealOptions) -> Result<HealReport, Failure> {
     let mut healed = HealReport::default();
     for leftover in splitbrain_local::find_leftovers()? {
         let name = format!(
@@ -318,7 +319,7 @@ pub fn heal_local(_: &HealScope) -> Result<HealReport, Failure> {
 
 /// Removes the remaining containers and networks of killed docker runs. If `scope.remove_images` is true, the images
 /// that splitbrain has built are also removed.
-pub fn heal_docker(scope: &HealScope) -> Result<HealReport, Failure> {
+pub fn heal_docker(scope: &HealOptions) -> Result<HealReport, Failure> {
     let mut healed = HealReport::default();
     if docker::check_requirements().ok {
         match docker::remove_leftovers(scope.remove_images) {
@@ -331,7 +332,7 @@ pub fn heal_docker(scope: &HealScope) -> Result<HealReport, Failure> {
 
 /// Removes the remaining processes and network rules of killed runs from the machines in the plan.
 pub fn heal_machines(
-    scope: &HealScope,
+    scope: &HealOptions,
     connect: impl Fn(&Plan) -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<HealReport, Failure> {
     let mut healed = HealReport::default();

@@ -73,12 +73,12 @@ impl Servers {
             (uploads.for_role(host.role).try_for_each(|file| file.write(dir, false))).map_err(failed)?;
         }
         let deployment = Deployment::new(&plan, &site);
-        let candidate = deployment.first_candidate();
+        let candidate = deployment.first_candidate_process();
         let candidate_dir = site.host_locations[&candidate.host].dir.clone();
         let mut servers = Servers {
             candidate: (candidate, candidate_dir),
             processes: Vec::new(),
-            list: deployment.server_list(),
+            list: deployment.servers_env_value(),
             _folder: folder,
         };
         for spec in deployment.server_processes().iter().filter(|spec| spec.is_under_test) {

@@ -27,7 +27,7 @@ impl Reader {
                 .find(|file| file.is_file())
         };
         let file = match path.is_dir() {
-            true => run_store::history_file(path).or_else(|error| jepsen_file().ok_or(error))?,
+            true => run_store::find_history_file(path).or_else(|error| jepsen_file().ok_or(error))?,
             false => path.to_path_buf(),
         };
         let mut input = run_store::open_decompressed_with_limit(&file, memory)?;
@@ -51,7 +51,7 @@ impl Reader {
         }
         input = Box::new(std::io::Cursor::new(start).chain(input));
         if matches!(order, Some(OrderBy::Index | OrderBy::Time)) {
-            input = run_store::limit_size(input, memory);
+            input = run_store::size_limited_reader(input, memory);
         }
         match choice {
             FormatChoice::Native => match native_format::Reader::new(input) {

@@ -3,7 +3,7 @@
 //! With `--verbose` or the name of a system, the output also contains the options, and the source of each promise.
 use crate::args::ListArgs;
 use crate::exit::Failure;
-use crate::output::{table, terminal_width};
+use crate::output::{format_terminal_table, terminal_width};
 use crate::plan_check::find_system;
 use serde_json::{Value, json};
 use splitbrain_core::plan::Workload;
@@ -84,7 +84,7 @@ impl Requirements {
         }
         Requirements(map_concurrently(&needs, |need| Requirement {
             need: need.clone(),
-            found: program_versions::find_installed(&need.path, &need.version_args),
+            found: program_versions::find_program_with_version(&need.path, &need.version_args),
         }))
     }
 
@@ -158,7 +158,7 @@ fn compact(rows: Vec<Vec<String>>) -> String {
         .saturating_sub(fixed.iter().sum::<usize>() + borders)
         .max(30);
     if fixed.iter().sum::<usize>() + borders + rest > terminal_width() {
-        return table(&head.each_ref().map(String::as_str), rows);
+        return format_terminal_table(&head.each_ref().map(String::as_str), rows);
     }
     let widths = [fixed[0], fixed[1], fixed[2], rest];
     let fit = |row: Vec<String>| -> Vec<String> {
@@ -259,7 +259,7 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
             .map_or(String::new(), |bound| format!(" within {}", format_exact(bound)));
         vec![format!("{}{bound}", p.guarantee.name()), condition(&p.holds), p.source]
     };
-    text += &table(
+    text += &format_terminal_table(
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(row),
     );
@@ -274,24 +274,24 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
     }
     let triggers = system.triggers(&plan);
     let row = |(trigger, source): (Trigger, String)| vec![trigger.name().to_string(), source];
-    text += &table(&["trigger", "source"], triggers.into_iter().map(row));
+    text += &format_terminal_table(&["trigger", "source"], triggers.into_iter().map(row));
     if !manifest.options.is_empty() {
         let row = |(name, what): &(&str, &str)| vec![name.to_string(), what.to_string()];
-        text += &table(&["option", "description"], manifest.options.iter().map(row));
+        text += &format_terminal_table(&["option", "description"], manifest.options.iter().map(row));
     }
     if !manifest.mutants.is_empty() {
         let rows = manifest
             .mutants
             .iter()
             .map(|m| [m.name, m.bug, m.checker, m.arguments].map(String::from).into());
-        text += &table(&["mutant", "bug", "found by", "with arguments"], rows);
+        text += &format_terminal_table(&["mutant", "bug", "found by", "with arguments"], rows);
     }
     text
 }
 
 fn workloads(system: &dyn System) -> Vec<&'static str> {
     let operations = system.manifest().operations;
-    let supported = |w: &Workload| w.operations().iter().all(|op| operations.contains(op));
+    let supported = |w: &Workload| w.required_operations().iter().all(|op| operations.contains(op));
     Workload::ALL
         .into_iter()
         .filter(supported)

@@ -44,7 +44,7 @@ use crate::{interrupts, judge, run};
 use merge::MergedShards;
 pub use plan::{CpuDemand, cpu_demand};
 use plan::{MatrixPlan, PLAN_FILE};
-use pool::Pool;
+use pool::ParallelRunExecutor;
 pub use pool::available_cpu_count;
 use progress::Progress;
 use record::FinishedRunRecords;
@@ -78,9 +78,9 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
         None => start(args)?,
     };
     let records = FinishedRunRecords::open(&dir.path, &plan).map_err(Failure::harness_error)?;
-    let (cells, pending) = (plan.cells_of_shard().count(), records.pending(&plan));
+    let (cells, pending) = (plan.cells_of_shard().count(), records.remaining_runs(&plan));
     let progress = Progress::new(args.json, cells, cells - pending.len());
-    progress.print(&format!(
+    progress.print_line(&format!(
         "{name} of {cells} runs ({pending} not finished yet), seed {seed}: {dir}",
         name = plan
             .shard
@@ -91,8 +91,8 @@ pub fn run_matrix(args: &MatrixArgs) -> Result<ExitCode, Failure> {
     ));
     let cancellation = Arc::new(Cancellation::new()?);
     let shared = Arc::clone(&cancellation);
-    interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
-    let pool = Pool {
+    interrupts::watch_interrupts(move |count| shared.handle_interrupt(count))?;
+    let pool = ParallelRunExecutor {
         dir: &dir.path,
         plan: &plan,
         jobs: args.jobs.or(plan.jobs),
@@ -118,7 +118,7 @@ fn conclude(
         true => exit::INTERRUPTED,
         false => exit_code(dir, plan, matrix, ci),
     };
-    ci.append_summary(|| splitbrain_report::matrix_markdown(matrix))?;
+    ci.append_summary(|| splitbrain_report::format_matrix_as_markdown(matrix))?;
     let code = print_result(args, dir, matrix, &record::total_coverage(&dir.path, plan), code)?;
     if let Some(shard) = plan.shard.filter(|_| !args.json) {
         let folder = crate::plan_file::shell_quote(&dir.path.parent().unwrap_or(&dir.path).to_string_lossy());
@@ -130,7 +130,7 @@ fn conclude(
 
 /// Returns the number of runs that the matrix in `dir` is planned to execute. Returns `None` if the plan cannot be
 /// read.
-pub fn planned_runs(dir: &Path) -> Option<usize> {
+pub fn planned_run_count(dir: &Path) -> Option<usize> {
     let plan = MatrixPlan::read(dir).ok()?;
     Some(plan.cells_of_shard().filter(|cell| cell.skip_reason.is_none()).count())
 }
@@ -153,7 +153,7 @@ fn start(args: &MatrixArgs) -> Result<(RunDir, MatrixPlan, File), Failure> {
         return Ok((dir, plan, lock));
     }
     let (dir, lock) = create(&args.store, &plan)?;
-    link.map_or(Ok(()), |link| dir.update_link(&link))
+    link.map_or(Ok(()), |link| dir.point_symlink_to_run(&link))
         .map_err(Failure::harness_error)?;
     Ok((dir, plan, lock))
 }
@@ -215,9 +215,9 @@ fn write_reports(dir: &RunDir, plan: &MatrixPlan, records: &FinishedRunRecords) 
         }),
         cells: plan.cells_of_shard().map(|cell| records.get(cell)).collect(),
     };
-    dir.write("index.html", &report::html(&matrix))
+    dir.write("index.html", &report::render_matrix_html(&matrix))
         .map_err(Failure::harness_error)?;
-    let junit = report::junit(&matrix, plan.fail_on.min_severity());
+    let junit = report::render_junit_xml(&matrix, plan.fail_on.min_severity());
     dir.write("junit.xml", &junit).map_err(Failure::harness_error)?;
     Ok(matrix)
 }
@@ -244,7 +244,7 @@ fn print_result(
             ),
             false => String::new(),
         };
-        let table = report::table(matrix, terminal_width());
+        let table = report::format_terminal_table(matrix, terminal_width());
         print(&crate::output::coverage_table(coverage))?;
         print(&format!("\n{table}\n{sentence}.\nreport: {path}/index.html\n{resume}"))?;
     }
@@ -264,7 +264,7 @@ fn exit_code(dir: &RunDir, plan: &MatrixPlan, matrix: &Matrix, ci: &CiFiles) -> 
             .as_ref()
             .filter(|_| ci.has_baseline() && cell.hazards + cell.violations > 0);
         if let Some(history) = run.and_then(|run| judge::load_history(&dir.path.join(run)).ok()) {
-            results.extend(ci.validities_after_baseline(&history.header.plan, &judge::judge(&history)));
+            results.extend(ci.results_ignoring_known_anomalies(&history.header.plan, &judge::judge(&history)));
             // A run with a violation has exit code 1, even if it has also failed.
             has_failed |= record::has_printed_error(&dir.path, planned);
         } else {

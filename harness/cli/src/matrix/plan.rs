@@ -4,7 +4,7 @@
 use super::variants::{self, Variant};
 use crate::args::{Args, Command, MatrixArgs, RunArgs, Shard};
 use crate::backends::backend_for_environment;
-use crate::exit::{FailOn, Failure};
+use crate::exit::{FailOnArgs, Failure};
 use crate::{plan_check, plan_file};
 use clap::Parser;
 use serde::{Deserialize, Serialize};
@@ -44,7 +44,7 @@ pub struct MatrixPlan {
     pub shard: Option<Shard>,
     /// Results that cause exit code 1.
     #[serde(default)]
-    pub fail_on: FailOn,
+    pub fail_on: FailOnArgs,
     /// Runs of the matrix, in the order of their start.
     #[serde(default, rename = "cell")]
     pub cells: Vec<PlannedCell>,

@@ -17,7 +17,7 @@ use std::thread::{Scope, scope};
 use std::time::{Duration, Instant};
 
 /// Executes the runs of a matrix concurrently.
-pub struct Pool<'a> {
+pub struct ParallelRunExecutor<'a> {
     /// Folder of the matrix.
     pub dir: &'a Path,
     /// Plan of the matrix.
@@ -31,7 +31,7 @@ pub struct Pool<'a> {
     pub cancellation: &'a Cancellation,
 }
 
-impl Pool<'_> {
+impl ParallelRunExecutor<'_> {
     /// Executes the runs in `pending`, and passes each result to `save`. After an interrupt or an error of `save`, no
     /// further runs are started.
     pub fn run(
@@ -59,14 +59,14 @@ impl Pool<'_> {
                     break;
                 }
                 match ended.recv_timeout(admission::LOAD_SAMPLE_INTERVAL) {
-                    Err(RecvTimeoutError::Timeout) => progress.draw(),
+                    Err(RecvTimeoutError::Timeout) => progress.draw_status_line(),
                     Err(RecvTimeoutError::Disconnected) => unreachable!("this function holds one of the senders"),
                     Ok((planned, cell)) => {
                         active.retain(|cell| cell.id != planned.id);
                         // The result of a run is stored on disk before it is printed.
                         if let Some(Err(why)) = cell.as_ref().map(&save) {
                             failed = Some(why);
-                            self.cancellation.stop();
+                            self.cancellation.stop_runs_gracefully();
                         }
                         progress.cell_ended(planned, cell.as_ref());
                     }
@@ -100,7 +100,7 @@ impl Pool<'_> {
             let exit = self
                 .run_cell(cell)
                 .unwrap_or_else(|e| RunProcessExit::NotStarted(format!("{e:#}")));
-            let cell_ended = record::finished_cell(
+            let cell_ended = record::finished_run_record(
                 self.dir,
                 cell,
                 &exit,
@@ -135,7 +135,7 @@ impl Pool<'_> {
         let limit = Duration::from_secs(cell.time_limit_secs);
         Ok(self
             .cancellation
-            .wait(run, limit)?
+            .wait_for_run_exit(run, limit)?
             .map_or(RunProcessExit::Hung(limit), RunProcessExit::Ended))
     }
 }

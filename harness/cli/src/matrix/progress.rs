@@ -27,14 +27,14 @@ impl Progress {
     }
 
     /// Prints a line to standard error.
-    pub fn print(&self, line: &str) {
-        self.status.print(line);
+    pub fn print_line(&self, line: &str) {
+        self.status.print_permanent_line(line);
     }
 
     /// Adds a run to the list of active runs.
     pub fn cell_started(&mut self, cell: &PlannedCell) {
         self.running.push((cell.id.clone(), Instant::now()));
-        self.draw();
+        self.draw_status_line();
     }
 
     /// Removes a run from the list of active runs, and prints its result. `cell` is `None` if the run was interrupted.
@@ -43,7 +43,7 @@ impl Progress {
         match cell {
             Some(cell) => {
                 self.done += 1;
-                self.print(&format!(
+                self.print_line(&format!(
                     "[{done}/{all}] {symbol} {id}: {result}, {elections} elections, {faults} faults, \
                      {seconds:.1} s{active}",
                     active = match self.running.len() {
@@ -60,13 +60,13 @@ impl Progress {
                     seconds = cell.seconds
                 ));
             }
-            None => self.print(&format!("{}: interrupted", planned.id)),
+            None => self.print_line(&format!("{}: interrupted", planned.id)),
         }
-        self.draw();
+        self.draw_status_line();
     }
 
     /// Draws the line that lists the active runs.
-    pub fn draw(&self) {
+    pub fn draw_status_line(&self) {
         let running: Vec<_> = self
             .running
             .iter()

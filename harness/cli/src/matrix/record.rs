@@ -75,7 +75,7 @@ pub fn total_coverage(dir: &Path, plan: &MatrixPlan) -> CoverageGrid {
 
 /// Creates the record of a run whose process has ended. Returns `None` if the run was interrupted and must be
 /// repeated.
-pub fn finished_cell(
+pub fn finished_run_record(
     dir: &Path,
     planned: &PlannedCell,
     exit: &RunProcessExit,
@@ -94,7 +94,7 @@ pub fn finished_cell(
             (MatrixRunResult::Failed, why)
         }
         RunProcessExit::Ended(status) => match (verdict_code(*status), &result) {
-            (Some(code), Some(result)) if exit::from_validity(result.validity) == code => {
+            (Some(code), Some(result)) if exit::exit_code_for_validity(result.validity) == code => {
                 (MatrixRunResult::Judged(result.validity), result.sentence.clone())
             }
             // An interrupted run is repeated later, so its error is ignored.
@@ -133,12 +133,12 @@ pub fn finished_cell(
         violations: sum(Severity::Violation),
         replay_command: result.map_or_else(|| planned.replay_command(), |result| result.replay.clone()),
         run_dir: result.and_then(|result| relative_run(dir, result.run.as_deref()?)),
-        ..unfinished_cell(planned)
+        ..unstarted_run_record(planned)
     })
 }
 
 /// Creates the record of a run that was skipped or not started.
-pub fn unfinished_cell(planned: &PlannedCell) -> Cell {
+pub fn unstarted_run_record(planned: &PlannedCell) -> Cell {
     Cell {
         id: planned.id.clone(),
         system: planned.system.clone(),
@@ -274,7 +274,7 @@ impl FinishedRunRecords {
 
     /// Returns the runs of the plan that have no result yet. If the plan is one shard of a larger matrix, failed runs
     /// are also returned, so that they are retried.
-    pub fn pending<'a>(&self, plan: &'a MatrixPlan) -> Vec<&'a PlannedCell> {
+    pub fn remaining_runs<'a>(&self, plan: &'a MatrixPlan) -> Vec<&'a PlannedCell> {
         let is_pending = |planned: &&PlannedCell| match self.get(planned).result {
             MatrixRunResult::NotRun => true,
             MatrixRunResult::Failed => plan.shard.is_some(),
@@ -300,10 +300,10 @@ impl FinishedRunRecords {
             (Some(why), _) => Cell {
                 result: MatrixRunResult::Skipped,
                 summary: why.clone(),
-                ..unfinished_cell(planned)
+                ..unstarted_run_record(planned)
             },
             (None, Some(cell)) => cell.clone(),
-            (None, None) => unfinished_cell(planned),
+            (None, None) => unstarted_run_record(planned),
         }
     }
 }

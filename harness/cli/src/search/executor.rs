@@ -5,7 +5,7 @@
 use super::scratch::{self, TempStore};
 use crate::backends::create_simulator;
 use crate::cancellation::Cancellation;
-use crate::exit::{self, FailOn, Failure};
+use crate::exit::{self, FailOnArgs, Failure};
 use crate::matrix::{CpuDemand, available_cpu_count, cpu_demand};
 use crate::{interrupts, judge, plan_check, plan_file, run};
 use splitbrain_core::history::Header;
@@ -41,7 +41,7 @@ pub struct RunExecutor {
     /// Time after which no run is started.
     pub deadline: Option<Instant>,
     /// Results that count as failures in the stored JUnit files.
-    pub fail_on: FailOn,
+    pub fail_on: FailOnArgs,
     /// Whether any run on real hosts has started. If the first run cannot start, the search ends with an error. If a
     /// later run cannot start, it only counts as a failed run.
     has_started: AtomicBool,
@@ -62,15 +62,15 @@ impl RunExecutor {
             // These runs mostly wait for timers.
             CpuDemand::Real => 2 * available_cpu_count(),
         };
-        scratch::remove_abandoned(store);
+        scratch::remove_abandoned_temp_dirs(store);
         let cancellation = Arc::new(Cancellation::new()?);
         let shared = Arc::clone(&cancellation);
-        interrupts::watch_interrupts(move |count| shared.interrupt(count))?;
+        interrupts::watch_interrupts(move |count| shared.handle_interrupt(count))?;
         Ok(RunExecutor {
             jobs: jobs.unwrap_or(default) as usize,
             store: store.to_path_buf(),
             deadline: None,
-            fail_on: FailOn::default(),
+            fail_on: FailOnArgs::default(),
             has_started: AtomicBool::new(false),
             cancellation,
         })
@@ -86,12 +86,12 @@ impl RunExecutor {
     /// # Errors
     /// Returns an error if a run cannot start, for example because a program is not installed.
     pub fn execute(&self, plans: &[Plan]) -> Result<Vec<FinishedRun>, Failure> {
-        self.execute_with(plans, &mut || false)
+        self.execute_with_side_task(plans, &mut || false)
     }
 
     /// Like [`RunExecutor::execute`]. The calling thread executes `other_work` while the other threads start their
     /// runs. If `other_work` returns `true`, no more runs start.
-    pub fn execute_with(
+    pub fn execute_with_side_task(
         &self,
         plans: &[Plan],
         other_work: &mut dyn FnMut() -> bool,
@@ -167,7 +167,7 @@ impl RunExecutor {
                 observation.failure = failure;
                 observation
             }
-            Err(error) => Observation::failed(failure.unwrap_or_else(|| error.message().to_string())),
+            Err(error) => Observation::for_failed_run(failure.unwrap_or_else(|| error.message().to_string())),
         };
         let folder = Some(folder);
         Ok(Some(FinishedRun { observation, folder }))
@@ -180,7 +180,7 @@ impl RunExecutor {
             let file = folder.path().join("plan.toml");
             std::fs::write(&file, plan_file::to_toml(&secrets::masked_plan(plan)))?;
             let owned = |(name, value): (&String, &mut String)| (name.clone(), value.clone());
-            let variables = Vec::from_iter(secrets::secrets_mut(&mut plan.clone()).map(owned));
+            let variables = Vec::from_iter(secrets::plan_secrets_mut(&mut plan.clone()).map(owned));
             let streams = StdioFiles {
                 lock_file: folder.lock.try_clone()?,
                 out: File::create(folder.path().join("result.json"))?,
@@ -189,11 +189,11 @@ impl RunExecutor {
             let (file, store) = (file.display().to_string(), folder.path().display().to_string());
             let arguments = ["run", &file, "--json", "--store", &store].map(String::from);
             let limit = Duration::from_secs(600) + 2 * Duration::from(plan.time_limit);
-            let child = Subprocess::start_with_variables(&arguments, &variables, Path::new("."), streams)?;
+            let child = Subprocess::start_with_env_vars(&arguments, &variables, Path::new("."), streams)?;
             // This simulated run stores a finding, so the first interrupt must not end it.
             let status = match plan.environment {
                 Environment::Sim => self.cancellation.wait_or_kill(child, limit).map(Some)?,
-                _ => self.cancellation.wait(child, limit)?,
+                _ => self.cancellation.wait_for_run_exit(child, limit)?,
             };
             Ok((folder, status.and_then(|status| u8::try_from(status.code()?).ok())))
         };
@@ -242,9 +242,9 @@ fn simulate(plan: &Plan, cancellation: &Cancellation) -> Result<Option<FinishedR
             Ok(())
         };
         let world = &mut create_simulator(plan, &header, None);
-        world.use_short_fault_proofs();
+        world.shorten_network_fault_evidence();
         let stop_reason = || cancellation.was_interrupted().then(|| "interrupted".to_string());
-        let failure = match run::execute(&header, operations, world, &mut nemesis, &mut record, &stop_reason) {
+        let failure = match run::run_event_loop(&header, operations, world, &mut nemesis, &mut record, &stop_reason) {
             RunOutcome::Failed(why) => Some(why),
             RunOutcome::Complete | RunOutcome::Interrupted => None,
         };
@@ -255,7 +255,7 @@ fn simulate(plan: &Plan, cancellation: &Cancellation) -> Result<Option<FinishedR
         observation
     };
     // The panic hook has printed the message and its place.
-    let panicked = |_| Observation::failed("the simulated run has panicked".to_string());
+    let panicked = |_| Observation::for_failed_run("the simulated run has panicked".to_string());
     let observation = std::panic::catch_unwind(std::panic::AssertUnwindSafe(execute)).unwrap_or_else(panicked);
     let folder = None;
     Ok((!cancellation.was_interrupted()).then_some(FinishedRun { observation, folder }))

@@ -15,7 +15,7 @@ mod summary;
 pub use mutants::test_mutants;
 pub use shrink::shrink_run;
 
-use crate::args::search::{DEFAULT_MIN_RATE, RepeatArgs, SearchArgs, StrategyChoice};
+use crate::args::search::{DEFAULT_MIN_REPRODUCTION_PERCENT, RepeatArgs, SearchArgs, StrategyChoice};
 use crate::args::{RunArgs, Shard};
 use crate::exit::{self, Failure};
 use crate::run;
@@ -29,7 +29,7 @@ use splitbrain_search::{FindingKind, Observation, Search, Strategy};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
-use summary::{Outcome, StoredFinding};
+use summary::{SearchOutcome, StoredFinding};
 
 /// How often a search saves its fault schedules, so that little work is lost if the process is killed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -68,14 +68,14 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
         None => kind.severity >= flags.fail_on.min_severity(),
     };
     let budget = Budget {
-        runs: shard.share_of_runs(args.runs.unwrap_or(u64::MAX)),
+        runs: shard.assigned_run_count(args.runs.unwrap_or(u64::MAX)),
         time: args.time.or(args.runs.is_none().then_some(default_time)),
         stops_at: &|kind| args.first.is_some() && is_goal(kind),
     };
     let mut runs = RunExecutor::new(&plan, args.jobs, &flags.store)?;
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
-    let started = run_store::timestamp(SystemTime::now());
+    let started = run_store::format_timestamp(SystemTime::now());
     let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, corpus.as_ref())?;
     let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
     // Shrinking can take minutes, so violations are first.
@@ -83,9 +83,14 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     for (finding, case) in cases {
         let is_wanted = args.first.is_none() || is_goal(&finding.group.kind);
         if is_wanted && !args.no_shrink && !runs.was_interrupted() {
-            let settings = shrink::shrink_settings(&case.plan, finding.group.kind.clone(), None, DEFAULT_MIN_RATE);
+            let settings = shrink::build_shrink_settings(
+                &case.plan,
+                finding.group.kind.clone(),
+                None,
+                DEFAULT_MIN_REPRODUCTION_PERCENT,
+            );
             let original = case.folder.as_deref();
-            match shrink::minimize(&case.plan, case.observation, original, &settings, &runs, &mut progress) {
+            match shrink::shrink_and_save(&case.plan, case.observation, original, &settings, &runs, &mut progress) {
                 Ok(minimal) => finding.minimal = minimal,
                 Err(error) => _ = outcome.first_failure.get_or_insert((error.message().to_string(), None)),
             }
@@ -106,7 +111,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Runs `splitbrain run` with `--repeat` or `--until-fail`.
-pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
+pub fn run_repeatedly(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
     let mut plan = prepare_plan(flags, false)?;
     // In the simulator, the same seed would give the same run.
     let strategy = match plan.seed {
@@ -125,7 +130,7 @@ pub fn repeat(flags: &RunArgs, args: &RepeatArgs) -> Result<ExitCode, Failure> {
     runs.fail_on = flags.fail_on.clone();
     let mut progress = StatusLine::new(flags.json);
     let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, &mut progress, None)?;
-    outcome.set_failure_rate_bound(flags.fail_on.min_severity());
+    outcome.compute_failure_rate_bound(flags.fail_on.min_severity());
     progress.clear();
     outcome.print(flags.json)?;
     Ok(exit_code(flags, &outcome, &runs, search.summary.unknown_runs > 0))
@@ -140,15 +145,15 @@ fn explore(
     runs: &mut RunExecutor,
     progress: &mut StatusLine,
     corpus: Option<&CorpusFiles>,
-) -> Result<(Outcome, Vec<Case>), Failure> {
-    let (mut outcome, mut cases, mut folders) = (Outcome::new(plan), Vec::new(), Vec::new());
+) -> Result<(SearchOutcome, Vec<Case>), Failure> {
+    let (mut outcome, mut cases, mut folders) = (SearchOutcome::new(plan), Vec::new(), Vec::new());
     let (began, mut saved) = (Instant::now(), Instant::now());
-    let continued = match search.corpus.schedules() {
+    let continued = match search.corpus.schedule_count() {
         0 => String::new(),
         n => format!(", continuing a corpus of {n} schedules"),
     };
     let (system, environment, jobs) = (&plan.system, plan.environment, runs.jobs);
-    progress.print(&format!(
+    progress.print_permanent_line(&format!(
         "{system} in {environment}, seed {}, concurrent runs: {jobs}{continued}",
         outcome.seed
     ));
@@ -158,8 +163,10 @@ fn explore(
         let groups = &search.summary.findings;
         let is_simpler = |n: &usize| {
             let (kind, case): (_, &Case) = (&groups[*n].kind, &cases[*n]);
-            let faults = observation.faults_before(kind);
-            faults.is_some() && faults < case.observation.faults_before(kind) && observation.failure.is_none()
+            let faults = observation.fault_count_before_finding(kind);
+            faults.is_some()
+                && faults < case.observation.fault_count_before_finding(kind)
+                && observation.failure.is_none()
         };
         let simpler = Vec::from_iter((0..cases.len()).filter(is_simpler));
         // A run on hosts cannot be repeated exactly, so its history must be kept.
@@ -180,7 +187,7 @@ fn explore(
             .iter()
             .filter(|finding| new.contains(&finding.kind))
         {
-            progress.print(&format!(
+            progress.print_permanent_line(&format!(
                 "run {}: {}: {}",
                 search.summary.runs, finding.kind, finding.title
             ));
@@ -222,7 +229,7 @@ fn explore(
     Ok((outcome, cases))
 }
 
-fn exit_code(flags: &RunArgs, outcome: &Outcome, runs: &RunExecutor, is_unknown: bool) -> ExitCode {
+fn exit_code(flags: &RunArgs, outcome: &SearchOutcome, runs: &RunExecutor, is_unknown: bool) -> ExitCode {
     let results = outcome
         .findings
         .iter()

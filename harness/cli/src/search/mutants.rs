@@ -6,11 +6,11 @@
 use super::baseline::{self, MutantSearchResults};
 use super::executor::RunExecutor;
 use super::session::{Budget, prepare_plan, start_search};
-use super::shrink::minimal_plan;
+use super::shrink::shrink_without_saving;
 use crate::args::search::{MutantsArgs, StrategyChoice};
 use crate::args::{Args, Command};
 use crate::exit::{self, Failure};
-use crate::output::{print, print_json, table};
+use crate::output::{format_terminal_table, print, print_json};
 use crate::status_line::StatusLine;
 use clap::Parser;
 use serde::Serialize;
@@ -223,7 +223,7 @@ fn measure(
         return Ok((sample, None));
     };
     let began = Instant::now();
-    let plan = minimal_plan(&plan, observation, kind, runs)?;
+    let plan = shrink_without_saving(&plan, observation, kind, runs)?;
     let shrunk = Shrunk {
         faults: plan.script.iter().map(ToString::to_string).collect(),
         time_limit: format_exact(plan.time_limit),
@@ -255,5 +255,5 @@ fn format_table(rows: &[Row], is_shrunk: bool) -> String {
         }
         cells
     };
-    table(&head, rows.iter().map(cells))
+    format_terminal_table(&head, rows.iter().map(cells))
 }

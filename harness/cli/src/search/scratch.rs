@@ -41,7 +41,7 @@ impl TempStore {
 }
 
 /// Removes the folders of killed searches. Errors are ignored, because a remaining folder only uses space.
-pub fn remove_abandoned(store: &Path) {
+pub fn remove_abandoned_temp_dirs(store: &Path) {
     for entry in fs::read_dir(store).into_iter().flatten().flatten() {
         let is_ours = entry.file_name().to_string_lossy().starts_with(PREFIX);
         let lock = entry.path().join(LOCK_FILE);
@@ -62,7 +62,7 @@ mod tests {
         let foreign = store.path().join(".run-of-the-user");
         fs::create_dir(&foreign).unwrap();
         killed.lock.unlock().unwrap();
-        remove_abandoned(store.path());
+        remove_abandoned_temp_dirs(store.path());
         assert_eq!(
             [active.path(), killed.path(), &foreign].map(Path::exists),
             [true, false, true]

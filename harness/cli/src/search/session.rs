@@ -92,7 +92,7 @@ impl Budget<'_> {
             // batch and proposes the next one.
             let is_long = plans.len() as u64 == MAX_BATCH && plans[0].environment == Environment::Sim;
             let mut must_stop = Ok(false);
-            let results = runs.execute_with(&plans, &mut || {
+            let results = runs.execute_with_side_task(&plans, &mut || {
                 must_stop = self.evaluate(&mut previous, search, runs, on_run);
                 let is_stopped = !matches!(must_stop, Ok(false));
                 if is_long && remaining > 0 && !is_stopped {
@@ -138,12 +138,12 @@ impl Budget<'_> {
 
 /// Returns the plans for the next batch of runs: at least one, and at most `limit`.
 fn propose_batch(search: &mut Search, jobs: usize, limit: u64) -> Vec<Plan> {
-    let mut plans = vec![search.propose()];
+    let mut plans = vec![search.propose_next_plan()];
     // In the simulator, the size does not depend on `--jobs`, so a seed gives the same search on all machines.
     let size = match plans[0].environment {
         Environment::Sim => (search.summary.runs / 8 * 2).clamp(2, MAX_BATCH),
         _ => jobs as u64,
     };
-    plans.extend((1..size.min(limit)).map(|_| search.propose()));
+    plans.extend((1..size.min(limit)).map(|_| search.propose_next_plan()));
     plans
 }

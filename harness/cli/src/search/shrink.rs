@@ -5,7 +5,7 @@ use super::scratch::TempStore;
 use super::session::check_plan;
 use crate::args::search::ShrinkArgs;
 use crate::exit::{self, Failure};
-use crate::output::{print, print_json, table};
+use crate::output::{format_terminal_table, print, print_json};
 use crate::status_line::StatusLine;
 use crate::{judge, plan_check, plan_file, run};
 use serde::Serialize;
@@ -74,7 +74,7 @@ impl ShrunkSchedule {
             ]
         };
         if faults > 0 {
-            text += &table(
+            text += &format_terminal_table(
                 &["fault", "anomaly with the fault", "without the fault"],
                 self.faults.iter().map(row),
             );
@@ -125,7 +125,7 @@ pub fn shrink_run(args: &ShrinkArgs) -> Result<ExitCode, Failure> {
     };
     for batch in vec![plan.clone(); tries].chunks(runs.jobs) {
         if observation.is_none() {
-            progress.print("reproducing the anomaly");
+            progress.print_permanent_line("reproducing the anomaly");
             let results = runs.execute(batch)?;
             // `None` is less than `Some`, so the minimum is an error only if all runs have failed.
             if let Some(why) = results
@@ -145,8 +145,8 @@ pub fn shrink_run(args: &ShrinkArgs) -> Result<ExitCode, Failure> {
     let kind = observation.as_ref().and_then(select);
     let shrunk = match observation.zip(kind) {
         Some((observation, kind)) => {
-            let settings = shrink_settings(&plan, kind, args.runs, args.min_rate);
-            minimize(&plan, observation, original.as_deref(), &settings, &runs, &mut progress)?
+            let settings = build_shrink_settings(&plan, kind, args.runs, args.min_rate);
+            shrink_and_save(&plan, observation, original.as_deref(), &settings, &runs, &mut progress)?
         }
         None => None,
     };
@@ -186,7 +186,7 @@ pub fn validate_checker_name(name: &str) -> Result<(), Failure> {
 }
 
 /// Returns the shrinking settings, with defaults that depend on the environment of `plan`. `min_rate` is in percent.
-pub fn shrink_settings(plan: &Plan, kind: FindingKind, runs: Option<u32>, min_rate: u8) -> ShrinkSettings {
+pub fn build_shrink_settings(plan: &Plan, kind: FindingKind, runs: Option<u32>, min_rate: u8) -> ShrinkSettings {
     let is_deterministic = plan.environment == Environment::Sim;
     ShrinkSettings {
         kind,
@@ -198,7 +198,7 @@ pub fn shrink_settings(plan: &Plan, kind: FindingKind, runs: Option<u32>, min_ra
 
 /// Shrinks the fault schedule of a run. Stores the minimal schedule together with an example run that shows the
 /// anomaly. If there is no example run, the schedule is written to the folder of the original run (`original`).
-pub fn minimize(
+pub fn shrink_and_save(
     plan: &Plan,
     observation: Observation,
     original: Option<&Path>,
@@ -208,7 +208,7 @@ pub fn minimize(
 ) -> Result<Option<ShrunkSchedule>, Failure> {
     let kind = &settings.kind;
     let faults_before = observation.script.len();
-    progress.print(&format!("shrinking the {kind}; faults: {faults_before}"));
+    progress.print_permanent_line(&format!("shrinking the {kind}; faults: {faults_before}"));
     let mut trials = Trials::new(runs, settings, Some(progress));
     let minimal = splitbrain_search::shrink(
         plan,
@@ -265,13 +265,13 @@ pub fn minimize(
 }
 
 /// Shrinks the fault schedule of a simulated run, and returns the resulting plan without saving it.
-pub fn minimal_plan(
+pub fn shrink_without_saving(
     plan: &Plan,
     observation: Observation,
     kind: FindingKind,
     runs: &RunExecutor,
 ) -> Result<Plan, Failure> {
-    let settings = &shrink_settings(plan, kind, None, 0);
+    let settings = &build_shrink_settings(plan, kind, None, 0);
     let mut trials = Trials::new(runs, settings, None);
     let minimal = splitbrain_search::shrink(
         plan,
@@ -326,7 +326,7 @@ impl Executor for Trials<'_> {
         for (plan, run) in plans.iter().zip(results) {
             if let Some(folder) = run
                 .folder
-                .filter(|_| run.observation.finding(&self.settings.kind).is_some())
+                .filter(|_| run.observation.finding_of_kind(&self.settings.kind).is_some())
             {
                 let mut plan = plan.clone();
                 plan.script.iter_mut().for_each(|fault| fault.injected = None);

@@ -6,7 +6,7 @@ use crate::plan_file::shell_quote;
 use serde::Serialize;
 use splitbrain_core::{Plan, Severity};
 use splitbrain_report::text::plural;
-use splitbrain_search::statistics::failure_rate_bound;
+use splitbrain_search::statistics::failure_rate_upper_bound;
 use splitbrain_search::{FindingGroup, Summary};
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ pub struct StoredFinding {
 
 /// Combined result of a search or of a series of repeated runs. `--json` prints this struct.
 #[derive(Serialize)]
-pub struct Outcome {
+pub struct SearchOutcome {
     pub system: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
@@ -43,9 +43,9 @@ pub struct Outcome {
     failure_rate_below: Option<f64>,
 }
 
-impl Outcome {
-    pub fn new(plan: &Plan) -> Outcome {
-        Outcome {
+impl SearchOutcome {
+    pub fn new(plan: &Plan) -> SearchOutcome {
+        SearchOutcome {
             system: plan.system.clone(),
             mutant: plan.mutant.clone(),
             seed: plan.seed.unwrap_or(0),
@@ -59,12 +59,13 @@ impl Outcome {
 
     /// Computes an upper bound for the failure rate if no run has failed. Here, a run fails if it has an anomaly whose
     /// severity is at least the given one. The runs must be independent.
-    pub fn set_failure_rate_bound(&mut self, failing: Severity) {
+    pub fn compute_failure_rate_bound(&mut self, failing: Severity) {
         let is_clean = self
             .findings
             .iter()
             .all(|finding| finding.group.kind.severity < failing);
-        self.failure_rate_below = (is_clean && self.judged_runs() > 0).then(|| failure_rate_bound(self.judged_runs()));
+        self.failure_rate_below =
+            (is_clean && self.judged_runs() > 0).then(|| failure_rate_upper_bound(self.judged_runs()));
     }
 
     fn judged_runs(&self) -> u64 {

@@ -12,7 +12,9 @@ use crate::uploads::Uploads;
 use splitbrain_core::{
     Answer, Environment, HostRole, Name, Nanos, Op, Outcome, Plan, UnsolicitedEvent, World, WorldEvent, name,
 };
-use splitbrain_protocols::complexity::{COUNT_MESSAGES_OPTION, GET_RECEIVED_COUNT, GET_SENT_COUNT, StartCondition};
+use splitbrain_protocols::complexity::{
+    COUNT_MESSAGES_OPTION, RECEIVED_MESSAGE_COUNT_OP, SENT_MESSAGE_COUNT_OP, StartCondition,
+};
 use splitbrain_protocols::registry::ProtocolKind;
 use splitbrain_report::study::{MessageCount, MessageCountSeries, message_complexity_page, message_complexity_table};
 use splitbrain_runner::run_store::RunDir;
@@ -201,8 +203,8 @@ impl Election {
         }
         let mut delay = Nanos::millis(10);
         let messages = loop {
-            let received = self.sum(GET_RECEIVED_COUNT)?;
-            if self.sum(GET_SENT_COUNT)? == received {
+            let received = self.sum(RECEIVED_MESSAGE_COUNT_OP)?;
+            if self.sum(SENT_MESSAGE_COUNT_OP)? == received {
                 break received;
             }
             let until = TIMEOUT.min(self.world.now() + delay);

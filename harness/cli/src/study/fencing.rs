@@ -64,7 +64,7 @@ pub(super) fn run(flags: &[String], store: &Path) -> Result<ExitCode, Failure> {
         &format!("replay: {command}"),
     )?;
     let verdicts = Vec::from_iter(runs.into_iter().flat_map(|run| run.verdicts));
-    Ok(ExitCode::from(exit::from_validity(worst_validity(&verdicts))))
+    Ok(ExitCode::from(exit::exit_code_for_validity(worst_validity(&verdicts))))
 }
 
 fn words(line: &str) -> Vec<String> {

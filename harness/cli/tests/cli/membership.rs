@@ -13,7 +13,7 @@ fn a_removed_leader_is_replaced() {
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     bench.run("run plan.toml").exits(0);
     let events = bench.history("raft").events;
-    let (hosts, steps): (Vec<_>, Vec<_>) = events.iter().filter_map(Event::reconfiguration).unzip();
+    let (hosts, steps): (Vec<_>, Vec<_>) = events.iter().filter_map(Event::completed_reconfiguration).unzip();
     use Reconfiguration::*;
     assert_eq!(steps, [Remove(2), Add(3), Replace(3), Await]);
     let reason = |event: &Event| match &event.body {

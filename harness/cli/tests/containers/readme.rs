@@ -82,7 +82,7 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
             let rest = rest
                 .replace(
                     "~/.cache/splitbrain",
-                    &splitbrain_systems::cache_folder().display().to_string(),
+                    &splitbrain_systems::download_cache_folder().display().to_string(),
                 )
                 .replace("nemesis/plans/", plans)
                 .replace("checkers/samples/", samples)

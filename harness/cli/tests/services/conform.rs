@@ -243,7 +243,7 @@ fn the_servers_and_the_candidate_of_a_plan_are_used() {
 #[test]
 fn examples_conform() {
     let fetched = |name: &str, version| {
-        let program = splitbrain_systems::cache_folder().join(format!("{name}/{version}/bin/{name}"));
+        let program = splitbrain_systems::download_cache_folder().join(format!("{name}/{version}/bin/{name}"));
         program.display().to_string()
     };
     for (servers, command) in [
@@ -293,7 +293,7 @@ fn examples_in_the_protocol_document_are_valid() {
     }
     assert!(seen.iter().all(|count| *count >= 4), "{seen:?}");
     for workload in splitbrain_core::plan::Workload::ALL {
-        for op in workload.operations() {
+        for op in workload.required_operations() {
             assert!(ops.contains(op), "{op} is not shown");
         }
     }

@@ -17,7 +17,14 @@ fn a_leader_is_replaced_during_a_partition() {
         .unwrap();
         bench.run("run plan.toml --seed 7 --keep-hosts").exits(0);
         let history = bench.history(system);
-        assert_eq!(history.events.iter().filter_map(Event::reconfiguration).count(), 4);
+        assert_eq!(
+            history
+                .events
+                .iter()
+                .filter_map(Event::completed_reconfiguration)
+                .count(),
+            4
+        );
         assert!(elections(&history) >= 2);
         assert_eq!(verdict(&bench.verdicts(system), "linearizable")["validity"], "valid");
         let folder = bench.latest(system).join("hosts");
@@ -60,11 +67,11 @@ fn a_kafka_controller_is_added_after_its_start() {
 #[test]
 fn each_server_is_upgraded() {
     let bench = Bench::new();
-    let new = splitbrain_systems::cache_folder().join("nats/2.12.3/bin/nats-server");
+    let new = splitbrain_systems::download_cache_folder().join("nats/2.12.3/bin/nats-server");
     let flags = format!("--upgrade-to {} --faults none --time-limit 20s --seed 7", new.display());
     bench.run(&format!("run --system nats {flags}")).exits(0);
     let history = bench.history("nats");
-    let steps = history.events.iter().filter_map(Event::reconfiguration);
+    let steps = history.events.iter().filter_map(Event::completed_reconfiguration);
     let steps = Vec::from_iter(steps.map(|(_, step)| step));
     assert_eq!(steps, [Reconfiguration::Upgrade, Reconfiguration::Await].repeat(3));
     assert!(history.header.versions["nats-server"].contains("2.12.3"));

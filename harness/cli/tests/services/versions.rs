@@ -57,7 +57,11 @@ fn a_matrix_records_the_version_that_ran() {
         ),
     ] {
         let bench = Bench::new();
-        std::os::unix::fs::symlink(splitbrain_systems::cache_folder(), bench.dir.path().join("cache")).unwrap();
+        std::os::unix::fs::symlink(
+            splitbrain_systems::download_cache_folder(),
+            bench.dir.path().join("cache"),
+        )
+        .unwrap();
         let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 2");
         assert!(bench.run(&line).exits(0).out.contains(fetched));
         let runs = glob::glob(&format!("{}/cells/*/{system}/latest", bench.latest("matrix").display()));

@@ -9,7 +9,7 @@ use crate::text::show_hidden_chars;
 use splitbrain_core::Severity;
 
 /// Converts a matrix to JUnit XML. `fail_on` is the lowest severity of an anomaly that makes a test case fail.
-pub fn junit(matrix: &Matrix, fail_on: Severity) -> String {
+pub fn render_junit_xml(matrix: &Matrix, fail_on: Severity) -> String {
     let cases: Vec<TestCase> = matrix.cells.iter().map(|cell| case(cell, fail_on)).collect();
     let seconds = cases.iter().map(|case| case.seconds).sum();
     suite_xml("splitbrain matrix", seconds, &[("command", &matrix.command)], &cases)

@@ -15,7 +15,7 @@ const STYLE: &str = concat!(
 );
 
 /// Creates the HTML page of a matrix.
-pub fn html(matrix: &Matrix) -> String {
+pub fn render_matrix_html(matrix: &Matrix) -> String {
     let worst = MatrixRunResult::ALL
         .into_iter()
         .find(|e| matrix.count_runs_with(*e) > 0);

@@ -40,7 +40,7 @@ fn matrix() -> Matrix {
 
 #[test]
 fn table_has_totals_and_lists_cells_that_are_not_valid() {
-    let table = table(&matrix(), 110);
+    let table = format_terminal_table(&matrix(), 110);
     let row = |start: &str| {
         let found = table.lines().find(|line| line.contains(start));
         found.unwrap_or_else(|| panic!("no {start} in\n{table}")).to_string()
@@ -80,7 +80,7 @@ fn table_has_totals_and_lists_cells_that_are_not_valid() {
 
 #[test]
 fn junit_distinguishes_failures_errors_and_skips() {
-    let xml = junit(&matrix(), Severity::Violation);
+    let xml = render_junit_xml(&matrix(), Severity::Violation);
     assert!(
         xml.contains(r#"tests="7" skipped="2" failures="1" errors="2""#),
         "{xml}"
@@ -90,7 +90,7 @@ fn junit_distinguishes_failures_errors_and_skips() {
 
 #[test]
 fn page_has_relative_links_to_all_reports() {
-    let page = html(&matrix());
+    let page = render_matrix_html(&matrix());
     for seed in [7, 8] {
         assert!(
             page.contains(&format!("href=\"cells/raft/s{seed}/report.html\"")),
@@ -120,13 +120,13 @@ fn hostile_text_is_escaped() {
     matrix.cells[2].run_dir = Some("/etc".into());
     matrix.command = evil.into();
     matrix.title = evil.into();
-    let page = html(&matrix);
+    let page = render_matrix_html(&matrix);
     assert!(!page.contains("<script") && !page.contains('\u{202e}'), "{page}");
     assert!(
         !page.contains("javascript:") && !page.contains("href=\"..") && !page.contains("href=\"/"),
         "{page}"
     );
-    let xml = junit(&matrix, Severity::Violation);
+    let xml = render_junit_xml(&matrix, Severity::Violation);
     assert!(!xml.contains("<script"), "{xml}");
-    assert!(!table(&matrix, 110).contains('\u{202e}'));
+    assert!(!format_terminal_table(&matrix, 110).contains('\u{202e}'));
 }

@@ -104,7 +104,7 @@ fn body(run: &Run, timeline: &Timeline, logs: &Logs, n: &NumberedAnomaly) -> Mar
         (story::nearby_logs_html(run, logs, n))
         p.actions {
             a.button href="#timeline" data-from=(from.0 / 1_000) data-to=(to.0 / 1_000) { "Show on the timeline" }
-            a.button href=(story::explorer_link(n.anomaly)) { "Open in the explorer" }
+            a.button href=(story::event_table_link(n.anomaly)) { "Open in the explorer" }
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Creates the section about availability and latency, with SVG charts.
-use super::svg::{coord, tick_label, ticks};
+use super::svg::{coord, tick_label, time_axis_ticks};
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars};
 use crate::timeline::service_metrics::{OperationBins, operations_to_chart, percentile, possible_leaders};
 use crate::timeline::{Completion, OperationSpan, Timeline};
@@ -120,7 +120,7 @@ fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64, inner: Mar
             figcaption { b { (title) } " " span.quiet { (note) } }
             div.scroll tabindex="0" role="group" aria-label=(title) {
                 svg.scene.chart viewBox=(format!("0 0 {WIDTH} {height}")) role="img" aria-label=(title) {
-                    @for fault in timeline.detail.sample(&timeline.faults) {
+                    @for fault in timeline.detail.downsample(&timeline.faults) {
                         @if let Some((from, to)) = fault.interval(timeline.end) {
                             rect class=(format!("band {}", fault.kind.map_or("none", |k| k.name())))
                                 x=(coord(x(timeline, from))) y="4"
@@ -130,7 +130,7 @@ fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64, inner: Mar
                             }
                         }
                     }
-                    @for t in ticks(Nanos::ZERO, timeline.end, 9) {
+                    @for t in time_axis_ticks(Nanos::ZERO, timeline.end, 9) {
                         line.grid x1=(coord(x(timeline, t))) x2=(coord(x(timeline, t))) y1="4" y2=(coord(bottom)) {}
                         text.tick x=(coord(x(timeline, t))) y=(coord(height - 6.0)) text-anchor="middle"
                             { (tick_label(t, timeline.end)) }
@@ -260,13 +260,13 @@ fn leaders(timeline: &Timeline) -> Markup {
     let inner = html! {
         text.tick x=(LEFT - 6.0) y="20" text-anchor="end" { "serving" }
         text.tick x=(LEFT - 6.0) y="44" text-anchor="end" { "possible" }
-        @for s in timeline.detail.sample(timeline.available_intervals.iter().flatten()) {
+        @for s in timeline.detail.downsample(timeline.available_intervals.iter().flatten()) {
             (bar("led-one", 8.0, s.from.time, s.to.time, format!("{} served", verdict_text::epoch_label(s.epoch))))
         }
-        @for (from, to) in timeline.detail.sample(leaderless) {
+        @for (from, to) in timeline.detail.downsample(leaderless) {
             (bar("led-none", 8.0, from, to, "no leader served".into()))
         }
-        @for b in timeline.detail.sample(possible.iter().filter(|b| b.count > 1)) {
+        @for b in timeline.detail.downsample(possible.iter().filter(|b| b.count > 1)) {
             (bar("led-many", 32.0, b.from, b.to, format!("up to {n} candidates may have believed that they led",
                 n = b.count)))
         }
@@ -289,7 +289,7 @@ fn failover_chart(timeline: &Timeline, over: &[Failover]) -> Markup {
     let y = |n: u64| bottom - (bottom - 18.0) * n as f64 / peak.max(1) as f64;
     let inner = html! {
         @if peak > 0 { (grid_line(y(peak), &format_duration(Nanos(peak)))) }
-        @for f in timeline.detail.sample(over) {
+        @for f in timeline.detail.downsample(over) {
             @let (at, top) = (x(timeline, f.old_leader_until.time), y(time(f).0));
             line.stick x1=(coord(at)) x2=(coord(at)) y1=(coord(bottom)) y2=(coord(top)) {}
             circle.knob cx=(coord(at)) cy=(coord(top)) r="4.5" {

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 /// Creates the section with the searchable table of events. The section is hidden until the page's script has loaded
 /// the data.
-pub fn explorer_section(texts: &CompressedTextTable, logs: &Logs) -> Markup {
+pub fn event_table_section(texts: &CompressedTextTable, logs: &Logs) -> Markup {
     html! {
         section #explorer aria-labelledby="explorer-h" hidden {
             h2 #explorer-h { "Explorer" }

@@ -1,5 +1,5 @@
 //! Creates the interactive timeline: the canvas, the controls, the legend, and the data for the script.
-use super::svg::{Size, SvgTimeline, ticks};
+use super::svg::{Size, SvgTimeline, time_axis_ticks};
 use crate::causes::NumberedAnomaly;
 use crate::columns::{CompressedTables, operations_per_interval};
 use crate::logs::Logs;
@@ -115,7 +115,12 @@ fn legend(timeline: &Timeline) -> Markup {
 }
 
 /// Creates the HTML elements that contain the data for the page's script.
-pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &EmbeddedTables, logs: &Logs) -> Markup {
+pub fn embedded_data_html(
+    timeline: &Timeline,
+    anomalies: &[NumberedAnomaly],
+    tables: &EmbeddedTables,
+    logs: &Logs,
+) -> Markup {
     let EmbeddedTables { columns, texts } = tables;
     let detail = &timeline.detail;
     let json = json!({
@@ -130,7 +135,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &
         "omitsLogs": texts.log_lines < logs.total,
         "storage": timeline.storage_host_index(),
         "lanes": timeline.host_timelines.iter().map(|host| lane(host, detail)).collect::<Vec<_>>(),
-        "faults": detail.sample_for_script(&timeline.faults).into_iter().filter_map(|f| {
+        "faults": detail.downsample_for_javascript(&timeline.faults).into_iter().filter_map(|f| {
             let (from, to) = f.interval(timeline.end)?;
             Some(json!({
                 "n": f.fault_number, "kind": f.kind.map_or("none", FaultKind::name),
@@ -140,7 +145,7 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &
                 "aim": f.targeting_result.as_ref().map(|a| format!("{:?} {}", a.target_match, a.target).to_lowercase()),
             }))
         }).collect::<Vec<_>>(),
-        "phases": detail.sample_for_script(&timeline.phases).into_iter().map(|p|
+        "phases": detail.downsample_for_javascript(&timeline.phases).into_iter().map(|p|
             json!([p.phase, p.from.0 / 1_000, p.to.0 / 1_000])).collect::<Vec<_>>(),
         "anomalies": anomalies.iter().map(|n| json!({
             "n": n.anomaly_number, "severity": verdict_text::severity_name(n.anomaly.severity),
@@ -149,7 +154,8 @@ pub fn script_data(timeline: &Timeline, anomalies: &[NumberedAnomaly], tables: &
             "lanes": Vec::from_iter(n.anomaly.hosts.iter().filter_map(|host| timeline.host_index(*host))),
         })).collect::<Vec<_>>(),
         "density": operations_per_interval(timeline, BINS),
-        "ticks": ticks(splitbrain_core::Nanos::ZERO, timeline.end, 8).iter().map(|t| t.0 / 1_000).collect::<Vec<_>>(),
+        "ticks": time_axis_ticks(splitbrain_core::Nanos::ZERO, timeline.end, 8)
+            .iter().map(|t| t.0 / 1_000).collect::<Vec<_>>(),
     });
     html! {
         script #data type="application/json" { (PreEscaped(escape_script_json(&json))) }
@@ -172,7 +178,7 @@ fn lane(lane: &HostTimeline, detail: &DetailLimit) -> Value {
         Some(ReignEndReason::Died) => "ended by the end of the process".into(),
         None => "not ended within the history".into(),
     };
-    let reigns = detail.sample_for_script(&lane.reigns).into_iter().map(|r| {
+    let reigns = detail.downsample_for_javascript(&lane.reigns).into_iter().map(|r| {
         json!([
             r.from.0 / 1_000,
             r.definite_end.0 / 1_000,
@@ -185,11 +191,11 @@ fn lane(lane: &HostTimeline, detail: &DetailLimit) -> Value {
         ])
     });
     let states = detail
-        .sample_for_script(&lane.down_spans)
+        .downsample_for_javascript(&lane.down_spans)
         .into_iter()
         .map(|s| json!([s.from.0 / 1_000, s.to.0 / 1_000, s.reason.name()]));
     let exits = detail
-        .sample_for_script(&lane.exits)
+        .downsample_for_javascript(&lane.exits)
         .into_iter()
         .map(|(t, how)| json!([t.0 / 1_000, truncate_text(how, 200)]));
     json!({

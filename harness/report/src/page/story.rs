@@ -34,7 +34,7 @@ pub fn first_anomaly_html(run: &Run, timeline: &Timeline, logs: &Logs, all: &[Nu
             p.actions {
                 a.button href="#a1" { "Drawing and events" }
                 @if !nearby_lines(run, logs, anomaly).is_empty() { a.button href="#a1-logs" { "Log lines" } }
-                a.button href=(explorer_link(anomaly)) { "Open in the explorer" }
+                a.button href=(event_table_link(anomaly)) { "Open in the explorer" }
             }
         }
     }
@@ -51,7 +51,7 @@ pub fn related_faults_html(run: &Run, timeline: &Timeline, anomaly: &Anomaly) ->
 
 /// Returns a link to the page's table of events (the explorer). The link shows the time range of `anomaly`, and selects
 /// the last event that proves the anomaly.
-pub fn explorer_link(anomaly: &Anomaly) -> String {
+pub fn event_table_link(anomaly: &Anomaly) -> String {
     let selected = anomaly.evidence.last().map(|index| format!("&e={index}"));
     let (from, to) = (format_time(anomaly.from - NEAR), format_time(anomaly.to + NEAR));
     format!("#t={from}-{to}{}", selected.unwrap_or_default())

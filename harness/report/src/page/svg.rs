@@ -78,7 +78,7 @@ impl SvgTimeline<'_> {
     }
 
     fn sample<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        self.timeline.detail.sample(items)
+        self.timeline.detail.downsample(items)
     }
 
     fn shows(&self, from: Nanos, to: Nanos) -> bool {
@@ -87,7 +87,7 @@ impl SvgTimeline<'_> {
 
     /// Creates two versions of the drawing: one for wide windows and one for phones.
     pub fn svg(mut self) -> Markup {
-        self.host_indices = self.timeline.detail.sample_for_script(self.host_indices);
+        self.host_indices = self.timeline.detail.downsample_for_javascript(self.host_indices);
         let wide = self.drawn();
         self.size = Size::NARROW;
         html! {
@@ -120,7 +120,7 @@ impl SvgTimeline<'_> {
 
     fn axis(&self, height: f64) -> Markup {
         html! {
-            @for t in ticks(self.from, self.to, self.size.ticks) {
+            @for t in time_axis_ticks(self.from, self.to, self.size.ticks) {
                 @let x = self.x(t);
                 line.grid x1=(coord(x)) x2=(coord(x)) y1="16" y2=(coord(height)) {}
                 text.tick x=(coord(x)) y="11" text-anchor="middle" { (tick_label(t, self.to.since(self.from))) }
@@ -377,7 +377,7 @@ pub fn coord(v: f64) -> String {
 }
 
 /// Returns the times at which the time axis has labels. The number of labels is about `n`.
-pub fn ticks(from: Nanos, to: Nanos, n: u64) -> Vec<Nanos> {
+pub fn time_axis_ticks(from: Nanos, to: Nanos, n: u64) -> Vec<Nanos> {
     let span = to.since(from).0.max(1);
     let rough = span.div_ceil(n).max(1);
     let power = 10u64.pow(rough.ilog10());
@@ -418,10 +418,10 @@ mod tests {
 
     #[test]
     fn ticks_are_round_and_within_the_window() {
-        let t = ticks(Nanos::millis(950), Nanos::secs(10), 7);
+        let t = time_axis_ticks(Nanos::millis(950), Nanos::secs(10), 7);
         assert_eq!(t, [2, 4, 6, 8, 10].map(Nanos::secs).to_vec());
-        assert_eq!(ticks(Nanos(5), Nanos(5), 7), vec![Nanos(5)]);
-        assert!(ticks(Nanos::ZERO, Nanos::secs(1), 7).len() <= 8);
+        assert_eq!(time_axis_ticks(Nanos(5), Nanos(5), 7), vec![Nanos(5)]);
+        assert!(time_axis_ticks(Nanos::ZERO, Nanos::secs(1), 7).len() <= 8);
     }
 
     #[test]

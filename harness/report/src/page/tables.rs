@@ -205,7 +205,7 @@ pub fn faults_section(timeline: &Timeline) -> Markup {
                                 th scope="col" { "what" }
                             th scope="col" { "targets" } th scope="col" { "aim" } th scope="col" { "proof" }
                         } }
-                        tbody { @for f in timeline.detail.sample(&timeline.faults) { (fault(timeline, f)) } }
+                        tbody { @for f in timeline.detail.downsample(&timeline.faults) { (fault(timeline, f)) } }
                     }
                 }
             }
@@ -266,7 +266,7 @@ fn proofs(timeline: &Timeline, all: &[Proof]) -> Markup {
         @if all.len() > OPEN_PROOFS {
             details {
                 summary.quiet { (all.len() - OPEN_PROOFS) " more" }
-                @for p in timeline.detail.sample(&all[OPEN_PROOFS..]) { (one(p)) }
+                @for p in timeline.detail.downsample(&all[OPEN_PROOFS..]) { (one(p)) }
             }
         }
     }

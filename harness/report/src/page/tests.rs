@@ -13,7 +13,7 @@ fn page(made: &Synthetic, replay: &str, torn: usize) -> String {
         title: "raft-unfenced",
         partial_line_bytes: torn,
     };
-    html(&run, &Attachments::new(&run))
+    render_html_report(&run, &Attachments::new(&run))
 }
 
 fn made() -> Synthetic {

@@ -24,18 +24,18 @@ impl DetailLimit {
     }
 
     /// Returns all items if their number is within the limit. Otherwise, returns an evenly spaced sample.
-    pub fn sample<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        self.sample_up_to(self.max_items, items)
+    pub fn downsample<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        self.downsample_to(self.max_items, items)
     }
 
-    /// Like [`Self::sample`], but with a limit that is 30 times as high. Use this method for items that are drawn by
-    /// JavaScript. Such items are cheaper, because they need no HTML elements.
-    pub fn sample_for_script<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
-        self.sample_up_to(self.max_items.saturating_mul(30), items)
+    /// Like [`Self::downsample`], but with a limit that is 30 times as high. Use this method for items that are drawn
+    /// by JavaScript. Such items are cheaper, because they need no HTML elements.
+    pub fn downsample_for_javascript<T>(&self, items: impl IntoIterator<Item = T>) -> Vec<T> {
+        self.downsample_to(self.max_items.saturating_mul(30), items)
     }
 
     /// Returns at most `max` evenly spaced items.
-    pub fn sample_up_to<T>(&self, max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
+    pub fn downsample_to<T>(&self, max: usize, items: impl IntoIterator<Item = T>) -> Vec<T> {
         let all = Vec::from_iter(items);
         let step = all.len().div_ceil(max).max(1);
         self.is_reduced.set(self.is_reduced.get() || step > 1);

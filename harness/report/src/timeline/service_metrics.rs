@@ -2,7 +2,7 @@
 //! leader is a host that may believe that it is the leader.
 //!
 //! [`possible_leaders`] counts a paused leader as a leader. The module [`splitbrain_core::availability`] does not.
-use super::{Completion, OperationSpan, Timeline, WRITE_OPERATION_INDEX};
+use super::{Completion, OperationSpan, Timeline, WRITE_OPERATION_NAME_INDEX};
 use splitbrain_core::Nanos;
 
 /// Number of possible leaders in a time interval.
@@ -39,7 +39,7 @@ pub fn operations_to_chart(timeline: &Timeline) -> (Vec<&OperationSpan>, &'stati
     let writes: Vec<&OperationSpan> = timeline
         .ops
         .iter()
-        .filter(|op| op.name_index == WRITE_OPERATION_INDEX)
+        .filter(|op| op.name_index == WRITE_OPERATION_NAME_INDEX)
         .collect();
     if writes.is_empty() {
         let others = ["observe", "campaign", "resign", "reconfigure", "digest", "fenced"];

@@ -2,7 +2,7 @@
 use super::{Chromium, Synthetic, check, made, number, operations, run_of, synthetic};
 use serde_json::{Value, json};
 use splitbrain_core::{Body, Kind, Nanos};
-use splitbrain_report::{Attachments, html};
+use splitbrain_report::{Attachments, render_html_report};
 
 const EVIL: &str = "</script><img src=x> became leader";
 
@@ -25,7 +25,7 @@ fn page(made: &Synthetic, interval: Nanos, length: usize) -> String {
         );
         attachments.logs.add(host, "server", interval * n, &text);
     }
-    html(&run, &attachments)
+    render_html_report(&run, &attachments)
 }
 
 /// Sets all filters. Returns the number of rows.

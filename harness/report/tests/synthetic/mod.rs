@@ -49,7 +49,7 @@ pub fn name(s: &str) -> Name {
 }
 
 pub fn host(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 fn ms(t: u64) -> Nanos {

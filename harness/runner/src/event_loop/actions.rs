@@ -34,7 +34,7 @@ impl Loop<'_> {
         match PendingStep::new(pending) {
             Ok(step) => self.reconfiguration = Some(step),
             Err(pending) => {
-                let id = self.state.next_id();
+                let id = self.state.allocate_request_id();
                 self.input.world.start_action(id, &action);
                 self.state.actions.insert(id, *pending);
             }

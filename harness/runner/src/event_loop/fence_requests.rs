@@ -25,7 +25,7 @@ impl FenceRequests {
         {
             self.queue.push_back((host, target));
         }
-        let is_alive = |(host, _): &(Name, Name)| !event.dead_hosts().contains(host);
+        let is_alive = |(host, _): &(Name, Name)| !event.killed_or_exited_hosts().contains(host);
         self.queue.retain(is_alive);
         self.unconfirmed = self.unconfirmed.filter(is_alive);
     }
@@ -34,7 +34,11 @@ impl FenceRequests {
 impl Loop<'_> {
     /// Confirms the fence request that has just finished, if any. Then tries to start the next queued request.
     pub(super) fn advance_fence_requests(&mut self, now: Nanos) {
-        if self.stonith.is_stopping() || self.failure.is_some() || self.interrupted || self.phase() >= RunPhase::Final {
+        if self.stonith.is_stopping_host()
+            || self.failure.is_some()
+            || self.interrupted
+            || self.phase() >= RunPhase::Final
+        {
             return;
         }
         let lane = ClientKind::Register;

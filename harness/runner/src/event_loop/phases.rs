@@ -12,7 +12,7 @@ impl Loop<'_> {
             RunPhase::Setup => began + self.input.limits.setup_timeout,
             RunPhase::Faults => began + self.input.limits.time_limit,
             // The reset of a machine can take longer than these phases.
-            RunPhase::Heal | RunPhase::Recovery if self.stonith.is_stopping() => Nanos::MAX,
+            RunPhase::Heal | RunPhase::Recovery if self.stonith.is_stopping_host() => Nanos::MAX,
             RunPhase::Heal => began + self.input.limits.heal_timeout,
             RunPhase::Recovery => began + self.input.limits.recovery_timeout,
             RunPhase::Final if self.is_finished() => began + self.input.limits.operation_timeout * 2,
@@ -50,7 +50,7 @@ impl Loop<'_> {
             }
             RunPhase::Setup if over => self.fail(self.setup_failure()),
             RunPhase::Faults if over => self.enter(RunPhase::Heal),
-            _ if self.stonith.is_stopping() => return false,
+            _ if self.stonith.is_stopping_host() => return false,
             RunPhase::Heal if self.nemesis_done && self.state.actions.is_empty() => {
                 let cut_short = self.failure.is_some() || self.interrupted;
                 self.enter(if cut_short { RunPhase::End } else { RunPhase::Recovery });
@@ -71,15 +71,15 @@ impl Loop<'_> {
                 Some(why) => self.fail(why),
                 None => self.enter(RunPhase::Final),
             },
-            RunPhase::Recovery if self.stonith.has_waiting_leader() => return false,
+            RunPhase::Recovery if self.stonith.is_blocking_new_leader() => return false,
             RunPhase::Recovery
                 if self
                     .state
-                    .hosts_agree_on_leader(|host| self.restarts.is_abandoned(host)) =>
+                    .hosts_agree_on_leader(|host| self.restarts.has_given_up_on(host)) =>
             {
                 self.enter(RunPhase::Final)
             }
-            RunPhase::Final if over || (is_idle() && self.state.is_settled()) => {
+            RunPhase::Final if over || (is_idle() && self.state.are_operations_finished()) => {
                 self.enter(RunPhase::End);
             }
             _ => return false,

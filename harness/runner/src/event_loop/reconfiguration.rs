@@ -76,7 +76,8 @@ impl PendingStep {
     /// Stops waiting for the pending request if `event` shows that the receiving host has died or restarted.
     pub(super) fn apply_event(&mut self, event: &Event) {
         let has_ended = |name: Name| {
-            event.dead_hosts().contains(&name) || matches!(event.body, Body::Started { host, .. } if host == name)
+            event.killed_or_exited_hosts().contains(&name)
+                || matches!(event.body, Body::Started { host, .. } if host == name)
         };
         self.request.take_if(|(_, host)| has_ended(*host));
     }
@@ -112,7 +113,7 @@ impl Loop<'_> {
         let (view, lane) = (&self.state.view, ClientKind::Reconfiguration);
         // A restarted host does not lead, and campaigns without a request.
         if matches!(step.op, Op::Resign | Op::Campaign) && !view.ready_hosts.contains(&step.server) {
-            let proof = Proof::new(step.server, Proof::NO_PROCESS);
+            let proof = Proof::new(step.server, Proof::PROCESS_ALREADY_DEAD);
             return self.confirm_reconfiguration(now, proof);
         }
         let is_paused = |host: Name| {
@@ -123,15 +124,15 @@ impl Loop<'_> {
         hosts.retain(|&host| view.can_invoke(host, lane) && !is_paused(host));
         if step.asks_own_server() {
             hosts.retain(|host| *host == step.server);
-        } else if step.attempts % 2 == 0 && hosts.iter().any(|host| view.leads(*host)) {
+        } else if step.attempts % 2 == 0 && hosts.iter().any(|host| view.is_active_leader(*host)) {
             // Some systems accept a change only at their leader.
-            hosts.retain(|host| view.leads(*host));
+            hosts.retain(|host| view.is_active_leader(*host));
         }
         let Some(&host) = hosts.get(step.attempts / 2 % hosts.len().max(1)) else {
             return;
         };
         step.attempts += 1;
-        step.request = Some((self.state.peek_id(), host));
+        step.request = Some((self.state.peek_next_request_id(), host));
         let op = step.op;
         self.execute(Command::Invoke { host, lane, op });
     }
@@ -157,7 +158,7 @@ impl Loop<'_> {
                 self.deferred_addition = Some(op);
                 Ok(why.clone())
             }
-            (_, Op::Resign) => Ok(Proof::NOT_RESIGNED.to_string()),
+            (_, Op::Resign) => Ok(Proof::RESIGNATION_UNCONFIRMED.to_string()),
             (Outcome::Fail(why) | Outcome::Info(why), _) => Err(why.as_str()),
         };
         match result {

@@ -71,7 +71,7 @@ impl Restarts {
         self.has_crashed = true;
     }
 
-    pub fn is_abandoned(&self, host: Name) -> bool {
+    pub fn has_given_up_on(&self, host: Name) -> bool {
         matches!(self.hosts.get(&host), Some((HostState::Abandoned, _)))
     }
 
@@ -125,7 +125,7 @@ impl Loop<'_> {
             return self.record(now, Process::Control, Kind::Info, body, None);
         }
         (*state, *restarts) = (HostState::RunningSince(now), *restarts + 1);
-        let id = self.state.next_id();
+        let id = self.state.allocate_request_id();
         self.restarts.pending.insert(id, host);
         self.input.world.start_action(id, &Action::Start { hosts: vec![host] });
     }

@@ -82,7 +82,11 @@ impl Stonith {
                 ..
             }
         );
-        if is_false || self.writer.is_some_and(|writer| event.dead_hosts().contains(&writer)) {
+        if is_false
+            || self
+                .writer
+                .is_some_and(|writer| event.killed_or_exited_hosts().contains(&writer))
+        {
             (self.writer, self.not_before) = (None, event.time + DRAIN_TIME);
             // A pending request must not stop the next incarnation of the host.
             if matches!(self.state, State::Requested { .. }) {
@@ -101,12 +105,12 @@ impl Stonith {
     }
 
     /// Returns `true` if a new leader is waiting for permission to write.
-    pub fn has_waiting_leader(&self) -> bool {
+    pub fn is_blocking_new_leader(&self) -> bool {
         !self.waiting.is_empty()
     }
 
     /// Returns `true` while the environment stops a host.
-    pub fn is_stopping(&self) -> bool {
+    pub fn is_stopping_host(&self) -> bool {
         matches!(self.state, State::Stopping { .. })
     }
 }
@@ -167,7 +171,7 @@ impl Loop<'_> {
         for step in Vec::from_iter(faults.filter(|step| step.action.hosts().contains(&host)).cloned()) {
             self.act(step, ActionPurpose::Verify);
         }
-        let action = self.state.next_id();
+        let action = self.state.allocate_request_id();
         self.stonith.state = State::Stopping { host, since, action };
         self.input.world.start_action(action, &Action::Fence { host });
     }

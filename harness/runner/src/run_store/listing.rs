@@ -1,5 +1,5 @@
 //! Finds the stored runs and test matrices on disk. A matrix is a set of runs that `splitbrain matrix` creates.
-use super::{COMPRESSED_HISTORY_FILE, history_file};
+use super::{COMPRESSED_HISTORY_FILE, find_history_file};
 use splitbrain_core::history::Header;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -60,7 +60,7 @@ pub fn run_folders(store: &Path) -> Result<Vec<PathBuf>, String> {
 /// Returns the header and the state of a run, or `None` if `folder` has no history. The header is `None` if it is not
 /// readable.
 pub fn read_header(folder: &Path) -> Option<(Option<Header>, RunStatus)> {
-    let file = history_file(folder).ok().filter(|file| !file.is_symlink())?;
+    let file = find_history_file(folder).ok().filter(|file| !file.is_symlink())?;
     Some((header_of(&file), state(folder, &file)))
 }
 

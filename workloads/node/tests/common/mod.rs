@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 pub const LONG: Duration = Duration::from_secs(30);
 
 pub fn name(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 pub fn listen() -> (std::net::TcpListener, SocketAddr) {

@@ -1,6 +1,6 @@
 //! Description of the Bully algorithm: options, message complexity and guarantees.
 use super::{MUTANTS, Member, Message, Record, has_epochs};
-use crate::complexity::{Initiators, MessageComplexity, StartCondition};
+use crate::complexity::{ElectionInitiators, MessageComplexity, StartCondition};
 use crate::election::{self, Context, Timers};
 use crate::{ProtocolDefinition, codec};
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Promise};
@@ -11,7 +11,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "the Bully algorithm: the reachable member with the highest id leads",
     nodes: &[(HostRole::Member, 5)],
     token_source: "none; the epoch with variant=invitation",
-    status_source: election::STATUS_SOURCE,
+    status_source: election::STATUS_SOURCE_DESCRIPTION,
     operations: election::OPERATIONS,
     options: &[
         (
@@ -29,13 +29,13 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         start_conditions: &[
             StartCondition {
                 name: "highest id starts",
-                initiators: Initiators::Highest,
+                initiators: ElectionInitiators::Highest,
                 options: &[],
                 closed_form: ("n-1", |n| n - 1.0),
             },
             StartCondition {
                 name: "lowest id starts",
-                initiators: Initiators::Lowest,
+                initiators: ElectionInitiators::Lowest,
                 options: &[],
                 closed_form: ("n²-1", |n| n * n - 1.0),
             },
@@ -77,7 +77,7 @@ fn promises(options: &BTreeMap<String, String>, _: usize) -> Vec<Promise> {
     if has_epochs(options) == Ok(true) {
         let source =
             "an epoch consists of a durable counter and the id of its leader (Garcia-Molina 1982, group numbers)";
-        promises.extend(election::epoch_promises(source));
+        promises.extend(election::unique_epoch_promises(source));
     } else {
         let source = "the textbook variant has no epochs, so fencing tokens cannot help; use -o variant=invitation";
         promises.push(Promise::new(TokenPerReign, Never, source));

@@ -133,12 +133,12 @@ impl Member {
         if self.has_epochs {
             let epoch = match self.mutant {
                 Some(Mutant::SharedEpochs) => self.epoch + 1,
-                _ => cx.next_own_epoch(self.epoch),
+                _ => cx.next_unique_epoch(self.epoch),
             };
             self.set_epoch(cx, epoch);
         }
         self.state = State::Leading;
-        cx.lead(self.epoch);
+        cx.become_leader(self.epoch);
         self.send_coordinator(cx);
     }
 

@@ -1,6 +1,6 @@
 //! Description of the protocol: options, message complexity and guarantees.
 use super::{MUTANTS, Member, Message, Record};
-use crate::complexity::{Initiators, MessageComplexity, StartCondition};
+use crate::complexity::{ElectionInitiators, MessageComplexity, StartCondition};
 use crate::election::{self, Context, Timers};
 use crate::{ProtocolDefinition, codec};
 use splitbrain_core::HostRole;
@@ -10,7 +10,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "a majority elects a leader, which steps down if no majority answers its heartbeats",
     nodes: &[(HostRole::Member, 5)],
     token_source: "the epoch",
-    status_source: election::STATUS_SOURCE,
+    status_source: election::STATUS_SOURCE_DESCRIPTION,
     operations: election::OPERATIONS,
     options: &[Timers::TIMEOUT_OPTION, Timers::HEARTBEAT_OPTION],
     mutants: MUTANTS,
@@ -20,15 +20,15 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         let timeout = Timers::parse(options).unwrap_or_default().timeout;
         let source = "a leader needs a majority, and each member has one durable vote per epoch (Raft thesis, 3.4)";
         [
-            &election::epoch_promises(source)[..],
-            &election::quorum_promises(timeout),
+            &election::unique_epoch_promises(source)[..],
+            &election::check_quorum_promises(timeout),
         ]
         .concat()
     },
     complexity: Some(MessageComplexity {
         start_conditions: &[StartCondition {
             name: "one candidate",
-            initiators: Initiators::Lowest,
+            initiators: ElectionInitiators::Lowest,
             options: &[],
             closed_form: ("2(n-1)", |n| 2.0 * (n - 1.0)),
         }],

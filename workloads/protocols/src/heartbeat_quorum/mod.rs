@@ -105,7 +105,7 @@ impl Member {
     fn count_vote(&mut self, cx: &mut Context, from: NodeId) {
         self.supporters.insert(from);
         if self.has_quorum(cx) {
-            cx.lead(self.durable.epoch);
+            cx.become_leader(self.durable.epoch);
             self.round_end = cx.now;
             self.send_heartbeats(cx);
         }

@@ -26,7 +26,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "the live node with the highest id leads; an example protocol without a quorum",
     nodes: &[(HostRole::Member, 3)],
     token_source: "the epoch",
-    status_source: election::STATUS_SOURCE,
+    status_source: election::STATUS_SOURCE_DESCRIPTION,
     operations: election::OPERATIONS,
     options: &[],
     mutants: &[],
@@ -86,8 +86,8 @@ impl Algorithm for Node {
         if self.leader != Some(cx.id) {
             cx.step_down("a node with a higher id is alive");
         } else if !cx.is_leader() {
-            self.epoch = cx.next_own_epoch(self.epoch);
-            cx.lead(self.epoch);
+            self.epoch = cx.next_unique_epoch(self.epoch);
+            cx.become_leader(self.epoch);
         }
     }
 

@@ -339,7 +339,7 @@ impl Leadership {
     /// Returns the time at which the protocol must call [`Leadership::expire_requests`]. Returns [`Nanos::MAX`] if no
     /// request is pending.
     #[inline]
-    pub fn deadline(&self) -> Nanos {
+    pub fn next_request_deadline(&self) -> Nanos {
         let pending = self.pending.values().map(|pending| pending.due);
         let queued = self.current.iter().filter_map(|current| current.queue.front());
         let queued = queued.map(|queued| queued.due);

@@ -64,8 +64,8 @@ impl Bench {
     /// Advances the time by `span` and processes all timeouts.
     fn advance(&mut self, span: Nanos) {
         let end = self.now + span;
-        while self.leadership.deadline() <= end {
-            self.now = self.leadership.deadline();
+        while self.leadership.next_request_deadline() <= end {
+            self.now = self.leadership.next_request_deadline();
             self.call(|leadership, now, out| leadership.expire_requests(now, out));
         }
         self.now = end;

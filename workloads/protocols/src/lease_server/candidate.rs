@@ -60,7 +60,7 @@ impl Candidate {
         };
         if cx.now < end {
             self.step_down_at = end;
-            cx.lead(token);
+            cx.become_leader(token);
         }
     }
 }

@@ -2,7 +2,7 @@
 use super::candidate::Candidate;
 use super::server::{Record, Server};
 use super::{MUTANTS, Message, Mutant, Settings};
-use crate::complexity::{Initiators, MessageComplexity, StartCondition};
+use crate::complexity::{ElectionInitiators, MessageComplexity, StartCondition};
 use crate::election::{self, Context};
 use crate::{NodeSpec, Protocol, ProtocolDefinition, codec};
 use splitbrain_core::seed::Rng;
@@ -14,7 +14,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "one server grants a lease, and the candidate that holds the lease leads",
     nodes: &[(HostRole::Server, 1), (HostRole::Candidate, 3)],
     token_source: "the number of the grant",
-    status_source: election::STATUS_SOURCE,
+    status_source: election::STATUS_SOURCE_DESCRIPTION,
     operations: election::OPERATIONS,
     options: &[
         ("ttl", "duration of the lease (1s)"),
@@ -38,7 +38,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     complexity: Some(MessageComplexity {
         start_conditions: &[StartCondition {
             name: "all candidates start",
-            initiators: Initiators::All,
+            initiators: ElectionInitiators::All,
             options: &[],
             closed_form: ("2n", |n| 2.0 * n),
         }],

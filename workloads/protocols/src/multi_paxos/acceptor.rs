@@ -53,7 +53,7 @@ impl Acceptor {
     }
 
     /// Returns the accepted proposals of the slots that are not applied.
-    pub fn unapplied(&self) -> impl Iterator<Item = Proposal> {
+    pub fn unapplied_proposals(&self) -> impl Iterator<Item = Proposal> {
         self.accepted
             .range(self.applied.index + 1..)
             .map(|(_, proposal)| *proposal)
@@ -83,8 +83,10 @@ impl Acceptor {
             self.compacted = index;
             self.accepted.retain(|slot, _| *slot > index);
             let state = [Record::Promised(self.promised), Record::Snapshot(self.applied)];
-            cx.compact(&Vec::from_iter(
-                state.into_iter().chain(self.unapplied().map(Record::Accepted)),
+            cx.replace_log(&Vec::from_iter(
+                state
+                    .into_iter()
+                    .chain(self.unapplied_proposals().map(Record::Accepted)),
             ));
         }
         matched

@@ -1,7 +1,7 @@
 //! Description of Multi-Paxos: options, message complexity and guarantees.
 use super::message::{Message, Record};
 use super::{MUTANTS, Member};
-use crate::complexity::{Initiators, MessageComplexity, StartCondition};
+use crate::complexity::{ElectionInitiators, MessageComplexity, StartCondition};
 use crate::election::{self, Context, Timers};
 use crate::{ProtocolDefinition, codec};
 use splitbrain_core::{Guarantee, Holds, HostRole, Promise};
@@ -11,7 +11,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
     summary: "Multi-Paxos members replicate a register; the leader uses its ballot as the token",
     nodes: &[(HostRole::Member, 5)],
     token_source: "the ballot",
-    status_source: election::STATUS_SOURCE,
+    status_source: election::STATUS_SOURCE_DESCRIPTION,
     operations: &[
         "observe", "write", "read", "next", "run", "get", "set", "cas", "campaign", "digest",
     ],
@@ -30,16 +30,16 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         ]
         .map(|guarantee| Promise::new(guarantee, Holds::Always, chosen));
         [
-            &election::epoch_promises(ballots)[..],
+            &election::unique_epoch_promises(ballots)[..],
             &log,
-            &election::quorum_promises(timeout),
+            &election::check_quorum_promises(timeout),
         ]
         .concat()
     },
     complexity: Some(MessageComplexity {
         start_conditions: &[StartCondition {
             name: "one proposer",
-            initiators: Initiators::Lowest,
+            initiators: ElectionInitiators::Lowest,
             options: &[],
             closed_form: ("2(n-1)", |n| 2.0 * (n - 1.0)),
         }],

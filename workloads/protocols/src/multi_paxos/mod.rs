@@ -105,7 +105,7 @@ impl Member {
         };
         self.acceptor.install_snapshot(snapshot.unwrap_or_default());
         if proposer.record_promise(from, accepted) {
-            cx.lead(proposer.ballot);
+            cx.become_leader(proposer.ballot);
             proposer.repropose_and_fill_gaps(cx, &mut self.acceptor);
             (self.deadline, self.next_quorum_check) = (cx.now + self.timers.heartbeat, cx.now);
         }
@@ -118,7 +118,7 @@ impl Member {
             Message::Promise { accepted, snapshot, .. } => self.receive_promise(cx, from, accepted, snapshot),
             Message::Accepted { slot, .. } => proposer.record_accepted(cx, &mut self.acceptor, from, slot),
             Message::Ack { needs_snapshot, .. } => {
-                proposer.record_supporter(from);
+                proposer.mark_acceptor_responsive(from);
                 if needs_snapshot {
                     cx.send([from], &Message::Snapshot(self.acceptor.applied));
                 }
@@ -138,20 +138,20 @@ impl Algorithm for Member {
     fn campaign(&mut self, cx: &mut Context) {
         let ballot = match self.mutant {
             Some(Mutant::SharedBallots) => self.acceptor.promised + 1,
-            _ => cx.next_own_epoch(self.acceptor.promised),
+            _ => cx.next_unique_epoch(self.acceptor.promised),
         };
         self.observe_ballot(cx, ballot);
         (self.leader, self.proposer) = (Some(cx.id), Some(Proposer::new(cx, ballot, self.mutant)));
         let applied = self.acceptor.applied.index;
         cx.broadcast(&Message::Prepare { ballot, applied });
-        self.receive_promise(cx, cx.id, self.acceptor.unapplied().collect(), None);
+        self.receive_promise(cx, cx.id, self.acceptor.unapplied_proposals().collect(), None);
     }
 
     fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         match message {
             Message::Prepare { ballot, applied } => {
                 if self.admit(cx, from, ballot) {
-                    let accepted = self.acceptor.unapplied().collect();
+                    let accepted = self.acceptor.unapplied_proposals().collect();
                     let snapshot = Some(self.acceptor.applied).filter(|state| state.index > applied);
                     cx.send(
                         [from],
@@ -204,7 +204,7 @@ impl Algorithm for Member {
             self.next_quorum_check = cx.now + self.timers.timeout;
         }
         self.deadline = self.next_quorum_check.min(cx.now + self.timers.heartbeat);
-        proposer.repeat_proposals(cx);
+        proposer.resend_pending_proposals(cx);
         cx.broadcast(&Message::Heartbeat {
             ballot: proposer.ballot,
             chosen: self.acceptor.applied.index,
@@ -225,16 +225,16 @@ impl Algorithm for Member {
             Op::Set { value } => Command::Set(value),
             Op::Cas { from, to } => Command::Cas { from, to },
             Op::Digest => {
-                cx.emit_event(self.acceptor.applied.replica_event(cx.name_of(cx.id)));
-                cx.answer(id, Outcome::Ok(Answer::Done));
+                cx.emit_event(self.acceptor.applied.to_digest_event(cx.name_of(cx.id)));
+                cx.answer_request(id, Outcome::Ok(Answer::Done));
                 return true;
             }
             _ => return false,
         };
         match self.proposer.as_mut().filter(|_| cx.is_leader()) {
-            None => cx.answer(id, Outcome::Fail("not-leader".into())),
+            None => cx.answer_request(id, Outcome::Fail("not-leader".into())),
             Some(_) if op == Op::Get && self.mutant == Some(Mutant::LocalRead) => {
-                cx.answer(id, Outcome::Ok(Answer::Value(self.acceptor.applied.value)));
+                cx.answer_request(id, Outcome::Ok(Answer::Value(self.acceptor.applied.value)));
             }
             Some(proposer) => proposer.propose(cx, &mut self.acceptor, command, Some(id)),
         }

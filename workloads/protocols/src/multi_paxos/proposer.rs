@@ -79,7 +79,7 @@ impl Proposer {
 
     /// Records that `from` has accepted the proposal for `slot`, and applies the chosen slots in order.
     pub fn record_accepted(&mut self, cx: &mut Context, own: &mut Acceptor, from: NodeId, slot: u64) {
-        self.record_supporter(from);
+        self.mark_acceptor_responsive(from);
         if let Some(pending) = self.pending.iter_mut().find(|pending| pending.proposal.slot == slot) {
             pending.acceptors.insert(from);
         }
@@ -95,12 +95,12 @@ impl Proposer {
                 (_, false) => Outcome::Fail("mismatch".into()),
             };
             if let Some(id) = request {
-                cx.answer(id, outcome);
+                cx.answer_request(id, outcome);
             }
         }
     }
 
-    pub fn record_supporter(&mut self, from: NodeId) {
+    pub fn mark_acceptor_responsive(&mut self, from: NodeId) {
         self.supporters.insert(from);
     }
 
@@ -110,7 +110,7 @@ impl Proposer {
     }
 
     /// Sends each pending proposal again to the acceptors that have not accepted it.
-    pub fn repeat_proposals(&self, cx: &mut Context) {
+    pub fn resend_pending_proposals(&self, cx: &mut Context) {
         for pending in &self.pending {
             let missing = (1..=cx.node_count()).filter(|id| !pending.acceptors.contains(id));
             cx.send(missing, &Message::Accept(pending.proposal));
@@ -123,8 +123,8 @@ impl Proposer {
         for pending in self.pending {
             match (pending.request, pending.proposal.command) {
                 (None, _) => {}
-                (Some(id), Command::Noop) => cx.answer(id, Outcome::Fail("not-leader".into())),
-                (Some(id), _) => cx.answer(id, Outcome::Info("the leader stepped down".into())),
+                (Some(id), Command::Noop) => cx.answer_request(id, Outcome::Fail("not-leader".into())),
+                (Some(id), _) => cx.answer_request(id, Outcome::Info("the leader stepped down".into())),
             }
         }
     }

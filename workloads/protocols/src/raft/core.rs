@@ -2,8 +2,8 @@
 //!
 //! The modules `election`, `follower`, `leader` and `membership` contain the other methods of [`Raft`].
 use crate::raft::log::{AppliedState, Command, Entry, Log};
-use crate::raft::message::{AppendResult, Body, Message, PersistentState, Record};
-use crate::raft::{Completion, Config, Effect, Event, Mutant, Tuning};
+use crate::raft::message::{AppendResult, Body, Message, PersistentState, WalRecord};
+use crate::raft::{Config, Effect, Event, Mutant, RequestOutcome, Tuning};
 use crate::register::Membership;
 use rand::RngExt as _;
 use splitbrain_core::seed::Rng;
@@ -183,7 +183,7 @@ impl Raft {
     }
 
     /// Returns the time at which the caller must send the next [`Event::Tick`].
-    pub fn deadline(&self) -> Nanos {
+    pub fn next_tick_deadline(&self) -> Nanos {
         match &self.role {
             Role::Follower => self.election_at,
             Role::PreCandidate(votes) | Role::Candidate(votes) => self.election_at.min(votes.vote_resend_time),
@@ -202,7 +202,7 @@ impl Raft {
         self.term
     }
     /// Returns the candidate for which this member has voted in the current term.
-    pub fn vote(&self) -> Option<Name> {
+    pub fn voted_for(&self) -> Option<Name> {
         self.vote
     }
     /// Returns the role of this member in the current term. During a pre-vote, the role is `Candidate`.
@@ -397,7 +397,7 @@ impl Raft {
             self.membership = self.log.membership();
         }
         let entries = entries.to_vec();
-        self.emit(Effect::Persist(Record::Append { prev, entries }));
+        self.emit(Effect::Persist(WalRecord::Append { prev, entries }));
     }
 
     /// Applies the committed entries, and compacts the log if it is too long.
@@ -415,8 +415,8 @@ impl Raft {
                 && let Some(id) = leader_state.proposals.remove(&index)
             {
                 let result = match matched {
-                    true => Completion::Applied,
-                    false => Completion::Mismatch,
+                    true => RequestOutcome::Applied,
+                    false => RequestOutcome::Mismatch,
                 };
                 self.complete(id, result);
             }
@@ -435,13 +435,13 @@ impl Raft {
         self.membership = self.log.membership();
         let snapshot = *self.log.snapshot();
         let (term, vote) = (self.term, self.vote);
-        let mut records = vec![Record::Snapshot(snapshot), Record::Vote { term, vote }];
+        let mut records = vec![WalRecord::Snapshot(snapshot), WalRecord::Vote { term, vote }];
         if self.is(Mutant::SnapshotWithoutTerm) {
             records.pop();
         }
         let entries = self.log.entries_after(snapshot.index).to_vec();
         if !entries.is_empty() {
-            records.push(Record::Append {
+            records.push(WalRecord::Append {
                 prev: snapshot.index,
                 entries,
             });
@@ -462,7 +462,7 @@ impl Raft {
         self.emit(Effect::Send { to, message });
     }
 
-    pub(super) fn complete(&mut self, id: u64, result: Completion) {
+    pub(super) fn complete(&mut self, id: u64, result: RequestOutcome) {
         self.emit(Effect::Completed { id, result });
     }
 
@@ -477,7 +477,7 @@ impl Raft {
     fn save_vote(&mut self) {
         if std::mem::take(&mut self.is_vote_unsaved) {
             let (term, vote) = (self.term, self.vote);
-            self.effects.push(Effect::Persist(Record::Vote { term, vote }));
+            self.effects.push(Effect::Persist(WalRecord::Vote { term, vote }));
         }
     }
 

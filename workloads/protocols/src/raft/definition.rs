@@ -9,8 +9,8 @@
 //! violates no guarantee. A member writes its vote and new entries to disk before it replies (thesis 3.8). A member
 //! does not reply while its disk is full, and exits if a sync fails.
 use crate::codec;
-use crate::complexity::{Initiators, MessageComplexity, StartCondition};
-use crate::raft::message::{Body, Message, Record};
+use crate::complexity::{ElectionInitiators, MessageComplexity, StartCondition};
+use crate::raft::message::{Body, Message, WalRecord};
 use crate::raft::{Config, Member, Tuning, config};
 use crate::{Protocol, ProtocolDefinition};
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, Nanos, Promise};
@@ -54,7 +54,7 @@ pub static DEFINITION: ProtocolDefinition = ProtocolDefinition {
         (message.body == Body::VoteReply { granted: true }).then_some(message.term)
     }),
     message_kind,
-    describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<Record>(bytes)),
+    describe: |bytes| codec::describe::<Message>(bytes).or(codec::describe::<WalRecord>(bytes)),
     build: |spec, records, rng| {
         let member = Member::new(Config::new(spec)?, records, rng)?;
         Ok(Box::new(member) as Box<dyn Protocol>)
@@ -75,13 +75,13 @@ const COMPLEXITY: MessageComplexity = MessageComplexity {
     start_conditions: &[
         StartCondition {
             name: "one candidate",
-            initiators: Initiators::Lowest,
+            initiators: ElectionInitiators::Lowest,
             options: &[("pre-vote", "false")],
             closed_form: ("2(n-1)", |n| 2.0 * (n - 1.0)),
         },
         StartCondition {
             name: "one candidate, pre-vote",
-            initiators: Initiators::Lowest,
+            initiators: ElectionInitiators::Lowest,
             options: &[],
             closed_form: ("4(n-1)", |n| 4.0 * (n - 1.0)),
         },

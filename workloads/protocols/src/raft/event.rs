@@ -1,6 +1,6 @@
 //! Events and effects of the Raft state machine.
 use crate::raft::log::Command;
-use crate::raft::message::{Message, Record};
+use crate::raft::message::{Message, WalRecord};
 use splitbrain_core::Name;
 
 /// Input of the Raft state machine.
@@ -8,7 +8,7 @@ use splitbrain_core::Name;
 pub enum Event {
     /// The process has started. This is the first event of each process.
     Start,
-    /// The deadline returned by [`Raft::deadline`](crate::raft::Raft::deadline) has been reached.
+    /// The deadline returned by [`Raft::next_tick_deadline`](crate::raft::Raft::deadline) has been reached.
     Tick,
     /// A message from another member has arrived.
     Message {
@@ -44,9 +44,9 @@ pub enum Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Append a record to the log on disk.
-    Persist(Record),
+    Persist(WalRecord),
     /// Replace the log on disk with these records.
-    Compact(Vec<Record>),
+    Compact(Vec<WalRecord>),
     /// Send a message to another member.
     Send {
         /// Receiver of the message.
@@ -80,13 +80,13 @@ pub enum Effect {
         /// Id of the request that has completed.
         id: u64,
         /// Result of the request.
-        result: Completion,
+        result: RequestOutcome,
     },
 }
 
 /// Result of a proposal, a read or a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Completion {
+pub enum RequestOutcome {
     /// The request succeeded.
     Applied,
     /// The register did not contain the expected value of a compare-and-set. The register is unchanged.

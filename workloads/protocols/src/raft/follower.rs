@@ -46,10 +46,10 @@ impl Raft {
             (prev, term) = (snapshot.index, at_snapshot.term);
             entries = &entries[behind as usize..];
         }
-        if self.is(Mutant::CommitUnchecked) && self.log.term(prev).is_some_and(|own| own != term) {
+        if self.is(Mutant::CommitUnchecked) && self.log.term_at(prev).is_some_and(|own| own != term) {
             self.advance_commit_to(commit.min(prev));
         }
-        match self.log.term(prev) {
+        match self.log.term_at(prev) {
             Some(own) if own == term || self.is(Mutant::IgnorePrevTerm) => {}
             Some(_) => {
                 let hint = self.resolve_conflict(prev);
@@ -74,10 +74,10 @@ impl Raft {
             self.reset();
             return 0;
         }
-        let term = self.log.term(index);
+        let term = self.log.term_at(index);
         let floor = first.max(self.commit.min(index - 1));
         let mut hint = index - 1;
-        while hint > floor && self.log.term(hint) == term {
+        while hint > floor && self.log.term_at(hint) == term {
             hint -= 1;
         }
         hint
@@ -88,7 +88,7 @@ impl Raft {
     fn merge(&mut self, prev: u64, entries: &[Entry]) {
         let known = (prev + 1..)
             .zip(entries)
-            .take_while(|(index, entry)| self.log.term(*index) == Some(entry.term))
+            .take_while(|(index, entry)| self.log.term_at(*index) == Some(entry.term))
             .count();
         let (prev, fresh) = (prev + known as u64, &entries[known..]);
         if fresh.is_empty() && !(self.is(Mutant::AlwaysTruncate) && prev < self.log.last_index()) {
@@ -111,7 +111,7 @@ impl Raft {
     fn install_snapshot(&mut self, snapshot: AppliedState) -> AppendResult {
         let index = snapshot.index;
         if index <= self.commit {
-            let same = index < self.log.snapshot().index || self.log.term(index) == Some(snapshot.term);
+            let same = index < self.log.snapshot().index || self.log.term_at(index) == Some(snapshot.term);
             self.invariant(same, "no leader contradicts a committed entry");
             if same {
                 return AppendResult::Matched(index);

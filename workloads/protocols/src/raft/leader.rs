@@ -10,7 +10,7 @@
 use crate::raft::core::{LeaderState, PendingRead, Progress, Raft, Role, Transfer};
 use crate::raft::log::{Command, Entry};
 use crate::raft::message::{AppendResult, Body};
-use crate::raft::{Completion, Effect, Mutant};
+use crate::raft::{Effect, Mutant, RequestOutcome};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -50,13 +50,13 @@ impl Raft {
     /// Completes all pending requests at the end of the leadership.
     pub(super) fn complete_pending(&mut self, leader_state: LeaderState) {
         for id in leader_state.proposals.into_values() {
-            self.complete(id, Completion::Unknown("deposed"));
+            self.complete(id, RequestOutcome::Unknown("deposed"));
         }
         for PendingRead { id, .. } in leader_state.reads {
-            self.complete(id, Completion::Refused("deposed"));
+            self.complete(id, RequestOutcome::Refused("deposed"));
         }
         if let Some(Transfer { id, .. }) = leader_state.transfer {
-            self.complete(id, Completion::Applied);
+            self.complete(id, RequestOutcome::Applied);
         }
     }
 
@@ -68,7 +68,7 @@ impl Raft {
     }
 
     fn reject(&mut self, id: u64, why: &'static str) {
-        self.complete(id, Completion::Refused(why));
+        self.complete(id, RequestOutcome::Refused(why));
     }
 
     pub(super) fn propose(&mut self, now: Nanos, id: u64, command: Command) {
@@ -94,7 +94,7 @@ impl Raft {
             self.update_followers(now);
         }
         if self.is(Mutant::EarlyReply) && matches!(command, Command::Set(_)) {
-            self.complete(id, Completion::Applied);
+            self.complete(id, RequestOutcome::Applied);
         }
         self.for_each_voting_peer(Raft::send_new_entries);
         self.advance_commit(now);
@@ -117,7 +117,7 @@ impl Raft {
     /// Starts a heartbeat round if there are new reads. These reads complete when a quorum has answered the round.
     fn start_reads(&mut self, now: Nanos) {
         let commit = self.commit;
-        let knows = self.log.term(commit) == Some(self.term) || self.is(Mutant::EarlyRead);
+        let knows = self.log.term_at(commit) == Some(self.term) || self.is(Mutant::EarlyRead);
         let Some(leader_state) = self.leader_state() else {
             return;
         };
@@ -160,7 +160,7 @@ impl Raft {
             let floor = confirm.map_or(0, |(index, _)| index);
             self.invariant(state.index >= floor, "a read waits until its index is applied");
             let (value, index) = (state.value, state.index);
-            self.complete(id, Completion::Value { value, index });
+            self.complete(id, RequestOutcome::Value { value, index });
         }
     }
 
@@ -279,7 +279,7 @@ impl Raft {
             .get_mut(&peer)
             .expect("the leader tracks every peer");
         let prev_index = progress.next_index - 1;
-        let Some(prev_term) = self.log.term(prev_index) else {
+        let Some(prev_term) = self.log.term_at(prev_index) else {
             // The log no longer contains the entry before `next`, so the leader sends a snapshot with each heartbeat.
             progress.probing = true;
             let state = *self.log.snapshot();
@@ -377,7 +377,7 @@ impl Raft {
             return;
         }
         let stored = self.quorum_value(quorum, self.log.last_index(), |progress| progress.match_index);
-        if stored > self.commit && (self.log.term(stored) == Some(self.term) || self.is(Mutant::CommitOldTerm)) {
+        if stored > self.commit && (self.log.term_at(stored) == Some(self.term) || self.is(Mutant::CommitOldTerm)) {
             self.commit = stored;
             self.apply();
             self.start_reads(now);

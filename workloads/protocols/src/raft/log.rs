@@ -35,7 +35,7 @@ impl Log {
     }
 
     /// Returns the term at `index`, or `None` if the index is before the snapshot or after the end.
-    pub fn term(&self, index: u64) -> Option<u64> {
+    pub fn term_at(&self, index: u64) -> Option<u64> {
         match index.checked_sub(self.snapshot.index)? {
             0 => Some(self.snapshot.term),
             n => self.entries.get(n as usize - 1).map(|e| e.term),
@@ -94,7 +94,7 @@ impl Log {
     /// Replaces the start of the log with the leader's snapshot. If the log contains the snapshot's last entry, the
     /// entries after it are kept. Otherwise, all entries are discarded (Ongaro's thesis, section 5.2).
     pub fn install_snapshot(&mut self, snapshot: AppliedState) {
-        let kept = match self.term(snapshot.index) {
+        let kept = match self.term_at(snapshot.index) {
             Some(term) if term == snapshot.term => self.entries_after(snapshot.index).to_vec(),
             _ => Vec::new(),
         };
@@ -128,7 +128,7 @@ mod tests {
         log.compact(3);
         assert_eq!(*log.snapshot(), whole);
         assert_eq!((log.last_index(), log.last_term()), (4, 3));
-        assert_eq!([2, 3, 4, 5].map(|i| log.term(i)), [None, Some(2), Some(3), None]);
+        assert_eq!([2, 3, 4, 5].map(|i| log.term_at(i)), [None, Some(2), Some(3), None]);
         assert_eq!(log.get(3), None);
         assert_eq!(log.entries_after(3).len(), 1);
         log.compact(4);

@@ -15,7 +15,7 @@
 use crate::raft::core::{Progress, Raft, Role};
 use crate::raft::log::Log;
 use crate::raft::message::{AppendResult, Body, Message};
-use crate::raft::{Completion, Mutant};
+use crate::raft::{Mutant, RequestOutcome};
 use crate::register::Membership;
 use splitbrain_core::{Name, Nanos};
 
@@ -45,12 +45,12 @@ impl Raft {
 
     /// Checks a proposed membership change. Returns `Some` if the change is already applied or must be refused. Returns
     /// `None` if the leader must append the change to its log.
-    pub(super) fn check_change(&self, proposed: Membership) -> Option<Completion> {
+    pub(super) fn check_change(&self, proposed: Membership) -> Option<RequestOutcome> {
         let applied = self.state.membership;
-        let is_ready = applied == self.membership && self.log.term(self.commit) == Some(self.term);
+        let is_ready = applied == self.membership && self.log.term_at(self.commit) == Some(self.term);
         match applied.change >= proposed.change {
-            true => Some(Completion::Applied),
-            false => (!is_ready).then_some(Completion::Refused("an earlier entry is not committed")),
+            true => Some(RequestOutcome::Applied),
+            false => (!is_ready).then_some(RequestOutcome::Refused("an earlier entry is not committed")),
         }
     }
 

@@ -8,7 +8,7 @@ impl Encoded for Message {
     const TYPE_TAG: u32 = u32::from_le_bytes(*b"msg1");
 }
 
-impl Encoded for Record {
+impl Encoded for WalRecord {
     const TYPE_TAG: u32 = u32::from_le_bytes(*b"rec1");
 }
 
@@ -104,7 +104,7 @@ pub enum AppendResult {
 
 /// A record of the log on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Record {
+pub enum WalRecord {
     /// Current term and vote.
     Vote {
         /// Current term, which never decreases.
@@ -137,7 +137,7 @@ pub struct PersistentState {
 impl PersistentState {
     /// Computes the state from all records of the log. The oldest record must be first. Returns an error if a record
     /// contradicts an earlier record.
-    pub fn recover(records: impl IntoIterator<Item = Record>) -> Result<PersistentState, String> {
+    pub fn recover(records: impl IntoIterator<Item = WalRecord>) -> Result<PersistentState, String> {
         let mut durable = PersistentState::default();
         for (record, n) in records.into_iter().zip(1..) {
             durable
@@ -153,18 +153,18 @@ impl PersistentState {
         Ok(durable)
     }
 
-    fn take(&mut self, record: Record) -> Result<(), String> {
+    fn take(&mut self, record: WalRecord) -> Result<(), String> {
         match record {
-            Record::Vote { term, vote } => {
+            WalRecord::Vote { term, vote } => {
                 if term < self.term {
                     return Err(format!("term {term} after term {}", self.term));
                 }
                 self.term = term;
                 self.vote = vote;
             }
-            Record::Append { prev, entries } => {
+            WalRecord::Append { prev, entries } => {
                 let (first, last) = (self.log.snapshot().index, self.log.last_index());
-                let Some(mut term) = self.log.term(prev) else {
+                let Some(mut term) = self.log.term_at(prev) else {
                     return Err(format!(
                         "entries after {prev}, but the log reaches from {first} to {last}"
                     ));
@@ -177,7 +177,7 @@ impl PersistentState {
                 }
                 self.log.replace_after(prev, &entries);
             }
-            Record::Snapshot(state) => self.log = Log::from_snapshot(state),
+            WalRecord::Snapshot(state) => self.log = Log::from_snapshot(state),
         }
         Ok(())
     }
@@ -189,19 +189,19 @@ mod tests {
     use crate::codec::{decode, encode};
     use crate::raft::log::Command;
 
-    fn append(prev: u64, terms: &[u64]) -> Record {
+    fn append(prev: u64, terms: &[u64]) -> WalRecord {
         let entry = |&term| Entry {
             term,
             command: Command::Noop,
         };
-        Record::Append {
+        WalRecord::Append {
             prev,
             entries: terms.iter().map(entry).collect(),
         }
     }
 
-    fn votes(term: u64) -> Record {
-        Record::Vote { term, vote: None }
+    fn votes(term: u64) -> WalRecord {
+        WalRecord::Vote { term, vote: None }
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
         let records = [
             votes(1),
             append(0, &[1, 1, 1]),
-            Record::Vote { term: 3, vote },
+            WalRecord::Vote { term: 3, vote },
             append(1, &[3]),
         ];
         let durable = PersistentState::recover(records).unwrap();
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn contradicting_records_are_errors() {
-        let check = |records: &[Record], want: &str| {
+        let check = |records: &[WalRecord], want: &str| {
             let error = PersistentState::recover(records.to_vec()).unwrap_err();
             assert!(error.contains(want), "{error}");
         };
@@ -300,8 +300,8 @@ mod tests {
 
     #[test]
     fn a_record_does_not_decode_as_a_message() {
-        let record = encode(&Record::Vote { term: 1, vote: None });
+        let record = encode(&WalRecord::Vote { term: 1, vote: None });
         assert!(decode::<Message>(&record).is_err());
-        assert!(decode::<Record>(&record).is_ok());
+        assert!(decode::<WalRecord>(&record).is_ok());
     }
 }

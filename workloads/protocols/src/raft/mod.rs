@@ -42,5 +42,5 @@ pub mod message;
 pub use config::{Config, Mutant, Tuning};
 pub use core::Raft;
 pub use definition::DEFINITION;
-pub use event::{Completion, Effect, Event};
+pub use event::{Effect, Event, RequestOutcome};
 pub use member::Member;

@@ -7,7 +7,7 @@
 use super::definition::definition;
 use super::{Member, Message, build};
 use crate::ProtocolDefinition;
-use crate::complexity::{Initiators, StartCondition};
+use crate::complexity::{ElectionInitiators, StartCondition};
 use crate::election::{Algorithm, Context, NodeId};
 
 /// Description of the protocol for the registry.
@@ -16,19 +16,19 @@ pub static DEFINITION: ProtocolDefinition = definition(
     &[
         StartCondition {
             name: "highest id starts",
-            initiators: Initiators::Highest,
+            initiators: ElectionInitiators::Highest,
             options: &[],
             closed_form: ("2n", |n| 2.0 * n),
         },
         StartCondition {
             name: "all start, random order",
-            initiators: Initiators::All,
+            initiators: ElectionInitiators::All,
             options: &[("order", StartCondition::SEED_PLACEHOLDER)],
             closed_form: ("n·H(n)+n", |n| n * harmonic_number(n as u32) + n),
         },
         StartCondition {
             name: "all start, descending order",
-            initiators: Initiators::All,
+            initiators: ElectionInitiators::All,
             options: &[("order", "descending")],
             closed_form: ("n(n+1)/2+n", |n| n * (n + 1.0) / 2.0 + n),
         },

@@ -6,7 +6,7 @@
 use super::definition::definition;
 use super::{Member, Message, build};
 use crate::ProtocolDefinition;
-use crate::complexity::{Initiators, StartCondition};
+use crate::complexity::{ElectionInitiators, StartCondition};
 use crate::election::{Context, NodeId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -17,13 +17,13 @@ pub static DEFINITION: ProtocolDefinition = definition(
     &[
         StartCondition {
             name: "one member starts",
-            initiators: Initiators::Lowest,
+            initiators: ElectionInitiators::Lowest,
             options: &[],
             closed_form: ("2n", |n| 2.0 * n),
         },
         StartCondition {
             name: "all start",
-            initiators: Initiators::All,
+            initiators: ElectionInitiators::All,
             options: &[],
             closed_form: ("2n²", |n| 2.0 * n * n),
         },

@@ -16,7 +16,7 @@ pub(super) const fn definition(
         summary,
         nodes: &[(HostRole::Member, 5)],
         token_source: "none: the algorithm has no epochs",
-        status_source: election::STATUS_SOURCE,
+        status_source: election::STATUS_SOURCE_DESCRIPTION,
         operations: election::OPERATIONS,
         options: &[
             (

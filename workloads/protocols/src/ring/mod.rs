@@ -145,7 +145,7 @@ impl Member {
         (self.leader, self.is_participant) = (leader, false);
         self.election_deadline = cx.random_deadline(self.timers.timeout);
         if leader == cx.id {
-            cx.lead(0);
+            cx.become_leader(0);
         } else {
             self.step_down(cx, "a member with a higher id leads");
             match self.mutant {
@@ -181,7 +181,7 @@ impl Algorithm for Member {
     fn campaign(&mut self, cx: &mut Context) {
         self.participate(cx);
         if self.mutant == Some(Mutant::EarlyVictory) {
-            cx.lead(0);
+            cx.become_leader(0);
         }
         self.forward(cx, cx.id, (self.first_message)(cx.id));
     }

@@ -25,7 +25,7 @@ mod show;
 
 use splitbrain_core::{Name, Nanos, seed};
 use splitbrain_protocols::raft::log::{Command, Entry, Membership};
-use splitbrain_protocols::raft::message::{AppendResult, Body, Message, PersistentState, Record};
+use splitbrain_protocols::raft::message::{AppendResult, Body, Message, PersistentState, WalRecord};
 use splitbrain_protocols::raft::{Config, Effect, Event, Raft, Tuning};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -33,7 +33,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Default)]
 struct Host {
     raft: Option<Raft>,
-    disk: Vec<Record>,
+    disk: Vec<WalRecord>,
     incarnation: u32,
     generation: u32,
 }
@@ -144,10 +144,10 @@ impl Cluster {
             match word.split_once('=').expect("term=N, vote=NAME or log=N,N*COUNT") {
                 ("term", text) => {
                     let (term, vote) = (text.parse().expect("a term"), None);
-                    records.push(Record::Vote { term, vote });
+                    records.push(WalRecord::Vote { term, vote });
                     last_term = term;
                 }
-                ("vote", candidate) => records.push(Record::Vote {
+                ("vote", candidate) => records.push(WalRecord::Vote {
                     term: last_term,
                     vote: Some(name(candidate)),
                 }),
@@ -162,7 +162,7 @@ impl Cluster {
                         command: Command::Set(index * 100 + term),
                     };
                     let entries = terms.split(',').flat_map(run).zip(1..).map(entry).collect();
-                    records.push(Record::Append { prev: 0, entries });
+                    records.push(WalRecord::Append { prev: 0, entries });
                 }
                 _ => panic!("invalid state: {word}"),
             }
@@ -242,7 +242,7 @@ impl Cluster {
         let end = self.now + span.parse().expect("a duration");
         for _ in 0..20_000 {
             self.deliver(&[]);
-            let due = |(name, host): (&Name, &Host)| Some((host.raft.as_ref()?.deadline(), *name));
+            let due = |(name, host): (&Name, &Host)| Some((host.raft.as_ref()?.next_tick_deadline(), *name));
             match self.hosts.iter().filter_map(due).min() {
                 Some((due, host)) if due <= end => {
                     self.now = self.now.max(due);

@@ -1,8 +1,8 @@
 //! Converts the effects and the state of a Raft member to text. A log entry has the form `index/term command`.
 use splitbrain_core::Name;
 use splitbrain_protocols::raft::log::{Command, Entry};
-use splitbrain_protocols::raft::message::{AppendResult, Body, Message, Record};
-use splitbrain_protocols::raft::{Completion, Effect, Raft};
+use splitbrain_protocols::raft::message::{AppendResult, Body, Message, WalRecord};
+use splitbrain_protocols::raft::{Effect, Raft, RequestOutcome};
 
 pub fn effect(at: Name, effect: &Effect) -> String {
     match effect {
@@ -19,11 +19,11 @@ pub fn effect(at: Name, effect: &Effect) -> String {
     }
 }
 
-fn record(record: &Record) -> String {
+fn record(record: &WalRecord) -> String {
     match record {
-        Record::Vote { term, vote } => format!("term {term} vote {}", or_nobody(*vote)),
-        Record::Append { prev, entries: list } => format!("entries{}", entries(*prev, list)),
-        Record::Snapshot(state) => format!("state at {}/{} = {}", state.index, state.term, value(state.value)),
+        WalRecord::Vote { term, vote } => format!("term {term} vote {}", or_nobody(*vote)),
+        WalRecord::Append { prev, entries: list } => format!("entries{}", entries(*prev, list)),
+        WalRecord::Snapshot(state) => format!("state at {}/{} = {}", state.index, state.term, value(state.value)),
     }
 }
 
@@ -76,13 +76,13 @@ fn entries(prev: u64, entries: &[Entry]) -> String {
     shown.join(",")
 }
 
-fn ended(result: Completion) -> String {
+fn ended(result: RequestOutcome) -> String {
     match result {
-        Completion::Applied => "done".into(),
-        Completion::Mismatch => "mismatch".into(),
-        Completion::Value { value: v, index } => format!("value {} at {index}", value(v)),
-        Completion::Refused(why) => format!("fail {why}"),
-        Completion::Unknown(why) => format!("info {why}"),
+        RequestOutcome::Applied => "done".into(),
+        RequestOutcome::Mismatch => "mismatch".into(),
+        RequestOutcome::Value { value: v, index } => format!("value {} at {index}", value(v)),
+        RequestOutcome::Refused(why) => format!("fail {why}"),
+        RequestOutcome::Unknown(why) => format!("info {why}"),
     }
 }
 
@@ -105,7 +105,7 @@ pub fn status(raft: &Raft) -> String {
     format!(
         "{role} term {} vote {} leader {} log {snapshot}[{}] commit {} value {}",
         raft.term(),
-        or_nobody(raft.vote()),
+        or_nobody(raft.voted_for()),
         or_nobody(raft.leader()),
         terms.join(" "),
         raft.commit_index(),

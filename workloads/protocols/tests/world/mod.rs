@@ -9,7 +9,7 @@ use rand::RngExt as _;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_protocols::raft::log::Command;
-use splitbrain_protocols::raft::message::{Message, PersistentState, Record};
+use splitbrain_protocols::raft::message::{Message, PersistentState, WalRecord};
 use splitbrain_protocols::raft::{Config, Effect, Event, Mutant, Raft, Tuning};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Host {
     pub name: Name,
     pub raft: Option<Raft>,
-    pub disk: Vec<Record>,
+    pub disk: Vec<WalRecord>,
     incarnation: u32,
     restart_at: Nanos,
 }
@@ -79,7 +79,7 @@ impl World {
         let mut rng = seed::rng_for_label(seed, "world");
         let conditions = Conditions::draw(&mut rng, mutant);
         let host = |n| Host {
-            name: Name::with_number("n", n),
+            name: Name::from_prefix_and_number("n", n),
             raft: None,
             disk: Vec::new(),
             incarnation: 0,
@@ -133,7 +133,7 @@ impl World {
 
     /// Processes the earliest event of the simulation.
     fn next(&mut self) -> Result<(), String> {
-        let timer = |h: &Host| h.raft.as_ref().map_or(h.restart_at, Raft::deadline);
+        let timer = |h: &Host| h.raft.as_ref().map_or(h.restart_at, Raft::next_tick_deadline);
         let (timer_due, timed) = (0..self.hosts.len())
             .map(|i| (timer(&self.hosts[i]), i))
             .min()
@@ -245,7 +245,7 @@ impl World {
             generation: 0,
             name: host.name,
             members: (1..=self.conditions.members)
-                .map(|n| Name::with_number("n", n))
+                .map(|n| Name::from_prefix_and_number("n", n))
                 .collect(),
             tuning: self.conditions.tuning,
             mutant: self.conditions.mutant,

@@ -2,8 +2,8 @@
 use super::Host;
 use splitbrain_core::Name;
 use splitbrain_protocols::raft::log::Command;
-use splitbrain_protocols::raft::message::{AppendResult, Body, Message, PersistentState, Record};
-use splitbrain_protocols::raft::{Completion, Effect, Event, Raft};
+use splitbrain_protocols::raft::message::{AppendResult, Body, Message, PersistentState, WalRecord};
+use splitbrain_protocols::raft::{Effect, Event, Raft, RequestOutcome};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An entry that a member has applied.
@@ -66,7 +66,7 @@ impl Observer {
             Effect::Elected { term } => self.elected(host, raft, *term),
             Effect::Applied { index, term, digest } => self.applied_at(host, *index, *term, *digest, raft.term()),
             Effect::Send { to, message } => self.sent(host, *to, message),
-            Effect::Persist(Record::Append { entries, .. }) => {
+            Effect::Persist(WalRecord::Append { entries, .. }) => {
                 let ids = entries.iter().filter_map(|e| match e.command {
                     Command::Set(id) | Command::Cas { to: id, .. } => Some(id),
                     Command::Noop | Command::Configure(_) => None,
@@ -96,7 +96,7 @@ impl Observer {
             let held = match index.cmp(&log.snapshot().index) {
                 std::cmp::Ordering::Less => true,
                 std::cmp::Ordering::Equal => log.snapshot().digest == entry.digest,
-                std::cmp::Ordering::Greater => log.term(*index) == Some(entry.term),
+                std::cmp::Ordering::Greater => log.term_at(*index) == Some(entry.term),
             };
             if !held {
                 return Err(format!(
@@ -148,10 +148,10 @@ impl Observer {
         Ok(())
     }
 
-    fn ended(&mut self, id: u64, result: Completion) -> Result<(), String> {
+    fn ended(&mut self, id: u64, result: RequestOutcome) -> Result<(), String> {
         let read = self.reads.remove(&id);
         match result {
-            Completion::Value { value, index } => {
+            RequestOutcome::Value { value, index } => {
                 self.reads_done += 1;
                 if read.is_none_or(|floor| index < floor) {
                     return Err(format!(
@@ -162,14 +162,14 @@ impl Observer {
                     return Err(format!("two reads at entry {index} saw different values"));
                 }
             }
-            Completion::Applied => self.done += 1,
-            Completion::Refused(_) => {
+            RequestOutcome::Applied => self.done += 1,
+            RequestOutcome::Refused(_) => {
                 self.refused.insert(id);
                 if self.stored.contains(&id) {
                     return Err(format!("proposal {id} was stored and refused"));
                 }
             }
-            Completion::Mismatch | Completion::Unknown(_) => {}
+            RequestOutcome::Mismatch | RequestOutcome::Unknown(_) => {}
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ impl Observer {
         let durable = PersistentState::recover(host.disk.clone())?;
         let memory = PersistentState {
             term: raft.term(),
-            vote: raft.vote(),
+            vote: raft.voted_for(),
             log: raft.log().clone(),
         };
         if durable == memory {
@@ -236,7 +236,7 @@ impl Observer {
                 let (x, y) = (x.log(), y.log());
                 let first = x.snapshot().index.max(y.snapshot().index) + 1;
                 let last = x.last_index().min(y.last_index());
-                let same = |index: &u64| x.term(*index) == y.term(*index);
+                let same = |index: &u64| x.term_at(*index) == y.term_at(*index);
                 let Some(agreed) = (first..=last).rev().find(same) else {
                     continue;
                 };

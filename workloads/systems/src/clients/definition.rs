@@ -100,7 +100,9 @@ impl Definition {
             let (factor, name) = term.split_once('*').unwrap_or(("1", term));
             let (factor, name) = (factor.trim().parse::<u8>().map_err(|_| invalid())?, name.trim());
             let time = match self.options.get(name) {
-                Some(option) => options::positive_duration(plan, name, option.default.parse().map_err(|_| invalid())?)?,
+                Some(option) => {
+                    options::parse_positive_duration(plan, name, option.default.parse().map_err(|_| invalid())?)?
+                }
                 None if name == "server-recovery" => (service.ok_or_else(invalid)?.recovery_time)(plan),
                 None => service
                     .and_then(|service| (service.timer)(plan, name))

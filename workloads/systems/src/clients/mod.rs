@@ -21,17 +21,17 @@ use definition::{Builder, Definition};
 use splitbrain_core::system::{Requirements, Stdio};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
-use splitbrain_frame::programs::JAVA_FOR_FETCHED_SCRIPTS;
+use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
 use splitbrain_frame::promises::{promise, restart_promise, storage_promises};
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Manifest, Package, RequiredProgram, System, VersionQuery, options};
+use splitbrain_frame::{InstallSource, Manifest, RequiredProgram, System, VersionQuery, options};
 use std::sync::LazyLock;
 
 /// Name and `client.toml` content of each folder in `workloads/clients`. `build.rs` generates the list.
 const FOLDERS: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/clients.rs"));
 const PYTHON: RequiredProgram = RequiredProgram {
     program_or_file: "/usr/bin/python3",
-    package: Package::Debian("python3"),
+    package: InstallSource::Debian("python3"),
     version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (3, 11),
     path_option: "",
@@ -85,14 +85,14 @@ impl Library {
         let version = definition.version.as_str();
         let mut programs = vec![RequiredProgram {
             program_or_file: name,
-            package: Package::Fetched { name, version },
+            package: InstallSource::Fetched { name, version },
             version_query: VersionQuery::Arguments(vec!["--version", &definition.library].leak()),
             min_version: (0, 0),
             path_option: PROGRAM_OPTION.0,
         }];
         programs.extend(match definition.build.builder {
             Builder::Go | Builder::Cargo => None,
-            Builder::Maven => Some(JAVA_FOR_FETCHED_SCRIPTS),
+            Builder::Maven => Some(JAVA_FOR_DOWNLOADED_PROGRAMS),
             Builder::Pypi => Some(PYTHON),
         });
         let own_options = definition.options.iter().map(|(name, option)| {
@@ -160,7 +160,7 @@ impl Library {
         ProcessSpec {
             host,
             name: name.to_string(),
-            argv: vec![options::program_path_arg(plan, &self.manifest.required_programs[0])],
+            argv: vec![options::resolve_program_path(plan, &self.manifest.required_programs[0])],
             env,
             stdio: Stdio::Protocol,
             is_under_test: true,
@@ -225,7 +225,7 @@ impl System for ClientSystem {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.library.manifest)?;
+        options::validate_third_party_plan(plan, &self.library.manifest)?;
         let complete = self.with_servers(plan);
         let selection = Selection::parse(complete.deploy.server_system.as_deref().unwrap_or_default())?;
         let (name, service) = (self.library.manifest.name, self.service.name);

@@ -6,7 +6,7 @@
 use super::Library;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Plan, ProcessSpec, Promise};
 use splitbrain_frame::processes::{host_count_or_default, numbered_hosts};
-use splitbrain_frame::promises::{promise, raft_safety, restart_promise, set_promise};
+use splitbrain_frame::promises::{add_or_replace_promise, promise, raft_safety_promises, restart_promise};
 use splitbrain_frame::{Manifest, ParticipantKind, System, options};
 
 pub(super) struct RaftLibrary(pub &'static Library);
@@ -30,7 +30,7 @@ impl System for RaftLibrary {
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
         let log = "all operations are entries of the log (Raft paper, 8)";
-        let mut promises = Vec::from(raft_safety());
+        let mut promises = Vec::from(raft_safety_promises());
         promises.extend([
             promise(Guarantee::TokenPerReign, Holds::Always, "the token is the term"),
             promise(Guarantee::Linearizable, Holds::Always, log),
@@ -38,13 +38,13 @@ impl System for RaftLibrary {
             restart_promise(),
         ]);
         for declared in self.0.declared_promises(plan).unwrap_or_default() {
-            set_promise(&mut promises, declared);
+            add_or_replace_promise(&mut promises, declared);
         }
         promises
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.0.manifest)?;
+        options::validate_third_party_plan(plan, &self.0.manifest)?;
         self.0.check_plan(plan)
     }
 

@@ -1,6 +1,6 @@
 use super::*;
 use splitbrain_core::{Environment, FaultKind};
-use splitbrain_frame::programs::cache_folder;
+use splitbrain_frame::programs::download_cache_folder;
 use splitbrain_frame::testing::{deployed, refuses};
 use std::path::Path;
 
@@ -50,7 +50,7 @@ fn each_default_version_is_pinned() {
     let locks = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../environments/versions/locks");
     let check = |name: &str, version: &str| assert!(locks.join(format!("{name}-{version}")).is_dir(), "{name}");
     for (system, service) in ALL.iter().filter_map(|library| Some((library, library.service?))) {
-        if let Package::Fetched { name, version } = service.programs[0].package {
+        if let InstallSource::Fetched { name, version } = service.programs[0].package {
             check(name, version);
         }
         if let Some(version) = Selection::parse(&system.definition.servers).unwrap().version {
@@ -86,7 +86,7 @@ fn settings_of_the_user_replace_the_default_servers() {
         assert!(
             processes[1]
                 .argv
-                .contains(&cache_folder().join(class_path).display().to_string())
+                .contains(&download_cache_folder().join(class_path).display().to_string())
         );
     };
     check(plan("", &[]), 3, "zookeeper/3.9.5/lib/*");

@@ -6,8 +6,8 @@ use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::client_system::{self, candidate_hosts};
 use splitbrain_frame::processes::{
-    host_count_or_default, installed_process, numbered_hosts, path_to_string, storage_address, storage_host,
-    storage_process,
+    host_count_or_default, installed_program_spec, numbered_hosts, path_to_string, storage_address, storage_host,
+    storage_process_spec,
 };
 use std::net::SocketAddr;
 
@@ -41,7 +41,7 @@ impl<'a> Deployment<'a> {
 
     /// Returns the processes of the storage and of all servers. The storage is the first process.
     pub fn server_processes(&self) -> Vec<ProcessSpec> {
-        let mut processes = vec![storage_process(self.plan, self.site)];
+        let mut processes = vec![storage_process_spec(self.plan, self.site)];
         if let Some(selection) = built_in_servers(self.plan) {
             let plan = selection.with_program_path(self.plan);
             let start =
@@ -55,7 +55,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// Returns the process of the first candidate. The process does not wait for the servers.
-    pub fn first_candidate(&self) -> ProcessSpec {
+    pub fn first_candidate_process(&self) -> ProcessSpec {
         let part = &self.plan.deploy.candidate;
         (self.processes(part, self.candidates[0], "candidate", Stdio::Protocol, &[])).swap_remove(0)
     }
@@ -72,7 +72,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// Returns the value of the variable `SPLITBRAIN_SERVERS`.
-    pub fn server_list(&self) -> String {
+    pub fn servers_env_value(&self) -> String {
         self.list(&self.servers, "{name}={ip}")
     }
 
@@ -94,7 +94,7 @@ impl<'a> Deployment<'a> {
             ("SPLITBRAIN_IP", place.ip.to_string()),
             ("SPLITBRAIN_DIR", path_to_string(&place.dir)),
             ("SPLITBRAIN_STORAGE", storage_address(self.site).to_string()),
-            ("SPLITBRAIN_SERVERS", self.server_list()),
+            ("SPLITBRAIN_SERVERS", self.servers_env_value()),
             ("SPLITBRAIN_CANDIDATES", self.list(&self.candidates, "{name}={ip}")),
             ("SPLITBRAIN_WORKLOAD", self.plan.workload.name().to_string()),
             ("SPLITBRAIN_WORK_MS", (work.0 / Nanos::millis(1).0).to_string()),
@@ -140,7 +140,7 @@ impl<'a> Deployment<'a> {
             let argv = ["tail", "-n", "+1", "-F", "--", log].map(str::to_string);
             ProcessSpec {
                 is_under_test: false,
-                ..installed_process(host, &log_name(log), argv.to_vec())
+                ..installed_program_spec(host, &log_name(log), argv.to_vec())
             }
         };
         processes.extend(part.logs.iter().map(follow));

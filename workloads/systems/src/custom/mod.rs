@@ -32,7 +32,7 @@ use splitbrain_core::{
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::manifest::{TriggerLogPatterns, cluster_requirements};
 use splitbrain_frame::options;
-use splitbrain_frame::promises::{promise, recovery_promise, set_promise, storage_promises};
+use splitbrain_frame::promises::{add_or_replace_promise, promise, recovery_promise, storage_promises};
 use splitbrain_frame::service::CoordinationService;
 use splitbrain_frame::{Manifest, System};
 use std::collections::BTreeSet;
@@ -96,7 +96,7 @@ impl System for CustomSystem {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.manifest())?;
+        options::validate_third_party_plan(plan, &self.manifest())?;
         recovery_bound(plan)?;
         client_system::parse_work_duration(plan)?;
         timing_promises(plan)?;
@@ -225,7 +225,7 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
 
 fn recovery_bound(plan: &Plan) -> Result<Nanos, String> {
     let servers = built_in_servers(plan).map_or(Nanos::ZERO, |selection| (selection.service.recovery_time)(plan));
-    options::positive_duration(plan, RECOVERY_OPTION.0, RECOVERY_OPTION.1.max(servers))
+    options::parse_positive_duration(plan, RECOVERY_OPTION.0, RECOVERY_OPTION.1.max(servers))
 }
 
 /// Returns the promises about step-down time and failover time. The time limits depend on the plan's options.
@@ -249,9 +249,9 @@ fn timing_promises(plan: &Plan) -> Result<Vec<Promise>, String> {
             .get(&guarantee)
             .is_some_and(|holds| holds.0 != Holds::Never);
         if plan.options.contains_key(option) {
-            let time_bound = Some(options::positive_duration(plan, option, Nanos::ZERO)?);
+            let time_bound = Some(options::parse_positive_duration(plan, option, Nanos::ZERO)?);
             let source = format!("the option {option} in the plan");
-            set_promise(
+            add_or_replace_promise(
                 &mut promises,
                 Promise {
                     time_bound,
@@ -309,7 +309,7 @@ fn promises(plan: &Plan) -> Vec<Promise> {
                 .and_then(|known| known.time_bound),
             ..promise(*guarantee, holds.0.clone(), "[deploy.promises] in the plan")
         };
-        set_promise(&mut promises, planned);
+        add_or_replace_promise(&mut promises, planned);
     }
     promises
 }

@@ -23,11 +23,11 @@ use serde_json::json;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
-use splitbrain_frame::helper::unsupported_outcome;
+use splitbrain_frame::helper::unsupported_op_failure;
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
-use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery_promise};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, raft_promises, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::{Helper, Manifest};
@@ -63,12 +63,12 @@ impl ObservedSystem for EtcdSystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         server::check(plan)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: Nanos::secs(1),
             failover: (
                 Nanos::secs(15),
@@ -116,7 +116,7 @@ struct EtcdMember {
 impl LogSource for EtcdMember {
     fn new(settings: ObserverSettings) -> Result<EtcdMember> {
         Ok(EtcdMember {
-            client: EtcdClient::new(vec![server::client_url(settings.ip())])?,
+            client: EtcdClient::new(vec![server::client_url(settings.server_ip())])?,
             settings,
             leader: Cell::default(),
             names: RefCell::default(),
@@ -185,7 +185,7 @@ impl LogSource for EtcdMember {
             Op::Reconfigure { server, is_member, .. } => {
                 membership::reconfigure(&self.client, self.settings.addresses[&server], is_member).await
             }
-            other => unsupported_outcome(other),
+            other => unsupported_op_failure(other),
         }
     }
 }

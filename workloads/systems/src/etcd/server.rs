@@ -8,10 +8,10 @@ use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::log_pipe;
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string, wipe_data_if_replaced};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string, wipe_data_if_replaced};
 use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
+use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub(crate) const PORTS: Ports = Ports {
 };
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "etcd",
-    package: Package::Debian("etcd-server"),
+    package: InstallSource::Debian("etcd-server"),
     version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (3, 4),
     path_option: BINARY_OPTION.0,
@@ -114,19 +114,19 @@ pub(crate) fn replica_promise() -> Promise {
 /// Returns the specification of the process that runs the etcd server `name` in the cluster `servers`. The server
 /// writes its log to standard error.
 pub(crate) fn process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
-    installed_process(name, "etcd", argv(plan, site, servers, name, "stderr"))
+    installed_program_spec(name, "etcd", argv(plan, site, servers, name, "stderr"))
 }
 
 /// Like [`process`], but the server writes its log to a named pipe, which the observer reads.
 pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
     let dir = &site.host_locations[&name].dir;
-    let mut argv = argv(plan, site, servers, name, &path_to_string(&log_pipe::path(dir)));
+    let mut argv = argv(plan, site, servers, name, &path_to_string(&log_pipe::pipe_path(dir)));
     if plan.fault_kinds().contains(&FaultKind::Membership) {
         let data = dir.join("etcd");
         let shell = ["/bin/sh", "-c", JOIN, &path_to_string(&data)].map(str::to_string);
         argv = wipe_data_if_replaced(&data, shell.into_iter().chain(argv).collect());
     }
-    installed_process(name, "etcd", log_pipe::create_and_exec(dir, argv))
+    installed_program_spec(name, "etcd", log_pipe::command_with_log_pipe(dir, argv))
 }
 
 /// Shell script that starts a server. A server that replaces a removed member joins the existing cluster. A joining
@@ -163,7 +163,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         ("--logger", "zap".to_string()),
         ("--log-outputs", log.to_string()),
     ];
-    let mut argv = vec![options::program_path_arg(plan, &NEEDS[0])];
+    let mut argv = vec![options::resolve_program_path(plan, &NEEDS[0])];
     argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
     argv
 }

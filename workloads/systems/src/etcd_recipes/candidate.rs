@@ -17,7 +17,7 @@
 use super::calls::{self, Held};
 use super::guarded::{Guarded, Keys};
 use super::lease::{CHECK_INTERVAL, FIRST_CHECK, Lease, SEND_INTERVAL};
-use super::{LostCall, Recipe, Settings, election, lease_key, lock};
+use super::{ElectionRecipe, LostCall, Settings, election, lease_key, lock};
 use crate::etcd::server::read_states;
 use crate::etcd_json::{AccessMode, CallError, EtcdClient, outcome_from_error};
 use anyhow::Result;
@@ -70,13 +70,16 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
         is_detached: settings.is_detached,
         keys,
     };
-    candidate.runtime.serve(requests, candidate.run()).await
+    candidate
+        .runtime
+        .campaign_and_serve_requests(requests, candidate.run())
+        .await
 }
 
 struct Candidate {
     runtime: Rc<CandidateRuntime>,
     client: Rc<EtcdClient>,
-    recipe: Recipe,
+    recipe: ElectionRecipe,
     /// Time to live of a lease in seconds.
     ttl: u64,
     lost_call: LostCall,
@@ -135,7 +138,7 @@ impl Candidate {
                     continue;
                 }
                 Err(error) if error.is_lease_gone() => return error.to_string(),
-                Err(error) if self.recipe == Recipe::Lock && self.lost_call.ends_session(&error) => {
+                Err(error) if self.recipe == ElectionRecipe::Lock && self.lost_call.ends_session(&error) => {
                     self.revoke(lease).await;
                     return format!("the lock request had no reply: {error}");
                 }
@@ -147,7 +150,7 @@ impl Candidate {
             };
             let token = Token(held.revision);
             self.keys.borrow_mut().insert(token, held.key.clone());
-            self.runtime.lead(Epoch(held.revision), token);
+            self.runtime.become_leader(Epoch(held.revision), token);
             if has_ended.get() {
                 return "the session had ended before the election".to_string();
             }
@@ -170,7 +173,7 @@ impl Candidate {
     async fn campaign(&self, lease: u64) -> Result<Option<Held>, CallError> {
         let host = self.runtime.host();
         match self.recipe {
-            Recipe::Election => {
+            ElectionRecipe::Election => {
                 let (held, elected_at) = election::campaign(&self.client, lease, host.as_str()).await?;
                 let (client, writer, own) = (self.client.clone(), self.writer.clone(), held.clone());
                 tokio::task::spawn_local(async move {
@@ -182,8 +185,8 @@ impl Candidate {
                 });
                 Ok(Some(held))
             }
-            Recipe::Lease => lease_key::campaign(&self.client, lease, host.as_str()).await.map(Some),
-            Recipe::Lock => lock::lock(&self.client, lease).await,
+            ElectionRecipe::Lease => lease_key::campaign(&self.client, lease, host.as_str()).await.map(Some),
+            ElectionRecipe::Lock => lock::lock(&self.client, lease).await,
         }
     }
 
@@ -196,8 +199,8 @@ impl Candidate {
 
     async fn release(&self, held: &Held) -> Result<(), CallError> {
         match self.recipe {
-            Recipe::Election | Recipe::Lease => calls::delete(&self.client, held).await,
-            Recipe::Lock => lock::unlock(&self.client, held).await,
+            ElectionRecipe::Election | ElectionRecipe::Lease => calls::delete(&self.client, held).await,
+            ElectionRecipe::Lock => lock::unlock(&self.client, held).await,
         }
     }
 }

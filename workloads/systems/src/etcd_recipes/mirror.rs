@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::wire::Request;
 use splitbrain_frame::Helper;
-use splitbrain_frame::helper::{self, answer_requests, unsupported_outcome};
+use splitbrain_frame::helper::{self, answer_requests, unsupported_op_failure};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::time::Duration;
 use tokio::sync::mpsc::Receiver;
@@ -52,7 +52,7 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
         next: 1,
     };
     tokio::select! {
-        () = answer_requests(requests, &writer, |op| std::future::ready(unsupported_outcome(op))) => Ok(()),
+        () = answer_requests(requests, &writer, |op| std::future::ready(unsupported_op_failure(op))) => Ok(()),
         ended = mirror.follow() => ended,
     }
 }

@@ -40,7 +40,7 @@ use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Nanos, Plan, ProcessSpe
 use splitbrain_frame::candidate_runtime::CommonSettings;
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{storage_address, storage_host, storage_process};
+use splitbrain_frame::processes::{storage_address, storage_host, storage_process_spec};
 use splitbrain_frame::{Manifest, System};
 use std::net::SocketAddr;
 
@@ -67,7 +67,7 @@ const CAMPAIGN_OPTION: (&str, &str) = (
 /// An algorithm (*recipe*) with which clients of etcd elect a leader. Each recipe is available as a separate system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Recipe {
+pub enum ElectionRecipe {
     /// The system `etcd-election`.
     Election,
     /// The system `etcd-lock`.
@@ -99,7 +99,7 @@ impl LostCall {
 #[serde(deny_unknown_fields)]
 struct Settings {
     common: CommonSettings,
-    recipe: Recipe,
+    recipe: ElectionRecipe,
     servers: Vec<String>,
     /// Index of the server to which the candidate connects first.
     first_server: usize,
@@ -107,14 +107,14 @@ struct Settings {
     storage: Option<SocketAddr>,
     /// Time to live of the lease in seconds.
     ttl: u64,
-    /// What to do if a lock request has no reply. Only [`Recipe::Lock`] uses this field.
+    /// What to do if a lock request has no reply. Only [`ElectionRecipe::Lock`] uses this field.
     lost_call: LostCall,
     /// Whether a candidate keeps campaigning for leadership after its etcd session has ended.
     #[serde(default)]
     is_detached: bool,
 }
 
-impl System for Recipe {
+impl System for ElectionRecipe {
     fn manifest(&self) -> Manifest {
         let common = Manifest {
             token_source: "the create revision of the leader's key",
@@ -131,13 +131,13 @@ impl System for Recipe {
             ..Manifest::CLIENT_SYSTEM_DEFAULTS
         };
         match self {
-            Recipe::Election => Manifest {
+            ElectionRecipe::Election => Manifest {
                 name: "etcd-election",
                 description: "clients of an etcd cluster elect a leader with the algorithm of the official Go client",
                 options: &[TTL_OPTION, CAMPAIGN_OPTION, WORK_DURATION_OPTION, server::BINARY_OPTION],
                 ..common
             },
-            Recipe::Lock => Manifest {
+            ElectionRecipe::Lock => Manifest {
                 name: "etcd-lock",
                 description: "clients of an etcd cluster compete for one lock of etcd's lock API",
                 options: &[
@@ -148,7 +148,7 @@ impl System for Recipe {
                 ],
                 ..common
             },
-            Recipe::Lease => Manifest {
+            ElectionRecipe::Lease => Manifest {
                 name: "etcd-lease",
                 description: "clients of an etcd cluster compete to create one key with a lease",
                 ..common
@@ -157,7 +157,7 @@ impl System for Recipe {
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        client_system::hosts(plan, SERVERS)
+        client_system::all_host_specs(plan, SERVERS)
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
@@ -165,7 +165,7 @@ impl System for Recipe {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.manifest())?;
+        options::validate_third_party_plan(plan, &self.manifest())?;
         ttl(plan)?;
         lost_call(plan)?;
         is_detached(plan)?;
@@ -186,7 +186,7 @@ impl System for Recipe {
             let servers = servers.clone();
             mirror::HELPER.process_spec(site, storage_host().name, "mirror", &mirror::Settings { servers })
         } else {
-            storage_process(plan, site)
+            storage_process_spec(plan, site)
         };
         let mut processes = vec![storage];
         processes.extend(names.iter().map(|&s| server::process(plan, site, &names, s)));
@@ -210,7 +210,7 @@ impl System for Recipe {
 }
 
 fn ttl(plan: &Plan) -> Result<Nanos, String> {
-    let ttl = options::positive_duration(plan, TTL_OPTION.0, DEFAULT_TTL)?;
+    let ttl = options::parse_positive_duration(plan, TTL_OPTION.0, DEFAULT_TTL)?;
     if !ttl.0.is_multiple_of(Nanos::secs(1).0) {
         return Err(format!(
             "option ttl = {ttl} must be whole seconds, the unit of etcd's leases"
@@ -221,11 +221,11 @@ fn ttl(plan: &Plan) -> Result<Nanos, String> {
 
 fn lost_call(plan: &Plan) -> Result<LostCall, String> {
     let values = [("again", LostCall::RetrySameLease), ("new-lease", LostCall::NewLease)];
-    options::choice(plan, LOST_CALL_OPTION.0, &values)
+    options::parse_choice(plan, LOST_CALL_OPTION.0, &values)
 }
 
 fn is_detached(plan: &Plan) -> Result<bool, String> {
-    options::choice(plan, CAMPAIGN_OPTION.0, &[("session", false), ("detached", true)])
+    options::parse_choice(plan, CAMPAIGN_OPTION.0, &[("session", false), ("detached", true)])
 }
 
 #[cfg(test)]

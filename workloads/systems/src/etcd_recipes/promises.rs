@@ -1,24 +1,24 @@
 //! Promises of the etcd recipes.
-use super::Recipe;
+use super::ElectionRecipe;
 use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
-use splitbrain_frame::promises::{Timing, promise, recovery_promise, storage_promises};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, recovery_promise, storage_promises};
 
 /// Returns the guarantees that `recipe` promises. `ttl` is the time to live of the leases.
-pub(super) fn promises(recipe: Recipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> {
+pub(super) fn promises(recipe: ElectionRecipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> {
     use Guarantee::*;
     use Holds::{Always, Never};
     let (new_key, at_the_end) = match recipe {
-        Recipe::Election => (
+        ElectionRecipe::Election => (
             "the token is the create revision of the key, and each reign has its own key (election recipe of etcd)",
             "the owner of the oldest key of the election leads",
         ),
-        Recipe::Lock => (
+        ElectionRecipe::Lock => (
             "the token is the create revision of the key in the reply to the lock request, and each reign has its own \
              key (etcd documentation, lock API)",
             "the lock is held until Unlock is called on its key or the lease of its owner expires (etcd documentation, \
              lock API)",
         ),
-        Recipe::Lease => (
+        ElectionRecipe::Lease => (
             "the token is the create revision of the key, and each reign creates the key again",
             "there is one key, and the owner of its lease leads",
         ),
@@ -65,8 +65,8 @@ pub(super) fn promises(recipe: Recipe, plan: &Plan, ttl: Nanos) -> Vec<Promise> 
     promises
 }
 
-fn lease_promises(recipe: Recipe, ttl: Nanos) -> Vec<Promise> {
-    let timing = Timing {
+fn lease_promises(recipe: ElectionRecipe, ttl: Nanos) -> Vec<Promise> {
+    let timing = ElectionTimeLimits {
         failure_timeout: ttl,
         failover: (
             ttl * 2 + Nanos::secs(15),
@@ -91,7 +91,7 @@ fn lease_promises(recipe: Recipe, ttl: Nanos) -> Vec<Promise> {
     ];
     promises.extend(timing.promises());
     // The other recipes read or create their key in the request that elects the candidate.
-    if recipe == Recipe::Election {
+    if recipe == ElectionRecipe::Election {
         let source = "a waiting candidate does not check its own key (clientv3/concurrency/election.go)";
         promises.push(promise(Guarantee::ElectionKey, Holds::Never, source));
     }

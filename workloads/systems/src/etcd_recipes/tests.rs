@@ -3,7 +3,7 @@ use serde_json::json;
 use splitbrain_core::{Environment, Guarantee, Holds};
 use splitbrain_frame::testing::{deployed, refuses, settings};
 
-const ALL: [Recipe; 3] = [Recipe::Election, Recipe::Lock, Recipe::Lease];
+const ALL: [ElectionRecipe; 3] = [ElectionRecipe::Election, ElectionRecipe::Lock, ElectionRecipe::Lease];
 
 fn plan(options: &[(&str, &str)]) -> Plan {
     let mut plan = Plan::new("etcd-election", Environment::Local);
@@ -17,7 +17,7 @@ fn plan(options: &[(&str, &str)]) -> Plan {
 #[test]
 fn candidates_have_their_own_hosts() {
     let names = |plan: &Plan| {
-        let hosts = Recipe::Election.hosts(plan);
+        let hosts = ElectionRecipe::Election.hosts(plan);
         let asked = |h: &HostSpec| format!("{}{}", h.name, if h.accepts_operations { "?" } else { "" });
         hosts.iter().map(asked).collect::<Vec<_>>().join(" ")
     };
@@ -31,7 +31,7 @@ fn candidates_have_their_own_hosts() {
     assert_eq!(names(&small), "s1 c1? c2? storage");
 }
 
-fn small(recipe: Recipe, storage: Storage) -> (Vec<String>, Vec<ProcessSpec>) {
+fn small(recipe: ElectionRecipe, storage: Storage) -> (Vec<String>, Vec<ProcessSpec>) {
     let plan = Plan {
         nodes: 2,
         candidates: 2,
@@ -43,7 +43,7 @@ fn small(recipe: Recipe, storage: Storage) -> (Vec<String>, Vec<ProcessSpec>) {
 
 #[test]
 fn a_candidate_gets_its_settings() {
-    let (names, processes) = small(Recipe::Election, Storage::Fenced);
+    let (names, processes) = small(ElectionRecipe::Election, Storage::Fenced);
     assert_eq!(
         names,
         ["storage storage", "s1 etcd", "s2 etcd", "c1 candidate", "c2 candidate"]
@@ -70,7 +70,7 @@ fn a_candidate_gets_its_settings() {
 
 #[test]
 fn a_guarded_storage_has_a_mirror() {
-    let (names, processes) = small(Recipe::Lock, Storage::Guarded);
+    let (names, processes) = small(ElectionRecipe::Lock, Storage::Guarded);
     assert_eq!(names[0], "storage mirror");
     assert_eq!(processes[0].argv[..3], ["/opt/splitbrain", "helper", "etcd-mirror"]);
     assert_eq!(
@@ -78,12 +78,12 @@ fn a_guarded_storage_has_a_mirror() {
         r#"{"servers":["http://10.0.0.1:2379","http://10.0.0.2:2379"]}"#
     );
     let settings: Settings = serde_json::from_str(&processes[4].argv[3]).unwrap();
-    assert_eq!((settings.recipe, settings.storage), (Recipe::Lock, None));
+    assert_eq!((settings.recipe, settings.storage), (ElectionRecipe::Lock, None));
 }
 
 #[test]
 fn a_bad_plan_is_refused_with_a_remedy() {
-    assert_eq!(Recipe::Election.check_plan(&plan(&[])), Ok(()));
+    assert_eq!(ElectionRecipe::Election.check_plan(&plan(&[])), Ok(()));
     for (option, value, expect) in [
         ("ttl", "2500ms", "whole seconds"),
         ("ttl", "soon", "5s or 300ms"),
@@ -95,9 +95,9 @@ fn a_bad_plan_is_refused_with_a_remedy() {
             .for_each(|recipe| refuses(recipe, &plan(&[(option, value)]), expect));
     }
     let new_lease = plan(&[("lost-call", "new-lease")]);
-    assert_eq!(Recipe::Lock.check_plan(&new_lease), Ok(()));
-    refuses(&Recipe::Lease, &new_lease, "lost-call");
-    refuses(&Recipe::Lock, &plan(&[("lost-call", "hope")]), "new-lease");
+    assert_eq!(ElectionRecipe::Lock.check_plan(&new_lease), Ok(()));
+    refuses(&ElectionRecipe::Lease, &new_lease, "lost-call");
+    refuses(&ElectionRecipe::Lock, &plan(&[("lost-call", "hope")]), "new-lease");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_lost_call_ends_the_session_only_with_the_option_new_lease() {
     assert_eq!(ends, [[false, false], [true, false]]);
 }
 
-fn promised(recipe: Recipe, plan: &Plan, guarantee: Guarantee) -> Promise {
+fn promised(recipe: ElectionRecipe, plan: &Plan, guarantee: Guarantee) -> Promise {
     let mut promises = recipe.promises(plan).into_iter();
     promises.find(|promise| promise.guarantee == guarantee).unwrap()
 }

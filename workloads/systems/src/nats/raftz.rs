@@ -23,7 +23,7 @@ pub(super) const OBSERVER: Helper = Helper {
 };
 
 pub(super) fn is_selected(plan: &Plan) -> Result<bool, String> {
-    options::choice(plan, OPTION.0, &[("log", false), ("raftz", true)])
+    options::parse_choice(plan, OPTION.0, &[("log", false), ("raftz", true)])
 }
 
 struct Raftz {
@@ -48,7 +48,7 @@ struct Peer {
 impl StatusSource for Raftz {
     fn new(settings: ObserverSettings) -> Raftz {
         let page = StatusPage::new(
-            SocketAddr::new(settings.ip(), MONITOR_PORT),
+            SocketAddr::new(settings.server_ip(), MONITOR_PORT),
             "/raftz?acc=$SYS&group=_meta_",
         );
         Raftz {

@@ -23,10 +23,10 @@ use control::{Control, ControlError};
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string};
-use splitbrain_frame::promises::{Timing, promise, raft_promises, recovery_promise};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, raft_promises, recovery_promise};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
-use splitbrain_frame::{Helper, Manifest, Package, Ports, RequiredProgram, VersionQuery, option_list};
+use splitbrain_frame::{Helper, InstallSource, Manifest, Ports, RequiredProgram, VersionQuery, option_list};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ shift 5
 exec "$@" db"#;
 const SERVER: RequiredProgram = RequiredProgram {
     program_or_file: "ovsdb-server",
-    package: Package::Debian("openvswitch-common"),
+    package: InstallSource::Debian("openvswitch-common"),
     version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (2, 9),
     path_option: SERVER_OPTION,
@@ -103,13 +103,13 @@ impl ObservedSystem for OvsdbSystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         options::find_program(plan, &SERVER)?;
         options::find_program(plan, &TOOL).map(drop)
     }
 
     fn promises(_plan: &Plan) -> Vec<Promise> {
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: Nanos::secs(1),
             failover: (
                 Nanos::secs(30),
@@ -158,18 +158,18 @@ impl ObservedSystem for OvsdbSystem {
             "-c",
             SCRIPT,
             &path_to_string(&place.dir),
-            &options::program_path_arg(plan, &TOOL),
+            &options::resolve_program_path(plan, &TOOL),
             SCHEMA,
             DATABASE,
             &raft_address(host),
             &joins_at,
-            &options::program_path_arg(plan, &SERVER),
+            &options::resolve_program_path(plan, &SERVER),
             "-vconsole:info",
             "-vsyslog:off",
             &format!("--unixctl={}", path_to_string(&place.dir.join(control::SOCKET))),
             &format!("--remote={listen}"),
         ];
-        vec![installed_process(
+        vec![installed_program_spec(
             host,
             "ovsdb-server",
             argv.map(str::to_string).to_vec(),

@@ -14,7 +14,7 @@ use super::resp::{Command, Value};
 use super::server;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
-use splitbrain_frame::processes::{installed_process, with_initial_file};
+use splitbrain_frame::processes::{create_file_then_exec, installed_program_spec};
 use splitbrain_frame::promises::{promise, recovery_promise, restart_promise};
 use splitbrain_frame::rows::{self, RowStore};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
@@ -38,7 +38,7 @@ impl ObservedSystem for RedisCluster {
         marked_lines: &["Failover ", "Configuration change detected"],
         belief_source: "each node's reply to CLUSTER NODES: the master of slot 0 with its configuration epoch",
         required_programs: server::NEEDS,
-        ports: Ports::for_peers(&[server::PORT, BUS_PORT]),
+        ports: Ports::from_peer_ports(&[server::PORT, BUS_PORT]),
         operations: rows::OPERATIONS,
         options: option_list! {
             NODE_TIMEOUT.0 => "time without a reply after which a node is suspected (default: 1s)",
@@ -54,11 +54,11 @@ impl ObservedSystem for RedisCluster {
     const DEFAULT_SERVER_COUNT: usize = 6;
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         if (1..4).contains(&plan.nodes) {
             return Err("redis-cluster needs three masters and a replica: use --nodes 4 or more".into());
         }
-        options::milliseconds(plan, NODE_TIMEOUT)?;
+        options::parse_duration_as_millis(plan, NODE_TIMEOUT)?;
         server::check(plan)
     }
 
@@ -125,15 +125,16 @@ impl ObservedSystem for RedisCluster {
         };
         let mut nodes: Vec<String> = servers.iter().enumerate().map(node).collect();
         nodes.push(format!("vars currentEpoch {} lastVoteEpoch 0", SLOTS.len()));
-        let timeout = options::milliseconds(plan, NODE_TIMEOUT).expect("the plan was checked before the deployment");
+        let timeout =
+            options::parse_duration_as_millis(plan, NODE_TIMEOUT).expect("the plan was checked before the deployment");
         let mut argv = server::instance(plan, site, host, None).argv;
         let flags = format!(
             "--cluster-enabled yes --cluster-node-timeout {timeout} --cluster-allow-replica-migration no \
              --appendonly yes --repl-diskless-sync-delay 0"
         );
         argv.extend(flags.split(' ').map(str::to_string));
-        let argv = with_initial_file(&site.host_locations[&host].dir.join("nodes.conf"), &nodes, argv);
-        vec![installed_process(host, "redis", argv)]
+        let argv = create_file_then_exec(&site.host_locations[&host].dir.join("nodes.conf"), &nodes, argv);
+        vec![installed_program_spec(host, "redis", argv)]
     }
 }
 
@@ -161,7 +162,7 @@ impl Node {
 
 impl StatusSource for Node {
     fn new(settings: ObserverSettings) -> Node {
-        let redis = Connection::new(server::address(settings.ip()), Duration::from_secs(1));
+        let redis = Connection::new(server::address(settings.server_ip()), Duration::from_secs(1));
         Node {
             settings,
             redis,

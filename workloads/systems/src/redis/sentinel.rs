@@ -33,7 +33,7 @@ use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Outcome, Plan, ProcessSpec, Promise, Role};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string, with_initial_file};
+use splitbrain_frame::processes::{create_file_then_exec, installed_program_spec, path_to_string};
 use splitbrain_frame::promises::{promise, recovery_promise, restart_promise};
 use splitbrain_frame::status_observer::{self, Observation, PollError, StatusSource};
 use splitbrain_frame::{Helper, Manifest, Ports, option_list};
@@ -64,7 +64,7 @@ impl ObservedSystem for RedisSentinelSystem {
         marked_lines: &["+odown", "-leader", "+switch-master", "MASTER MODE", "REPLICAOF"],
         belief_source: "the host's sentinel names its redis with an epoch, and that redis is a master before and after",
         required_programs: server::NEEDS,
-        ports: Ports::for_peers(&[server::PORT, SENTINEL_PORT]),
+        ports: Ports::from_peer_ports(&[server::PORT, SENTINEL_PORT]),
         options: option_list! {
             DOWN_AFTER.0 => "time without a reply after which a sentinel considers a server down (default: 1s)",
             FAILOVER_TIMEOUT.0 =>
@@ -80,9 +80,9 @@ impl ObservedSystem for RedisSentinelSystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
-        options::milliseconds(plan, DOWN_AFTER)?;
-        options::milliseconds(plan, FAILOVER_TIMEOUT)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        options::parse_duration_as_millis(plan, DOWN_AFTER)?;
+        options::parse_duration_as_millis(plan, FAILOVER_TIMEOUT)?;
         server::check(plan)
     }
 
@@ -152,7 +152,9 @@ impl ObservedSystem for RedisSentinelSystem {
         if host != servers[0] {
             redis.push(format!("replicaof {first_ip} {first_port}"));
         }
-        let time = |option| options::milliseconds(plan, option).expect("the plan was checked before the deployment");
+        let time = |option| {
+            options::parse_duration_as_millis(plan, option).expect("the plan was checked before the deployment")
+        };
         let quorum = servers.len() / 2 + 1;
         let sentinel = [
             format!("port {SENTINEL_PORT}"),
@@ -168,7 +170,7 @@ impl ObservedSystem for RedisSentinelSystem {
         let configured = |name: &str, lines: &[String], mode: &[String]| {
             let file = dir.join(format!("{name}.conf"));
             let argv = [&[server::binary(plan), path_to_string(&file)], mode].concat();
-            installed_process(host, name, with_initial_file(&file, lines, argv))
+            installed_program_spec(host, name, create_file_then_exec(&file, lines, argv))
         };
         vec![
             configured("redis", &redis, &[]),
@@ -188,7 +190,7 @@ struct RedisHost {
 
 impl StatusSource for RedisHost {
     fn new(settings: ObserverSettings) -> RedisHost {
-        let ip = settings.ip();
+        let ip = settings.server_ip();
         RedisHost {
             redis: Connection::new(server::address(ip), TIMEOUT),
             sentinel: Connection::new(SocketAddr::new(ip, SENTINEL_PORT), TIMEOUT),
@@ -221,7 +223,7 @@ impl RedisHost {
     /// Determines the host's role from the replies of its redis server and its sentinel.
     fn combine(&mut self, redis: Option<Master>, named: IpAddr, epoch: Epoch) -> Result<Observation, PollError> {
         let previous = std::mem::replace(&mut self.previous, redis.clone());
-        let role = match (&redis, named == self.settings.ip()) {
+        let role = match (&redis, named == self.settings.server_ip()) {
             (Some(_), true) => Role::Leader,
             (None, false) => Role::Follower,
             (Some(_), false) => {

@@ -6,9 +6,9 @@
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string};
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
+use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 
 pub(crate) const BINARY_OPTION: (&str, &str) = (
@@ -22,7 +22,7 @@ pub(crate) const PORTS: Ports = Ports {
 };
 pub(crate) const NEEDS: &[RequiredProgram] = &[RequiredProgram {
     program_or_file: "redis-server",
-    package: Package::Debian("redis-server"),
+    package: InstallSource::Debian("redis-server"),
     version_query: VersionQuery::Arguments(&["--version"]),
     min_version: (6, 2),
     path_option: BINARY_OPTION.0,
@@ -52,7 +52,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
 
 /// Returns the path of the redis binary as a command-line argument.
 pub(crate) fn binary(plan: &Plan) -> String {
-    options::program_path_arg(plan, &NEEDS[0])
+    options::resolve_program_path(plan, &NEEDS[0])
 }
 
 pub(crate) fn address(ip: IpAddr) -> SocketAddr {
@@ -73,7 +73,7 @@ pub(crate) fn instance(plan: &Plan, site: &ClusterLayout, name: Name, restart_de
         let shell = ["/bin/sh", "-c", script, &marker, &seconds].map(String::from);
         argv.splice(0..0, shell);
     }
-    installed_process(name, "redis", argv)
+    installed_program_spec(name, "redis", argv)
 }
 
 /// Returns the names and values of all settings that differ from the defaults of redis.

@@ -102,7 +102,9 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
     let requests = serve_digest_requests(requests, writer.clone(), async move || {
         status::read_states(servers.clone()).await
     });
-    runtime.serve(requests, run(&runtime, &settings, &writer)).await
+    runtime
+        .campaign_and_serve_requests(requests, run(&runtime, &settings, &writer))
+        .await
 }
 
 async fn run(runtime: &Rc<CandidateRuntime>, settings: &Settings, writer: &ProtocolWriter) -> Infallible {
@@ -234,7 +236,7 @@ async fn campaign_and_lead(runtime: &Rc<CandidateRuntime>, settings: &Settings, 
         if steps_down && client.state() != SessionState::SyncConnected {
             eprintln!("elected while disconnected");
         } else {
-            runtime.lead(Epoch(node.epoch), Token(node.epoch));
+            runtime.become_leader(Epoch(node.epoch), Token(node.epoch));
         }
         let deleted = tokio::select! {
             resignation = runtime.wait_for_resignation() => {

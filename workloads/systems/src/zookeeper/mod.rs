@@ -39,12 +39,12 @@ use register::Register;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
-use splitbrain_frame::helper::unsupported_outcome;
+use splitbrain_frame::helper::unsupported_op_failure;
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
 use splitbrain_frame::processes::host_count_or_default;
-use splitbrain_frame::promises::{Timing, promise, recovery_promise};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, recovery_promise};
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::{Helper, Manifest};
@@ -81,7 +81,7 @@ impl ObservedSystem for ZookeeperSystem {
     };
 
     fn check_plan(plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &Self::MANIFEST)?;
+        options::validate_third_party_plan(plan, &Self::MANIFEST)?;
         if host_count_or_default(plan.nodes, Self::DEFAULT_SERVER_COUNT) < 2 {
             return Err("a single ZooKeeper server has no election: set --nodes to 2 or more".to_string());
         }
@@ -135,7 +135,7 @@ impl ObservedSystem for ZookeeperSystem {
             ),
         ];
         let tick = server::tick(plan).unwrap_or(Nanos::ZERO);
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: tick * server::SYNC_LIMIT,
             failover: (
                 server::recovery_bound(plan),
@@ -178,7 +178,7 @@ struct ZabServer {
 impl LogSource for ZabServer {
     fn new(settings: ObserverSettings) -> Result<ZabServer> {
         Ok(ZabServer {
-            register: Register::new(server::client_address(settings.ip())),
+            register: Register::new(server::client_address(settings.server_ip())),
             settings,
             connected: Cell::default(),
             synchronized: Cell::default(),
@@ -220,7 +220,7 @@ impl LogSource for ZabServer {
     }
 
     async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
-        let server = server::client_address(self.settings.ip());
+        let server = server::client_address(self.settings.server_ip());
         match timeout(TIMEOUT, status::mode(server)).await {
             Ok(Ok(mode)) => Ok((mode.as_deref() == Some("leader")).then_some(self.settings.host)),
             Ok(Err(error)) => Err(Outcome::Fail(format!("{error:#}"))),
@@ -248,7 +248,7 @@ impl LogSource for ZabServer {
                 let entry = format!("{};{}", server::member_entry(id, ip), server::client_address(ip));
                 self.register.reconfigure(id, &entry, is_member).await
             }
-            other => unsupported_outcome(other),
+            other => unsupported_op_failure(other),
         }
     }
 }

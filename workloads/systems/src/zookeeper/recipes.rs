@@ -32,8 +32,8 @@ use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::observed::ObservedSystem;
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{storage_address, storage_process};
-use splitbrain_frame::promises::{Timing, promise, recovery_promise, storage_promises};
+use splitbrain_frame::processes::{storage_address, storage_process_spec};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, recovery_promise, storage_promises};
 use splitbrain_frame::{Manifest, System};
 
 /// Default session timeout. The default is short, so that a run of one minute contains many elections.
@@ -86,7 +86,7 @@ impl System for ZookeeperRecipe {
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        client_system::hosts(plan, ZookeeperSystem::DEFAULT_SERVER_COUNT)
+        client_system::all_host_specs(plan, ZookeeperSystem::DEFAULT_SERVER_COUNT)
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
@@ -94,7 +94,7 @@ impl System for ZookeeperRecipe {
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
-        options::check_installed_system_plan(plan, &self.manifest())?;
+        options::validate_third_party_plan(plan, &self.manifest())?;
         client_system::parse_work_duration(plan)?;
         on_disconnect(plan)?;
         server::check(plan)?;
@@ -104,7 +104,7 @@ impl System for ZookeeperRecipe {
     fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         const CHECKED: &str = "the plan was checked before the deployment";
         let servers = client_system::host_names_with_role(&self.hosts(plan), HostRole::Server);
-        let mut processes = vec![storage_process(plan, site)];
+        let mut processes = vec![storage_process_spec(plan, site)];
         processes.extend(servers.iter().map(|&name| server::process(plan, site, &servers, name)));
         processes.extend(client_system::candidate_processes(
             plan,
@@ -129,7 +129,7 @@ impl System for ZookeeperRecipe {
 /// Returns the session timeout. Returns an error if the value is outside the range that the servers accept by default
 /// (`minSessionTimeout` to `maxSessionTimeout`).
 fn session_timeout(plan: &Plan) -> Result<Nanos, String> {
-    let timeout = options::positive_duration(plan, SESSION_OPTION, SESSION_TIMEOUT)?;
+    let timeout = options::parse_positive_duration(plan, SESSION_OPTION, SESSION_TIMEOUT)?;
     let tick = server::tick(plan)?;
     let (least, most) = (Nanos(tick.0 * 2), Nanos(tick.0 * 20));
     if timeout < least || timeout > most {
@@ -147,7 +147,7 @@ fn on_disconnect(plan: &Plan) -> Result<OnDisconnect, String> {
         ("step-down", OnDisconnect::StepDown),
         ("stay", OnDisconnect::KeepLeading),
     ];
-    options::choice(plan, DISCONNECT_OPTION, &values)
+    options::parse_choice(plan, DISCONNECT_OPTION, &values)
 }
 
 fn exclusion(plan: &Plan) -> Promise {
@@ -230,7 +230,7 @@ fn promises(recipe: ZookeeperRecipe, plan: &Plan) -> Vec<Promise> {
 
 fn session_promises(plan: &Plan) -> Vec<Promise> {
     let timeout = session_timeout(plan).unwrap_or(SESSION_TIMEOUT);
-    let timing = Timing {
+    let timing = ElectionTimeLimits {
         failure_timeout: timeout,
         failover: (
             server::recovery_bound(plan) + timeout,

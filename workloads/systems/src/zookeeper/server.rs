@@ -15,10 +15,10 @@ use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, Environment, FaultKind, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::log_pipe;
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{installed_process, path_to_string, wipe_data_if_replaced};
+use splitbrain_frame::processes::{installed_program_spec, path_to_string, wipe_data_if_replaced};
 use splitbrain_frame::programs::JAVA;
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_frame::{Package, Ports, RequiredProgram, VersionQuery};
+use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
@@ -46,7 +46,7 @@ pub(crate) const SYNC_LIMIT: u64 = 5;
 
 const JARS: RequiredProgram = RequiredProgram {
     program_or_file: "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar",
-    package: Package::Debian("zookeeper libslf4j-java"),
+    package: InstallSource::Debian("zookeeper libslf4j-java"),
     version_query: VersionQuery::JavaClass("org.apache.zookeeper.version.VersionInfoMain"),
     min_version: (3, 6),
     path_option: CLASSPATH_OPTION.0,
@@ -89,7 +89,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), String> {
 }
 
 pub(crate) fn tick(plan: &Plan) -> Result<Nanos, String> {
-    let tick = options::positive_duration(plan, TICK_OPTION.0, TICK)?;
+    let tick = options::parse_positive_duration(plan, TICK_OPTION.0, TICK)?;
     if tick < Nanos::millis(1) || !tick.0.is_multiple_of(Nanos::millis(1).0) {
         return Err(format!("option tick-time = {tick} must be whole milliseconds"));
     }
@@ -120,18 +120,18 @@ pub(crate) fn client_address(ip: IpAddr) -> SocketAddr {
 /// Returns the specification of the process that runs the ZooKeeper server `name` in the ensemble `servers`. The server
 /// logs to standard error. Panics if the plan is invalid.
 pub(crate) fn process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
-    installed_process(name, "zookeeper", argv(plan, site, servers, name, "System.err"))
+    installed_program_spec(name, "zookeeper", argv(plan, site, servers, name, "System.err"))
 }
 
 /// Like [`process`], but the server writes its log to a named pipe, which the observer reads. Panics if the plan is
 /// invalid.
 pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name) -> ProcessSpec {
     let dir = &site.host_locations[&name].dir;
-    let mut argv = argv(plan, site, servers, name, &path_to_string(&log_pipe::path(dir)));
+    let mut argv = argv(plan, site, servers, name, &path_to_string(&log_pipe::pipe_path(dir)));
     if plan.fault_kinds().contains(&FaultKind::Membership) {
         argv = wipe_data_if_replaced(&dir.join("zookeeper"), argv);
     }
-    installed_process(name, "zookeeper", log_pipe::create_and_exec(dir, argv))
+    installed_program_spec(name, "zookeeper", log_pipe::command_with_log_pipe(dir, argv))
 }
 
 /// Shell script that starts the server. Before the first start, the script writes the configuration files.
@@ -163,7 +163,7 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         &path_to_string(&dir),
         &config,
         &id.to_string(),
-        &options::program_path_arg(plan, &JAVA),
+        &options::resolve_program_path(plan, &JAVA),
         // The memory limits are small, because several servers may run on one machine.
         "-Xmx64m",
         "-XX:+UseSerialGC",

@@ -8,7 +8,7 @@ mod locks;
 mod objects;
 mod samples;
 
-use super::{CallSource, History, HistoryBuilder, ModelKind, Options, Validity, Verdict};
+use super::{CallLocation, History, HistoryBuilder, ModelKind, Options, Validity, Verdict};
 use crate::engine::Engine;
 use crate::formats::{EventKind, OpEvent, ReadError};
 use crate::{Limits, setting};
@@ -89,7 +89,7 @@ fn find_wrong_conflict(kind: ModelKind, history: &History, events: &[OpEvent], o
             .map(|call| history.describe_call(partition, *call).0);
         let lines: Vec<u32> = sources
             .flat_map(
-                |CallSource {
+                |CallLocation {
                      invocation_line: invocation,
                      completion_line: completion,
                      ..

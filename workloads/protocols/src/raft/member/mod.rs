@@ -10,8 +10,8 @@ mod tests;
 use crate::codec;
 use crate::leadership::Leadership;
 use crate::raft::log::Command;
-use crate::raft::message::{Message, PersistentState, Record};
-use crate::raft::{Completion, Config, Effect, Event, Mutant, Raft};
+use crate::raft::message::{Message, PersistentState, WalRecord};
+use crate::raft::{Config, Effect, Event, Mutant, Raft, RequestOutcome};
 use crate::register::Membership;
 use crate::{Input, Output, Protocol};
 use splitbrain_core::seed::Rng;
@@ -47,7 +47,7 @@ impl Member {
         if config.mutant == Some(Mutant::FailRestart) && !records.is_empty() {
             return Err("read raft record 1: planted bug".to_string());
         }
-        let durable = PersistentState::recover(codec::decode_records::<Record>(records)?)?;
+        let durable = PersistentState::recover(codec::decode_records::<WalRecord>(records)?)?;
         Ok(Member {
             leadership: Leadership::new(&mut rng, config.tuning.store_timeout),
             raft: Raft::new(config, durable, rng),
@@ -101,7 +101,7 @@ impl Member {
             }
             Op::Digest => {
                 out.push(Output::from_event(
-                    self.raft.applied_state().replica_event(self.raft.name),
+                    self.raft.applied_state().to_digest_event(self.raft.name),
                 ));
                 out.push(Output::from_outcome(id, Outcome::Ok(Answer::Done)));
             }
@@ -173,16 +173,19 @@ impl Protocol for Member {
     fn deadline(&self) -> Nanos {
         let pending = self.pending.values().map(|pending| pending.due).min();
         let pending = pending.unwrap_or(Nanos::MAX);
-        self.raft.deadline().min(self.leadership.deadline()).min(pending)
+        self.raft
+            .next_tick_deadline()
+            .min(self.leadership.next_request_deadline())
+            .min(pending)
     }
 }
 
-fn outcome(result: Completion) -> Outcome {
+fn outcome(result: RequestOutcome) -> Outcome {
     match result {
-        Completion::Applied => Outcome::Ok(Answer::Done),
-        Completion::Value { value, .. } => Outcome::Ok(Answer::Value(value)),
-        Completion::Mismatch => Outcome::Fail("mismatch".into()),
-        Completion::Refused(why) => Outcome::Fail(why.into()),
-        Completion::Unknown(why) => Outcome::Info(why.into()),
+        RequestOutcome::Applied => Outcome::Ok(Answer::Done),
+        RequestOutcome::Value { value, .. } => Outcome::Ok(Answer::Value(value)),
+        RequestOutcome::Mismatch => Outcome::Fail("mismatch".into()),
+        RequestOutcome::Refused(why) => Outcome::Fail(why.into()),
+        RequestOutcome::Unknown(why) => Outcome::Info(why.into()),
     }
 }

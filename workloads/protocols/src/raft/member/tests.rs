@@ -16,7 +16,7 @@ struct Bench {
 }
 
 fn name(n: usize) -> Name {
-    Name::with_number("n", n)
+    Name::from_prefix_and_number("n", n)
 }
 
 fn config(members: usize) -> Config {
@@ -210,7 +210,10 @@ fn a_restarted_member_recovers_term_vote_and_log() {
     let restarted = Bench::new(config(1), bench.disk.clone());
     let new = &restarted.member.raft;
     assert!(new.log().snapshot().index > 0);
-    assert_eq!((new.term(), new.vote(), new.log()), (old.term(), old.vote(), old.log()));
+    assert_eq!(
+        (new.term(), new.voted_for(), new.log()),
+        (old.term(), old.voted_for(), old.log())
+    );
 }
 
 #[test]

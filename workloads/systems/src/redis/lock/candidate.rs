@@ -41,7 +41,7 @@ async fn serve(settings: Settings, requests: Receiver<Request>, writer: Protocol
     let lease = LeaseReporter::new(writer.clone());
     let runtime = CandidateRuntime::new(settings.common, Box::new(storage), writer);
     let recipe = campaign_and_lead(&runtime, lock, &lease, settings.ttl.into(), settings.extensions);
-    runtime.serve(requests, recipe).await
+    runtime.campaign_and_serve_requests(requests, recipe).await
 }
 
 async fn campaign_and_lead(
@@ -57,7 +57,7 @@ async fn campaign_and_lead(
         let sent = Instant::now();
         if let Some(held) = lock.acquire().await {
             lease.report_renewal(sent, ttl);
-            runtime.lead(Epoch::NONE, Token::NONE);
+            runtime.become_leader(Epoch::NONE, Token::NONE);
             runtime.set_deadline(held.valid_until);
             tokio::select! {
                 biased;

@@ -33,8 +33,8 @@ use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos
 use splitbrain_frame::candidate_runtime::CommonSettings;
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::options;
-use splitbrain_frame::processes::{storage_address, storage_process};
-use splitbrain_frame::promises::{Timing, promise, recovery_promise, storage_promises};
+use splitbrain_frame::processes::{storage_address, storage_process_spec};
+use splitbrain_frame::promises::{ElectionTimeLimits, promise, recovery_promise, storage_promises};
 use splitbrain_frame::{Manifest, System, option_list};
 use std::net::SocketAddr;
 
@@ -87,7 +87,7 @@ impl RedisLock {
             RedisLock::Single => Nanos::millis(500),
             RedisLock::Redlock => Nanos::millis(50),
         };
-        options::positive_duration(plan, TIMEOUT_OPTION, default)
+        options::parse_positive_duration(plan, TIMEOUT_OPTION, default)
     }
 
     fn exclusion(self, plan: &Plan) -> Promise {
@@ -156,7 +156,7 @@ impl System for RedisLock {
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        client_system::hosts(plan, self.instances())
+        client_system::all_host_specs(plan, self.instances())
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
@@ -176,7 +176,7 @@ impl System for RedisLock {
                  Liveness Arguments)",
             ),
         ];
-        let timing = Timing {
+        let timing = ElectionTimeLimits {
             failure_timeout: ttl,
             failover: (
                 ttl * 2 + Nanos::secs(10),
@@ -201,7 +201,7 @@ impl System for RedisLock {
         if *self == RedisLock::Single && plan.nodes > 1 {
             return Err("redis-lock uses one server: omit --nodes, or choose the system redlock".into());
         }
-        options::check_installed_system_plan(plan, &self.manifest())?;
+        options::validate_third_party_plan(plan, &self.manifest())?;
         let (ttl, timeout) = (ttl(plan)?, self.timeout(plan)?);
         if timeout >= ttl {
             return Err(format!("option timeout = {timeout} must be shorter than ttl = {ttl}"));
@@ -218,7 +218,7 @@ impl System for RedisLock {
         let servers = client_system::host_names_with_role(&self.hosts(plan), HostRole::Server);
         let delay = ttl + Nanos(ttl.0 / 10) + Nanos::millis(100);
         let restart_delay = delayed_restarts(plan).expect(CHECKED).then_some(delay);
-        let mut processes = vec![storage_process(plan, site)];
+        let mut processes = vec![storage_process_spec(plan, site)];
         processes.extend(servers.iter().map(|&s| server::instance(plan, site, s, restart_delay)));
         processes.extend(client_system::candidate_processes(
             plan,
@@ -241,7 +241,7 @@ impl System for RedisLock {
 }
 
 fn ttl(plan: &Plan) -> Result<Nanos, String> {
-    let ttl = options::positive_duration(plan, TTL_OPTION.0, DEFAULT_TTL)?;
+    let ttl = options::parse_positive_duration(plan, TTL_OPTION.0, DEFAULT_TTL)?;
     if ttl < Nanos::millis(100) {
         return Err(format!("option ttl = {ttl} must be at least 100ms"));
     }
@@ -257,7 +257,7 @@ fn extensions(plan: &Plan) -> Result<u64, String> {
 }
 
 fn delayed_restarts(plan: &Plan) -> Result<bool, String> {
-    options::boolean(plan, DELAYED_RESTARTS_OPTION, false)
+    options::parse_bool(plan, DELAYED_RESTARTS_OPTION, false)
 }
 
 #[cfg(test)]
