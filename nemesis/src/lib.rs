@@ -15,8 +15,8 @@
 //! nemesis also records whether the target was still the leader when the fault took effect.
 //!
 //! **Triggers.** A scripted fault can wait for an event, for example for a vote ([`triggers`]). When such a fault is
-//! due, the nemesis injects it without first asking who leads. Faults that are still waiting for a leader do not hold
-//! it up.
+//! due, the nemesis injects it without a query for the current leader. Other faults that wait for a leader do not
+//! delay the injection.
 //!
 //! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. In the simulator, running this
 //! script with the same seed makes the nemesis behave identically.

@@ -24,7 +24,7 @@ impl<B> Default for ConfigSet<B> {
 
 impl<B: BitSet> ConfigSet<B> {
     /// Adds a configuration. Returns `false` if the configuration is redundant. It is redundant if a stored
-    /// configuration can continue in all the same ways.
+    /// configuration allows every sequence of calls that the new configuration allows.
     pub(super) fn insert<O: Clone + Ord>(
         &mut self,
         config: Config<B>,

@@ -20,7 +20,7 @@
 //! - A call that never completes is linearized only if the next call depends on its effect.
 //! - If several writes are concurrent, only one of them is linearized at first. The other writes are inserted just
 //!   before that write when they complete. An inserted write is *hidden*: no later call observes its value.
-//! - A branch of the search is dropped if another branch allows all the same continuations.
+//! - The search drops a branch if another branch allows every sequence of calls that the dropped branch allows.
 use super::bitset::BitSet;
 use super::config::{Config, LastStep, NO_STEP, Placement, Step, record};
 use super::config_set::ConfigSet;

@@ -21,7 +21,7 @@
 //! connects. The observer ignores this one change.
 //!
 //! **Followers.** A follower reports the master and the epoch that its local sentinel knows. If a redis server and its
-//! sentinel disagree about who is master, the host's status is unknown (`info`).
+//! sentinel report different masters, the host's status is unknown (`info`).
 //!
 //! Caveats. The sentinels do not elect the first master, because the configuration names this master. If a timer of a
 //! sentinel fires more than 2 s late, the sentinel starts no failover for 30 s (TILT mode). If two of three sentinels
