@@ -107,6 +107,7 @@ impl SearchOptions {
             None => false,
             Some(SearchGoal::Failure) => kind.severity >= self.fail_on.min_severity(),
             Some(SearchGoal::Checker(checker)) => kind.checker == *checker,
+            Some(SearchGoal::Kinds(kinds)) => kinds.contains(kind),
         }
     }
 }
@@ -118,6 +119,8 @@ pub enum SearchGoal {
     Failure,
     /// Any anomaly of the checker with this name.
     Checker(String),
+    /// Any anomaly of one of these kinds.
+    Kinds(Vec<FindingKind>),
 }
 
 /// Settings of [`Harness::repeat`].
@@ -175,7 +178,7 @@ impl Harness {
         // Shrinking can take minutes, so violations are first.
         cases.sort_by_key(|(finding, _)| std::cmp::Reverse(finding.group.kind.severity));
         for (finding, case) in cases {
-            let is_named = matches!(options.first, Some(SearchGoal::Checker(_)));
+            let is_named = matches!(options.first, Some(SearchGoal::Checker(_) | SearchGoal::Kinds(_)));
             let is_wanted = (options.first.is_none() || options.is_goal(&finding.group.kind))
                 && (finding.follows.is_none() || is_named);
             if is_wanted && options.shrinks && !runs.was_interrupted() {
