@@ -149,7 +149,7 @@ impl Executor {
         if spawn.incarnation != PREFLIGHT_INCARNATION {
             impaired.note_process(&spawn);
         }
-        let filter = impaired.points.watch(&spawn.env, &fds[2]);
+        let filter = impaired.points.watch(&spawn.env, &spawn.dir, &fds[2]);
         let filter = filter.map_err(|e| format!("failed to prepare the filter for point faults: {e}"))?;
         let pid = table.spawn_with_filter(spawn, netns, fds, filter)?;
         impaired.update_limits(table);

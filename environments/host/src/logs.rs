@@ -15,6 +15,7 @@ use anyhow::{Context, Result};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use splitbrain_core::environment::HostSettings;
+use splitbrain_core::point::{Point, RECORDED_LINE};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
@@ -347,6 +348,16 @@ pub fn read_timed_lines(run_dir: &Path, hosts: &[Name], mut receive: impl FnMut(
     }
 }
 
+/// Returns the calls that a run has recorded (`hosts.record-calls`), in the order of their times.
+pub fn read_recorded_calls(run_dir: &Path, hosts: &[Name]) -> Vec<(Nanos, Name, Point)> {
+    let mut calls = Vec::new();
+    read_timed_lines(run_dir, hosts, |host, _, time, text| {
+        calls.extend(Point::from_recorded_line(text).map(|call| (time, host, call)));
+    });
+    calls.sort_by_key(|(time, ..)| *time);
+    calls
+}
+
 fn tail(path: &Path, from: u64) -> Option<String> {
     const LONGEST: u64 = 16 * 1024;
     let mut file = File::open(path).ok()?;
@@ -358,6 +369,7 @@ fn tail(path: &Path, from: u64) -> Option<String> {
     let text = String::from_utf8_lossy(&bytes);
     let lines = text.lines().take_while(|line| !line.starts_with("goroutine "));
     let lines = lines.filter(|line| !line.starts_with('\t') && !line.trim().is_empty());
+    let lines = lines.filter(|line| !line.starts_with(RECORDED_LINE));
     let lines: Vec<String> = lines.map(|line| line.trim().chars().take(300).collect()).collect();
     (!lines.is_empty()).then(|| lines[lines.len().saturating_sub(3)..].join(" | "))
 }

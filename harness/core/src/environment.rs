@@ -75,6 +75,9 @@ pub struct HostSettings {
     /// `PATH[:PATH_INSIDE][:rw]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<String>,
+    /// System calls of the tested processes that are written to their logs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub record_calls: Vec<crate::point::Call>,
 }
 
 impl Default for HostSettings {
@@ -87,6 +90,7 @@ impl Default for HostSettings {
             isolation: Isolation::On,
             unprivileged: false,
             mounts: Vec::new(),
+            record_calls: Vec::new(),
         }
     }
 }

@@ -12,6 +12,12 @@ use std::num::NonZeroU32;
 pub const REACHED_LINE: &str = "splitbrain: reached the point";
 /// Variable that lists the calls at which a process can be held, separated by commas.
 pub const CALLS_VARIABLE: &str = "SPLITBRAIN_POINTS";
+/// Start of the log line of a recorded call.
+pub const RECORDED_LINE: &str = "splitbrain: call ";
+/// Variable that lists the calls that are written to the log of a process, separated by commas.
+pub const RECORDED_CALLS_VARIABLE: &str = "SPLITBRAIN_RECORDED_CALLS";
+/// Length to which the name of a file is cut.
+const MAX_NAME_CHARACTERS: usize = 200;
 
 named_enum! {
     /// A system call, with its variants such as `renameat` and `pwrite64`.
@@ -56,6 +62,7 @@ pub struct Point {
     /// Kind of the call.
     pub call: Call,
     /// End of the path of the file, in which `*` matches any text. For a rename, this is the new path.
+    /// The result of [`normalized_path`] also selects its files.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
     /// Port on which a process accepts, or to which it connects.
@@ -92,6 +99,55 @@ impl Point {
         };
         Err(problem.to_string())
     }
+
+    /// Returns the call with its file or port, for example `sync of ./wal`.
+    pub fn describe_call(&self) -> String {
+        match (&self.path, self.port) {
+            (Some(path), _) => format!("{} of {path}", self.call.name()),
+            (None, Some(port)) => format!("{} on port {port}", self.call.name()),
+            (None, None) => self.call.name().to_string(),
+        }
+    }
+
+    /// Returns the log line that records a call.
+    pub fn to_recorded_line(&self) -> String {
+        format!("{RECORDED_LINE}{}", self.describe_call())
+    }
+
+    /// Returns the point before the call that a log line records. An unfinished line of the program may precede it.
+    pub fn from_recorded_line(line: &str) -> Option<Point> {
+        let (call, subject) = line.split_once(RECORDED_LINE)?.1.split_once(' ')?;
+        let mut point = Point {
+            call: call.parse().ok()?,
+            ..Point::default()
+        };
+        match subject.strip_prefix("on port ") {
+            Some(port) => point.port = Some(port.parse().ok()?),
+            None => point.path = Some(subject.strip_prefix("of ")?.to_string()),
+        }
+        point.check().ok().map(|()| point)
+    }
+}
+
+/// Returns a name for a file that is the same on all hosts and in all runs, for example `./data/log.#`. A path in the
+/// host's directory `dir` becomes relative, and `#` replaces each word that contains a digit.
+pub fn normalized_path(path: &str, dir: &str) -> String {
+    let path = match path.strip_prefix(dir) {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!(".{rest}"),
+        _ if path.starts_with('/') || path.starts_with("./") => path.to_string(),
+        _ => format!("./{path}"),
+    };
+    let mut name = String::new();
+    for part in path.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
+        let (word, separator) = part.split_at(part.trim_end_matches(|c: char| !c.is_ascii_alphanumeric()).len());
+        name += if word.contains(|c: char| c.is_ascii_digit()) {
+            "#"
+        } else {
+            word
+        };
+        name += &separator.replace(|c: char| c == '*' || c.is_whitespace() || c.is_control(), "?");
+    }
+    name.chars().take(MAX_NAME_CHARACTERS).collect()
 }
 
 /// Formats the point, for example `hold after sync number 2 of *.wal`.
@@ -106,5 +162,36 @@ impl fmt::Display for Point {
         self.nth.map_or(Ok(()), |nth| write!(f, " number {nth}"))?;
         self.path.as_ref().map_or(Ok(()), |path| write!(f, " of {path}"))?;
         self.port.map_or(Ok(()), |port| write!(f, " on port {port}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_normalized_path_has_no_numbers_and_no_host() {
+        for (path, name) in [
+            ("/run/7/n1/data/version-2/log.10000001a", "./data/version-#/log.#"),
+            ("/run/7/n1/wal/0000-00af.wal", "./wal/#-#.wal"),
+            ("/run/7/n1", "."),
+            ("/run/7/n10/wal", "/run/#/#/wal"),
+            ("state", "./state"),
+            ("./state", "./state"),
+            ("/tmp/é *\n", "/tmp/é???"),
+        ] {
+            assert_eq!(normalized_path(path, "/run/7/n1"), name);
+        }
+    }
+
+    #[test]
+    fn a_recorded_line_names_its_point() {
+        for line in ["splitbrain: call rename of ./a.#", "splitbrain: call accept on port 80"] {
+            let point = Point::from_recorded_line(&format!("unfinished {line}")).unwrap();
+            assert_eq!(point.to_recorded_line(), line);
+        }
+        for call in ["sync on port 80", "open of ./a", "accept on port x", "sync"] {
+            assert_eq!(Point::from_recorded_line(&format!("{RECORDED_LINE}{call}")), None);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Some faults need extra inputs, for example the log pattern that triggers the fault. This module derives these inputs
 //! from the plan.
 use splitbrain_core::plan::Workload;
-use splitbrain_core::point::{CALLS_VARIABLE, REACHED_LINE};
+use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Environment, Guarantee, Header, Holds, HostRole, Plan, ProcessSpec};
 use splitbrain_live::LogPattern;
@@ -69,17 +69,35 @@ pub fn fault_trigger_log_patterns(plan: &Plan, system: &dyn System) -> Result<Ve
     Ok(patterns)
 }
 
-/// Names the calls of the plan's points in the variables of the tested processes, so that only these processes get a
-/// filter. A built-in candidate is the only process of its host.
+/// Names the calls of the plan's points, and the recorded calls, in the variables of the tested processes, so that only
+/// these processes get a filter. A built-in candidate is the only process of its host.
 pub fn with_point_calls(plan: &Plan, mut processes: Vec<ProcessSpec>) -> Vec<ProcessSpec> {
-    let calls = Vec::from_iter(plan.point_calls().iter().map(|call| call.name())).join(",");
+    let variable = |name: &str, calls: &[Call]| {
+        let names = Vec::from_iter(calls.iter().map(|call| call.name()));
+        (!names.is_empty()).then(|| (name.to_string(), names.join(",")))
+    };
+    let variables = [
+        variable(CALLS_VARIABLE, &Vec::from_iter(plan.point_calls())),
+        variable(RECORDED_CALLS_VARIABLE, &plan.hosts.record_calls),
+    ];
     let tested = Vec::from_iter(processes.iter().filter(|spec| spec.is_under_test).map(|spec| spec.host));
-    for spec in processes.iter_mut().filter(|_| !calls.is_empty()) {
+    for spec in &mut processes {
         if spec.is_under_test || !tested.contains(&spec.host) {
-            spec.env.push((CALLS_VARIABLE.to_string(), calls.clone()));
+            spec.env.extend(variables.iter().flatten().cloned());
         }
     }
     processes
+}
+
+/// Returns why the processes of a run cannot get the filter for system calls, or `None` if they can.
+pub fn obstacle_to_points(plan: &Plan) -> Option<&'static str> {
+    if plan.environment == Environment::Sim {
+        Some("simulated processes make no system calls; use --env local")
+    } else if plan.uses_containers_of_user() {
+        Some("the container engine starts your program; describe it in [deploy], and use --env local or docker")
+    } else {
+        None
+    }
 }
 
 /// Returns why a run cannot check that each candidate takes over, or `None` if it can.

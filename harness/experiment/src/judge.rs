@@ -251,7 +251,11 @@ impl Run {
             if let Some(run) = &self.dir {
                 attachments.logs.marked_lines = self.marked_lines;
                 let hosts = Vec::from_iter(self.history.header.hosts.iter().map(|host| host.name));
-                let add = |host, process: &str, time, text: &str| attachments.logs.add(host, process, time, text);
+                let add = |host, process: &str, time, text: &str| {
+                    if !text.starts_with(splitbrain_core::point::RECORDED_LINE) {
+                        attachments.logs.add(host, process, time, text);
+                    }
+                };
                 splitbrain_host::logs::read_timed_lines(run, &hosts, add);
                 let command = |name, path: &Path| {
                     format!("splitbrain {name} {}", plan_file::shell_quote(&path.to_string_lossy()))

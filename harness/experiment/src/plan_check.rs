@@ -1,7 +1,9 @@
 //! Checks whether the selected system and environment support a plan. A run starts only if these checks succeed.
 use crate::backends::backend_for_environment;
 use crate::error::Error;
-use crate::fault_inputs::{fault_trigger_log_patterns, obstacle_to_standby_check, plan_with_upgraded_servers};
+use crate::fault_inputs::{
+    fault_trigger_log_patterns, obstacle_to_points, obstacle_to_standby_check, plan_with_upgraded_servers,
+};
 use crate::registry::Registry;
 use splitbrain_core::fault::FaultKind::{Command, Connection, Corrupt, Cpu, Dns, Point};
 use splitbrain_core::fault::Target;
@@ -142,6 +144,9 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
         return Err(
             "the environment sim cannot reject packets: remove the key `reject`, or use --env local".to_string(),
         );
+    }
+    if let Some(why) = obstacle_to_points(plan).filter(|_| !plan.hosts.record_calls.is_empty()) {
+        return Err(format!("this run cannot record system calls: {why}"));
     }
     for kind in plan.fault_kinds() {
         let is_able = |system: &dyn System| {

@@ -45,6 +45,7 @@ const REWRITES: [(&[&str], Rewrite); 5] = [
             "script.*.clock.clocks",
             "hosts.clock",
             "hosts.isolation",
+            "hosts.record-calls.*",
             "hosts.write-back",
             "ssh.host-keys",
             "deploy.promises.*",

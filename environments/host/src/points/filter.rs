@@ -146,6 +146,11 @@ impl Notification {
         numbers(call).contains(&self.number)
     }
 
+    /// Returns the link in `/proc` for the descriptor in the first argument.
+    pub fn descriptor_link(&self) -> String {
+        format!("/proc/{}/fd/{}", self.thread, self.arguments[0] as u32)
+    }
+
     /// Returns the address of the new path of a rename.
     pub fn new_path(&self) -> u64 {
         self.arguments[if numbers(Call::Rename)[..2].contains(&self.number) {

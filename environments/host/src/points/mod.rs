@@ -5,9 +5,12 @@
 //! an armed point. The kernel has no report after a call. For `after`, the calling thread therefore gets SIGSTOP before
 //! the call continues: the signal stays pending, and stops the process before the call returns.
 //!
+//! The calls in [`RECORDED_CALLS_VARIABLE`] pass the same filter, and the thread writes them to the log of the process.
+//!
 //! Caveats: the filter decides nothing about permissions, so the restrictions of the isolation stay in force. A signal
 //! that arrives in the microseconds before the report is read interrupts the call, as for a network file system.
 mod filter;
+mod recorder;
 mod subject;
 
 pub(crate) use filter::{Installer, check_support};
@@ -15,16 +18,18 @@ pub(crate) use filter::{Installer, check_support};
 use crate::threads::spawn_named;
 use crate::wildcard;
 use filter::{Listener, Notification, Reply};
+use recorder::Recorder;
 use splitbrain_core::Proof;
-use splitbrain_core::point::{CALLS_VARIABLE, Call, CallError, Point, REACHED_LINE};
+use splitbrain_core::point::{CALLS_VARIABLE, Call, CallError, Point, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_linux::tree::read_proc;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-use subject::Subject;
+use subject::{Subject, Subjects};
 
 /// Longest wait for the end of a call that stops its process.
 const CALL_PATIENCE: Duration = Duration::from_secs(10);
@@ -84,35 +89,49 @@ impl Points {
     }
 
     /// Starts the thread that answers the calls of a new process, and returns what the child must install. Returns
-    /// `None` if the process needs no filter. `log` is the standard error of the process.
-    pub fn watch(&self, env: &[(String, String)], log: &OwnedFd) -> io::Result<Option<Installer>> {
-        let Some((_, calls)) = env.iter().find(|(name, _)| name == CALLS_VARIABLE) else {
-            return Ok(None);
+    /// `None` if the process needs no filter. `log` is the standard error of the process, and `dir` is the directory of
+    /// its host.
+    pub fn watch(&self, env: &[(String, String)], dir: &Path, log: &OwnedFd) -> io::Result<Option<Installer>> {
+        let calls_in = |variable: &str| {
+            let lists = env.iter().filter(|(name, _)| name == variable);
+            Vec::from_iter(lists.flat_map(|(_, list)| list.split(',').filter_map(|name| name.parse::<Call>().ok())))
         };
-        let calls = Vec::from_iter(calls.split(',').filter_map(|name| name.parse::<Call>().ok()));
+        let recorded = calls_in(RECORDED_CALLS_VARIABLE);
+        let calls = [calls_in(CALLS_VARIABLE), recorded.clone()].concat();
+        if calls.is_empty() {
+            return Ok(None);
+        }
+        let (recorder, subjects) = (Recorder::new(recorded), Subjects::new(dir));
         let (installer, receiver) = Installer::new(&calls)?;
         let (points, log) = (self.clone(), File::from(log.try_clone()?));
         spawn_named("points", move || {
             // Without a listener, the start of the process has failed, and its caller reports the cause.
             if let Ok(listener) = Listener::receive(&receiver) {
-                points.answer_calls(&Arc::new(Watched { listener, log }));
+                points.answer_calls(&Arc::new(Watched { listener, log }), recorder, subjects);
             }
         })?;
         Ok(Some(installer))
     }
 
-    fn answer_calls(&self, process: &Arc<Watched>) {
+    fn answer_calls(&self, process: &Arc<Watched>, mut recorder: Recorder, mut subjects: Subjects) {
         while let Some(call) = process.listener.next() {
-            self.answer(process, call);
+            if let Some(line) = recorder.line(&call, &mut subjects) {
+                let _ = (&process.log).write_all(line.as_bytes());
+            }
+            self.answer(process, call, &mut subjects);
         }
         for armed in self.lock().armed.values_mut() {
             armed.held.take_if(|held| Arc::ptr_eq(&held.process, process));
         }
     }
 
-    fn answer(&self, process: &Arc<Watched>, call: Notification) {
+    fn answer(&self, process: &Arc<Watched>, call: Notification, subjects: &mut Subjects) {
         let mut state = self.lock();
-        let reached = if state.is_paused { None } else { state.count(&call) };
+        let reached = if state.is_paused {
+            None
+        } else {
+            state.count(&call, subjects)
+        };
         let Some((fault, armed)) = reached else {
             return drop(process.listener.reply(&call, Reply::Continue));
         };
@@ -187,17 +206,17 @@ impl Points {
 
 impl State {
     /// Counts `call` for the first armed point that matches. Returns the point if the call is its n-th match.
-    fn count(&mut self, call: &Notification) -> Option<(u32, &mut Armed)> {
+    fn count(&mut self, call: &Notification, subjects: &mut Subjects) -> Option<(u32, &mut Armed)> {
         let is_open = |armed: &Armed| armed.reached.is_none() && call.is(armed.point.call);
         if !self.armed.values().any(is_open) {
             return None;
         }
-        let subject = Subject::of(call)?;
+        let subject = subjects.of(call)?;
         let is_selected = |point: &Point| match &subject {
             Subject::File(path) => point
                 .path
                 .as_ref()
-                .is_none_or(|end| wildcard::matches(&format!("*{end}"), path)),
+                .is_none_or(|end| wildcard::matches(&format!("*{end}"), path) || *end == subjects.name(path)),
             Subject::Port(port) => point.port.is_none_or(|wanted| wanted == *port),
         };
         let (fault, armed) = (self.armed.iter_mut()).find(|(_, armed)| is_open(armed) && is_selected(&armed.point))?;

@@ -2,22 +2,45 @@
 //!
 //! The process can change its memory and its descriptors meanwhile. The result only selects the time of a fault.
 use super::filter::Notification;
-use splitbrain_core::point::Call;
+use splitbrain_core::point::{Call, normalized_path};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 const MAX_PATH_BYTES: usize = 4096;
+const MAX_KNOWN_PORTS: usize = 256;
 
 pub(super) enum Subject {
     File(String),
     Port(u16),
 }
 
-impl Subject {
+/// Finds the subjects of the calls of one process and its descendants.
+pub(super) struct Subjects {
+    /// Directory of the host.
+    dir: String,
+    /// Port of each listening socket, by its inode. The kernel needs milliseconds to list the sockets.
+    ports: BTreeMap<String, u16>,
+}
+
+impl Subjects {
+    pub fn new(dir: &Path) -> Subjects {
+        Subjects {
+            dir: dir.display().to_string(),
+            ports: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the name of a file that is the same on all hosts and in all runs.
+    pub fn name(&self, path: &str) -> String {
+        normalized_path(path, &self.dir)
+    }
+
     /// Returns `None` if the call concerns neither a file nor an IP socket.
-    pub fn of(call: &Notification) -> Option<Subject> {
-        let descriptor = || fs::read_link(format!("/proc/{}/fd/{}", call.thread, call.arguments[0] as u32)).ok();
+    pub fn of(&mut self, call: &Notification) -> Option<Subject> {
+        let descriptor = || fs::read_link(call.descriptor_link()).ok();
         if call.is(Call::Rename) {
             let bytes = read_memory(call, call.new_path(), MAX_PATH_BYTES)?;
             Some(Subject::File(
@@ -33,10 +56,12 @@ impl Subject {
         } else if call.is(Call::Accept) {
             let socket = descriptor()?;
             let inode = socket.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
-            ["tcp", "tcp6"]
-                .iter()
-                .find_map(|table| local_port(call.thread, table, inode))
-                .map(Subject::Port)
+            let listed = || (["tcp", "tcp6"].iter()).find_map(|table| local_port(call.thread, table, inode));
+            let port = self.ports.get(inode).copied().or_else(listed)?;
+            if self.ports.len() < MAX_KNOWN_PORTS {
+                self.ports.insert(inode.to_string(), port);
+            }
+            Some(Subject::Port(port))
         } else {
             let path = descriptor().filter(|path| path.is_absolute())?;
             Some(Subject::File(path.display().to_string()))

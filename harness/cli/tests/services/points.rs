@@ -89,6 +89,28 @@ fn each_call_can_fail_once() {
 }
 
 #[test]
+fn recorded_calls_are_in_the_log_and_name_points() {
+    let bench = counter("{ call = 'sync', path = './draft', hold = '1ms' }", "");
+    let plan = bench.dir.path().join("plan.toml");
+    let recording = "\n[hosts]\nrecord-calls = ['sync', 'rename', 'write', 'accept', 'connect']";
+    std::fs::write(&plan, std::fs::read_to_string(&plan).unwrap() + recording).unwrap();
+    bench.run("run plan.toml --seed 1").exits(0);
+    let calls = splitbrain_host::logs::read_recorded_calls(&bench.latest("candidate"), &["c1".parse().unwrap()]);
+    let calls = Vec::from_iter(calls.iter().map(|(.., point)| point.describe_call()));
+    let round = [
+        "write of ./draft",
+        "sync of ./draft",
+        "rename of ./state",
+        "connect on port 7000",
+        "accept on port 7000",
+    ];
+    // The start of the program writes other files.
+    let first = calls.iter().position(|call| call == round[0]).unwrap();
+    assert_eq!(calls[first..][..5], round);
+    assert_eq!(reached(&bench), ["splitbrain: reached the point: sync of c1/draft"]);
+}
+
+#[test]
 fn a_point_without_effect_is_no_pass() {
     let bench = counter("{ call = 'rename', path = 'other' }", "");
     bench.run("run plan.toml --seed 1").exits(3);

@@ -109,7 +109,8 @@ impl RunStartInput<'_> {
         let mut problems = Vec::new();
         // A rejecting partition uses the mechanism of connection faults.
         let rejecting = (self.plan.script.iter().any(|fault| fault.reject)).then_some(FaultKind::Connection);
-        for kind in &self.plan.fault_kinds() | &rejecting.into_iter().collect() {
+        let recording = (!self.plan.hosts.record_calls.is_empty()).then_some(FaultKind::Point);
+        for kind in &self.plan.fault_kinds() | &rejecting.into_iter().chain(recording).collect() {
             let missing = hosts.check_fault_support(kind);
             problems.extend(missing.iter().map(|why| format!("{} faults: {why}", kind.name())));
         }
