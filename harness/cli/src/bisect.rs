@@ -1,7 +1,7 @@
 //! Implements `splitbrain bisect`.
 use crate::args::RunArgs;
 use crate::args::bisect::{BisectArgs, Subject};
-use crate::exit::Failure;
+use crate::exit::{self, Failure};
 use crate::output::{format_terminal_table, print, print_json};
 use crate::search::{refuse_single_run_flags, with_status_line};
 use crate::{plan_flags, programs};
@@ -28,6 +28,8 @@ pub fn bisect(flags: &RunArgs, args: &BisectArgs) -> Result<ExitCode, Failure> {
         true => print_json(&bisection)?,
         false => print(&format_bisection(&bisection))?,
     }
+    // The result was printed, so this error does not change the exit code.
+    bisection.save_error.as_ref().map(exit::print_error);
     Ok(ExitCode::from(bisection.exit_code()))
 }
 

@@ -8,6 +8,7 @@
 //!
 //! **Caveats.** The server has no authentication, so every user of the machine can read the runs. A run's `hosts/`
 //! folder is never served, because the tested processes can write anything to it.
+mod bisections;
 mod diff;
 mod files;
 mod index;

@@ -1,7 +1,7 @@
 //! Web pages that summarize many runs, such as the list of runs, the grouped anomalies and the daily trends.
 use crate::index::{RunFilter, RunSummary};
 use crate::pages::{badge, encode, layout, report_url, table};
-use crate::searches;
+use crate::{bisections, searches};
 use maud::{Markup, html};
 use splitbrain_core::{FaultKind, Severity};
 use splitbrain_report::severity_name;
@@ -294,7 +294,8 @@ fn failover(runs: &[&RunSummary]) -> Option<(f64, f64)> {
 
 pub(crate) fn searches(selected: &Selected) -> Markup {
     let list = searches::list(&searches::read(selected.store, selected.filter));
-    let content = html! { (selected.form(&["fault", "outcome", "version"])) (list) };
+    let bisections = bisections::list(selected.store, selected.filter);
+    let content = html! { (selected.form(&["fault", "outcome", "version"])) (list) (bisections) };
     layout("Searches", &query(selected.filter), content)
 }
 

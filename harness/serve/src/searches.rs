@@ -91,9 +91,12 @@ impl Search {
     }
 }
 
-/// Returns the files of all searches, with the newest one first.
-fn files(store: &Path) -> Vec<PathBuf> {
-    let folder = Some(store.join(SEARCHES_FOLDER)).filter(|folder| !folder.is_symlink());
+/// Returns the files in a folder of the store, with the newest one first.
+pub(crate) fn files_in(store: &Path, folder: &str) -> Vec<PathBuf> {
+    let mut parts = Path::new(folder)
+        .ancestors()
+        .filter(|part| !part.as_os_str().is_empty());
+    let folder = (!parts.any(|part| store.join(part).is_symlink())).then(|| store.join(folder));
     let entries = folder.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
     paths.sort_by(|a, b| b.cmp(a));
@@ -110,7 +113,11 @@ fn read_file(path: &Path) -> Option<Search> {
 
 /// Returns the search whose file has the name `id`.
 pub(crate) fn read_one(store: &Path, id: &str) -> Option<Search> {
-    read_file(files(store).iter().find(|path| path.file_name() == Some(id.as_ref()))?)
+    read_file(
+        files_in(store, SEARCHES_FOLDER)
+            .iter()
+            .find(|path| path.file_name() == Some(id.as_ref()))?,
+    )
 }
 
 /// Returns the newest searches that match `filter`. Only its fields `system`, `checker` and `since` are used.
@@ -127,7 +134,7 @@ pub(crate) fn read(store: &Path, filter: &RunFilter) -> Vec<Search> {
         .contains(&filter.system.as_str())
             && (filter.checker.is_empty() || search.findings.iter().any(|finding| finding.checker == filter.checker))
     };
-    let searches = files(store).into_iter().filter(is_recent);
+    let searches = files_in(store, SEARCHES_FOLDER).into_iter().filter(is_recent);
     let searches = searches.filter_map(|path| read_file(&path)).filter(accepts);
     searches.take(MAX_SEARCHES).collect()
 }
@@ -149,7 +156,7 @@ pub(crate) fn list(searches: &[Search]) -> Markup {
 
 /// Returns the address of a file in the folder of a run. The store may have moved, so only the last three parts of the
 /// path are used.
-fn file_url(file: &Path) -> Option<String> {
+pub(crate) fn file_url(file: &Path) -> Option<String> {
     let relative = file.strip_prefix(file.ancestors().nth(3)?).ok()?;
     Some(format!("/files/{}", encode(relative.to_str()?)))
 }

@@ -1,4 +1,5 @@
 //! Tests of `bisect` and of `--system NAME@VERSION`, with a script whose versions are in a cache of the test.
+use crate::common::server::Server;
 use crate::common::{Bench, Ran};
 use serde_json::{Value, json};
 use std::fs;
@@ -11,7 +12,7 @@ deploy.candidate = { command = '"$TOY_BIN"', observe.elected = 'won term (?P<epo
 const RUN: &str = "--candidates 2 --faults none --time-limit 1s";
 
 /// The versions 1.1 and 1.2 are bad, and 1.3 does not exist.
-fn bench_with_versions() -> Bench {
+pub fn bench_with_versions() -> Bench {
     let bench = Bench::new();
     fs::write(bench.dir.path().join("toy.toml"), DEFINITION).unwrap();
     for (version, winners) in [("1.0", "c1"), ("1.1", "c*"), ("1.2", "c*"), ("1.4", "c1")] {
@@ -24,7 +25,7 @@ fn bench_with_versions() -> Bench {
     bench
 }
 
-fn run(bench: &Bench, line: &str) -> Ran {
+pub fn run(bench: &Bench, line: &str) -> Ran {
     let mut command = bench.command(line);
     command.env("SPLITBRAIN_CACHE", bench.dir.path().join("cache"));
     Ran::of(command.output().unwrap())
@@ -43,6 +44,15 @@ fn bisect_finds_both_changes_and_skips_a_missing_version() {
     let [good, bad] = [0, 1].map(|index| &result["versions"][index]);
     assert_eq!((&good["hits"], &good["runs"]), (&json!(0), &json!(2)));
     run(&bench, &format!("check {}", bad["run"].as_str().unwrap())).exits(1);
+    let server = Server::start(&bench);
+    let page = server.get("/searches?checker=leader-per-epoch", 200);
+    let fixed = "First good version: <b>1.4, or one without a result: 1.3</b>";
+    assert!(
+        page.contains("First bad version: <b>1.1</b>") && page.contains(fixed),
+        "{page}"
+    );
+    server.get(page.split('"').find(|part| part.starts_with("/files/")).unwrap(), 200);
+    assert!(!server.get("/searches?system=raft", 200).contains("Bisection"));
 }
 
 #[test]

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 pub const MATRIX_FOLDER: &str = "matrix";
 /// Name of the store's subfolder for search results. Each search has one file, `TIMESTAMP-SEED.json`.
 pub const SEARCHES_FOLDER: &str = "searches";
+/// Folder in the store that contains the results of bisections.
+pub const BISECTIONS_FOLDER: &str = "searches/bisections";
 /// Name of the file that `splitbrain matrix` keeps locked while it runs.
 pub const MATRIX_LOCK_FILE: &str = "lock";
 

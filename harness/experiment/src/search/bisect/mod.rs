@@ -12,6 +12,7 @@ mod order;
 mod version_list;
 
 use super::executor::RunExecutor;
+use super::files::save_json;
 use super::session::prepare_plan;
 use super::shrink::DEFAULT_MIN_REPRODUCTION_PERCENT;
 use crate::error::{Error, ErrorKind};
@@ -23,9 +24,11 @@ use order::Edge;
 pub use order::VersionResult;
 use serde::Serialize;
 use splitbrain_core::{Plan, Validity, seed};
+use splitbrain_runner::run_store::{self, BISECTIONS_FOLDER};
 use splitbrain_search::FindingKind;
 use splitbrain_search::statistics::ReproductionRate;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 /// A version is skipped if this many runs have no verdict, and no run has one.
 const MAX_FIRST_FAILURES: u32 = 4;
@@ -66,6 +69,10 @@ impl Default for BisectOptions {
 /// Result of [`Harness::bisect`]. `--json` prints this struct.
 #[derive(Debug, Serialize)]
 pub struct Bisection {
+    /// Name of the runs.
+    pub name: String,
+    /// Name of the system.
+    pub system: String,
     /// The anomaly, if a version has shown it.
     pub anomaly: Option<FindingKind>,
     /// The versions that were tested, from the oldest to the newest.
@@ -82,6 +89,9 @@ pub struct Bisection {
     pub error_rate: f64,
     /// Whether an interrupt has ended the bisection. The changes can then contain untested versions.
     pub interrupted: bool,
+    /// Reason why this result was not saved in the store.
+    #[serde(skip)]
+    pub save_error: Option<Error>,
 }
 
 /// The runs of one version.
@@ -147,9 +157,9 @@ fn plan_with_version(plan: &Plan, version: &str, of_servers: bool) -> Result<Pla
 }
 
 impl Harness {
-    /// Runs a plan with several versions of a program, and finds the first bad and the first good version. Stores one
-    /// run of each bad version. `install` receives the plan of a version before its runs. If it returns an error, the
-    /// version is skipped.
+    /// Runs a plan with several versions of a program, and finds the first bad and the first good version. Stores the
+    /// result, and one run of each bad version. `install` receives the plan of a version before its runs. If it returns
+    /// an error, the version is skipped.
     ///
     /// # Errors
     /// Returns an error if the plan or the options are invalid.
@@ -179,6 +189,11 @@ impl Harness {
             seed: run::random_seed(),
             anomaly: None,
         };
+        let file = format!(
+            "{}-{}.json",
+            run_store::format_timestamp(SystemTime::now()),
+            trials.seed
+        );
         let (mut results, mut tested) = (vec![None; versions.len()], Vec::new());
         while let Some(index) = order::next(&results) {
             let Some(version) = trials.test(&versions[index], &plans[index])? else {
@@ -194,7 +209,9 @@ impl Harness {
             undecided: versions[good.min(bad) + 1..good.max(bad)].to_vec(),
         };
         let [introduced, fixed] = order::edges(&results).map(|edge| edge.map(change));
-        Ok(Bisection {
+        let mut bisection = Bisection {
+            name: plan.name,
+            system: plan.system,
             anomaly: trials.anomaly,
             versions: tested.into_iter().map(|(_, version)| version).collect(),
             introduced,
@@ -203,7 +220,10 @@ impl Harness {
             min_rate,
             error_rate,
             interrupted: order::next(&results).is_some(),
-        })
+            save_error: None,
+        };
+        bisection.save_error = save_json(&self.store.join(BISECTIONS_FOLDER).join(file), &bisection).err();
+        Ok(bisection)
     }
 }
 
