@@ -1,5 +1,6 @@
 //! Defines the command line: commands, flags and their help texts.
 pub mod bisect;
+pub mod corpus;
 mod environment;
 mod groups;
 mod help;
@@ -103,6 +104,9 @@ pub enum Command {
         #[command(flatten)]
         bisect: bisect::BisectArgs,
     },
+    /// List known bugs of real systems, reproduce them, and measure how fast a search finds them
+    #[command(after_help = corpus::CORPUS_HELP)]
+    Corpus(corpus::CorpusArgs),
     /// Measure how many simulated runs are needed to catch each planted bug, with the search and with random faults
     #[command(after_help = MUTANTS_HELP)]
     Mutants(search::MutantsArgs),

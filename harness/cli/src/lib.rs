@@ -26,6 +26,7 @@
 //! | read a plan file | [`plan_file::read`] |
 //! | find and shrink fault schedules | [`Harness::search`], [`Harness::shrink`] |
 //! | find the version that has introduced or fixed an anomaly | [`Harness::bisect`] |
+//! | run a known bug of the [`corpus`] | [`Harness::reproduce`], [`Harness::search_blind`] |
 //! | simulate your own [`Protocol`] | [`Registry::register_protocol`] |
 //! | check your own property with a [`Checker`] | [`Registry::register_checker`] |
 //! | deploy your own [`System`] to hosts | [`Registry::register_system`] |
@@ -48,6 +49,7 @@ mod foreign;
 mod host_commands;
 mod init;
 mod interrupts;
+mod known_bugs;
 mod list;
 mod maintenance;
 mod manual;
@@ -103,6 +105,7 @@ pub fn main() -> ExitCode {
         Command::Search { flags, search } => search::search(&flags, &search),
         Command::Shrink(args) => search::shrink_run(&args),
         Command::Bisect { flags, bisect } => bisect::bisect(&flags, &bisect),
+        Command::Corpus(args) => known_bugs::corpus(&args),
         Command::Mutants(args) => mutants::test_mutants(&args),
         Command::Conform(args) => conform::test_conformance(&args),
         Command::Matrix(args) => matrix::run_matrix(&args),

@@ -142,6 +142,12 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
         } => {
             line.draw(&format!("{version}: {runs} of {max_runs} runs are clean"));
         }
+        Progress::EntryRunning { version, rate, .. } => {
+            line.draw(&format!(
+                "{version}: problem in {} of {} runs so far",
+                rate.hits, rate.runs
+            ));
+        }
         Progress::VersionTested { version, rate, skipped } => line.print_permanent_line(&match skipped {
             Some(reason) => format!("{version} is skipped: {reason}"),
             None => format!("{version}: anomaly in {} of {} runs", rate.hits, rate.runs),

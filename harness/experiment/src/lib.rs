@@ -18,6 +18,7 @@ mod cancellation;
 mod checker;
 mod child_output;
 mod compose_plan;
+pub mod corpus;
 mod definition_file;
 mod error;
 pub mod event_loop;

@@ -48,6 +48,16 @@ pub fn plan_from_file(path: &Path) -> Result<Plan, Error> {
     complete(read(path)?)
 }
 
+/// Like [`plan_from_file`], for a text that names no files.
+pub(crate) fn plan_from_text(text: &str) -> Result<Plan, Error> {
+    let mut parsed = plan_text::parse(text, DEFAULT_PROTOCOL.name(), None).map_err(Error::usage_error)?;
+    if parsed.lacks_kinds {
+        return Err(Error::usage_error(MISSING_KINDS));
+    }
+    scale_times_to_definition(&mut parsed.plan, |key| parsed.given.iter().any(|given| given == key));
+    complete(parsed.plan)
+}
+
 /// Validates a plan, adds the definition of its system, and gives it a default name if it has none. Secrets that were
 /// redacted from the plan are read from environment variables.
 pub fn complete(mut plan: Plan) -> Result<Plan, Error> {

@@ -85,6 +85,15 @@ pub enum Progress<'a> {
         /// Reason why the version has no result.
         skipped: Option<&'a str>,
     },
+    /// More runs of an entry of the corpus start.
+    EntryRunning {
+        /// Name of the entry.
+        entry: &'a str,
+        /// Name of the version.
+        version: &'a str,
+        /// How often the version has shown the problem so far.
+        rate: ReproductionRate,
+    },
     /// Runs of an earlier process still hold the lock of the matrix.
     WaitingForMatrix,
     /// The store already contains this shard, in the given folder. Its results are used.

@@ -1,9 +1,10 @@
-//! Generates the parts of the reference that come from registries. The test fails if a page is stale. With `UPDATE=1`,
-//! it rewrites the pages.
+//! Generates the parts of the reference that come from registries, and the track record. The test fails if a page is
+//! stale. With `UPDATE=1`, it rewrites the pages.
 use crate::args::{Args, ListTopic};
 use crate::list::{self, systems};
 use clap::{Arg, Command, CommandFactory};
 use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_experiment::corpus::{Corpus, Entry, EntryKind, Version};
 use splitbrain_systems::bounds::options_of;
 use splitbrain_systems::{System, all_systems};
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ fn generated_pages_are_current() {
         ("promises", listed("checker", ListTopic::Checkers)),
         ("systems", overview_of_systems()),
         ("system-details", details_of_systems()),
+        ("../results/track-record", track_record()),
     ];
     let mut stale = Vec::new();
     for (name, generated) in pages {
@@ -124,6 +126,54 @@ fn details(system: &dyn System) -> String {
     let options = options_of(system).into_iter();
     let options = options.map(|(name, what)| vec![format!("`{name}`"), what.to_string()]);
     text + "\n" + &table(&["guarantee", "promised", "source"], promises) + &table(&["option", "description"], options)
+}
+
+fn track_record() -> String {
+    let corpus = Corpus::embedded().unwrap();
+    let of_kind = |kind| corpus.entries().iter().filter(move |entry| entry.kind == kind);
+    let version = |it: &Version| it.version.clone() + &it.rate.map_or(String::new(), |rate| format!(": {rate}"));
+    let bug = |entry: &Entry| {
+        let mark = if entry.is_set_aside() { " (set aside)" } else { "" };
+        vec![
+            format!("{}{mark}", entry.number.unwrap()),
+            format!("[{}](#{})", entry.title, entry.name),
+            version(&entry.affected),
+            entry.fixed.as_ref().map_or(String::new(), version),
+        ]
+    };
+    let limit = |entry: &Entry| {
+        let name = format!("`{}`", entry.name);
+        vec![
+            name,
+            version(&entry.affected),
+            entry.fault.clone(),
+            entry.result.clone(),
+        ]
+    };
+    format!(
+        "## Bugs\n\nThe system breaks a promise of its documentation, or its maintainers have accepted the report.\n\n\
+         {}{}## Limits\n\nThe documentation of the system admits these problems, or does not promise to prevent them.\
+         \n\n{}",
+        table(
+            &["number", "bug", "affected", "fixed"],
+            of_kind(EntryKind::Bug).map(bug)
+        ),
+        String::from_iter(of_kind(EntryKind::Bug).map(bug_section)),
+        table(
+            &["entry", "version", "fault", "result"],
+            of_kind(EntryKind::Limit).map(limit)
+        )
+    )
+}
+
+fn bug_section(entry: &Entry) -> String {
+    let [promise, source] = [&entry.promise, &entry.source].map(|text| escape(text.as_ref().unwrap()));
+    let [fault, result] = [&entry.fault, &entry.result].map(|text| escape(text));
+    let report = (entry.report.as_ref()).map_or(String::new(), |url| format!("- Report: <{url}>\n"));
+    format!(
+        "### {}\n\n- Fault: {fault}\n- Result: {result}\n- Promise: {promise} ({source})\n{report}\n",
+        entry.name
+    )
 }
 
 fn commands() -> String {

@@ -59,15 +59,13 @@ fn hazelcast_library() {
 }
 
 #[test]
-fn only_client_go_steps_down_without_its_api_server() {
-    let _one = one_large_cluster();
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../../nemesis/plans/cut-api-server.toml");
-    for (system, code, step_down) in [("k8s-lease-go", 0, "valid"), ("k8s-lease-python", 1, "invalid")] {
-        let bench = Bench::new();
-        bench.run(&format!("run {plan} --system {system} --seed 7")).exits(code);
-        assert!(elections(&bench.history(system)) >= 2);
-        assert_eq!(verdict(&bench.verdicts(system), "step-down")["validity"], step_down);
-    }
+fn client_go_steps_down_without_its_api_server() {
+    let (_one, bench, system) = (one_large_cluster(), Bench::new(), "k8s-lease-go");
+    bench
+        .run(&format!("run cut-api-server --system {system} --seed 7"))
+        .exits(0);
+    assert!(elections(&bench.history(system)) >= 2);
+    assert_eq!(verdict(&bench.verdicts(system), "step-down")["validity"], "valid");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod bisect;
 mod candidate;
 mod clients;
 mod conform;
+mod corpus;
 mod definitions;
 mod etcd;
 mod etcd_recipes;

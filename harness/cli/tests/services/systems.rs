@@ -68,13 +68,6 @@ fn raft_libraries_replicate_a_register() {
 }
 
 #[test]
-fn only_the_old_pysyncobj_forgets_its_term() {
-    let old = fetched("pysyncobj", "0.3.11", "pysyncobj");
-    run_plan(&Bench::new(), &format!("restart-all.toml -o candidate-bin={old}"), 1);
-    run_plan(&Bench::new(), "restart-all.toml", 0);
-}
-
-#[test]
 fn servers_on_the_jvm_elect_a_new_leader() {
     let _one = one_large_cluster();
     for system in ["kafka", "opensearch", "elasticsearch"] {

@@ -8,6 +8,7 @@ mod bisect;
 mod consequences;
 mod executor;
 mod files;
+pub mod known_bugs;
 mod mutants;
 mod scratch;
 mod session;
