@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -70,8 +71,10 @@ func serve() error {
 			defer observing.Unlock()
 			candidate.StepDown("became " + state.String())
 			// A heartbeat can change the term concurrently, but it changes the state first.
-			if term := node.CurrentTerm(); state == raft.Leader && node.State() == raft.Leader {
-				candidate.Lead(int64(term))
+			// The method CurrentTerm would need version 1.7.2.
+			term := must(strconv.ParseInt(node.Stats()["term"], 10, 64))
+			if state == raft.Leader && node.State() == raft.Leader {
+				candidate.Lead(term)
 			}
 		}
 		return false

@@ -24,7 +24,9 @@ public final class Member implements StateMachine {
         int timeout = Candidate.millis("FAILURE_TIMEOUT_MS");
         var members = Candidate.members();
         RAFT raft = new RAFT().members(members.keySet()).raftId(Candidate.HOST).stateMachine(new Member())
-                .logClass(FileBasedLog.class.getName()).logDir(".");
+                .logClass(FileBasedLog.class.getName());
+        // The method logDir would need version 1.0.14.
+        raft.setValue("log_dir", ".");
         raft.logUseFsync(true);
         raft.addRoleListener(role -> {
             Candidate.stepDown("became " + role);
