@@ -175,7 +175,7 @@ impl Checker for ExactlyOnce {
                 self.request(host, job, seq, event, state.phases.contains_key(&RunPhase::Final));
             }
             Body::Stored { seq, value, by, .. } => {
-                self.gaps += seq.saturating_sub(self.last_seq + 1);
+                self.gaps += seq.saturating_sub(self.last_seq).saturating_sub(1);
                 self.last_seq = self.last_seq.max(seq);
                 let at = event.position();
                 self.jobs.entry(value).or_default().runs.push(Run { seq, by, at });

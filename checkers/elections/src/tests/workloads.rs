@@ -199,6 +199,8 @@ fn what_the_storage_did_not_tell_is_unknown() {
         "10..20 n1 runs 1 ok 5@1; 15 stored 2 t5 v2 base0 n1",
         "1 storage event missing",
     );
+    let after_the_highest_number = format!("15 stored {} t5 v1 base0 n1; 16 stored 1 t5 v2 base0 n1", u64::MAX);
+    check(&after_the_highest_number, "storage events missing");
     check(
         "10..20 n1 runs 1 ok 5@1; 30..40 fault 1 kill storage",
         "the storage ended or restarted",
