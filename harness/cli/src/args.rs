@@ -9,6 +9,7 @@ mod matrix;
 pub mod search;
 pub mod store;
 pub mod study;
+pub mod sweep;
 mod typed;
 
 use crate::exit::FailOnArgs;
@@ -96,6 +97,14 @@ pub enum Command {
     /// Find a smaller fault schedule that still causes the anomaly of a run, and write the schedule to minimal.toml
     #[command(after_help = SHRINK_HELP)]
     Shrink(search::ShrinkArgs),
+    /// Record one election, and crash a host before and after each of its system calls in turn
+    #[command(after_help = sweep::SWEEP_HELP, mut_args = sweep::arrange_flag)]
+    Sweep {
+        #[command(flatten)]
+        flags: Box<RunArgs>,
+        #[command(flatten)]
+        sweep: sweep::SweepArgs,
+    },
     /// Find the versions of a library or a server that have introduced and fixed the anomaly of a plan
     #[command(after_help = bisect::BISECT_HELP)]
     Bisect {

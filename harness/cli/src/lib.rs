@@ -25,6 +25,7 @@
 //! | run a [`Plan`], and get its history and verdicts | [`Harness::run`], which returns a [`Run`] |
 //! | read a plan file | [`plan_file::read`] |
 //! | find and shrink fault schedules | [`Harness::search`], [`Harness::shrink`] |
+//! | crash a host at each system call of an election | [`Harness::sweep`] |
 //! | find the version that has introduced or fixed an anomaly | [`Harness::bisect`] |
 //! | run a known bug of the [`corpus`] | [`Harness::reproduce`], [`Harness::search_blind`] |
 //! | simulate your own [`Protocol`] | [`Registry::register_protocol`] |
@@ -65,6 +66,7 @@ mod search;
 mod status_line;
 mod store;
 mod study;
+mod sweep;
 
 pub use matrix::parse_run_flags;
 pub use splitbrain_experiment::*;
@@ -104,6 +106,7 @@ pub fn main() -> ExitCode {
         Command::Init(args) => init::init(&args),
         Command::Search { flags, search } => search::search(&flags, &search),
         Command::Shrink(args) => search::shrink_run(&args),
+        Command::Sweep { flags, sweep } => sweep::sweep(&flags, &sweep),
         Command::Bisect { flags, bisect } => bisect::bisect(&flags, &bisect),
         Command::Corpus(args) => known_bugs::corpus(&args),
         Command::Mutants(args) => mutants::test_mutants(&args),

@@ -23,6 +23,11 @@ pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
     }
 }
 
+/// Like [`plan_from_args`], for a command that ignores the faults of the plan.
+pub fn plan_with_optional_faults(args: &RunArgs) -> Result<Plan, Failure> {
+    read_and_apply(args, false)
+}
+
 fn read_and_apply(args: &RunArgs, needs_kinds: bool) -> Result<Plan, Failure> {
     let mut plan = match &args.plan {
         Some(path) => read_with(path, needs_kinds, args.failure_timeout)?,

@@ -42,9 +42,14 @@ impl StatusLine {
             return;
         }
         self.updated = Instant::now();
+        self.show(&line());
+    }
+
+    /// Redraws the status line. Without a terminal, prints a new line.
+    pub fn show(&self, line: &str) {
         match self.terminal {
-            true => self.draw(&line()),
-            false => self.print_permanent_line(&line()),
+            true => self.draw(line),
+            false => self.print_permanent_line(line),
         }
     }
 

@@ -42,6 +42,7 @@ mod resimulation;
 mod run;
 mod search;
 mod shard;
+mod sweep;
 pub mod text_file;
 pub mod uploads;
 pub mod version;
@@ -66,6 +67,7 @@ pub use search::{
     read_mutant_baseline, write_mutant_baseline,
 };
 pub use shard::Shard;
+pub use sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
 
 pub use splitbrain_core as types;
 pub use splitbrain_core::{

@@ -1,6 +1,6 @@
 //! What a harness reports while it works.
 use crate::shard::Shard;
-use splitbrain_core::{Event, Plan};
+use splitbrain_core::{Event, Nanos, Plan};
 use splitbrain_report::matrix::Cell;
 use splitbrain_search::statistics::ReproductionRate;
 use splitbrain_search::{Finding, FindingKind, Search};
@@ -94,6 +94,35 @@ pub enum Progress<'a> {
         /// How often the version has shown the problem so far.
         rate: ReproductionRate,
     },
+    /// A sweep begins.
+    SweepStarted {
+        /// Plan of the sweep, with its seed.
+        plan: &'a Plan,
+        /// Maximum number of concurrent runs.
+        jobs: usize,
+    },
+    /// A sweep records an election.
+    Recording {
+        /// Duration of the faults phase.
+        time_limit: Nanos,
+        /// Reason why the previous recording is useless.
+        problem: Option<&'a str>,
+    },
+    /// A sweep starts more trials.
+    Sweeping {
+        /// Number of points that are covered.
+        covered: usize,
+        /// Number of all points.
+        points: usize,
+        /// Number of runs so far.
+        runs: u64,
+        /// Time since the start of the sweep.
+        elapsed: Duration,
+    },
+    /// A sweep has stored a run with this anomaly. The text describes the point, if the run had a crash there.
+    FoundAtPoint(&'a Finding, Option<&'a str>),
+    /// A sweep repeats the plan that has shown this anomaly, at this point.
+    ConfirmingPoint(&'a FindingKind, Option<&'a str>),
     /// Runs of an earlier process still hold the lock of the matrix.
     WaitingForMatrix,
     /// The store already contains this shard, in the given folder. Its results are used.

@@ -16,6 +16,7 @@ mod overviews;
 mod pages;
 mod searches;
 mod server;
+mod sweeps;
 
 pub use diff::diff_runs;
 pub use index::{AnomalyKind, RunFilter, RunIndex, RunSummary};

@@ -299,6 +299,12 @@ pub(crate) fn searches(selected: &Selected) -> Markup {
     layout("Searches", &query(selected.filter), content)
 }
 
+pub(crate) fn sweeps(selected: &Selected) -> Markup {
+    let list = crate::sweeps::list(selected.store, selected.filter);
+    let content = html! { (selected.form(&["fault", "outcome", "version"])) (list) };
+    layout("Sweeps", &query(selected.filter), content)
+}
+
 pub(crate) fn matrices(selected: &Selected) -> Markup {
     let rows = html! {
         @for (matrix, runs) in selected.groups(|run| run.matrix.as_ref()).iter().rev() {

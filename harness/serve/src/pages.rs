@@ -11,12 +11,13 @@ static STYLE: LazyLock<String> = LazyLock::new(|| PAGE_STYLE.to_string() + inclu
 /// Content security policy of all pages that the server creates.
 pub(crate) static POLICY: LazyLock<String> = LazyLock::new(|| content_security_policy(&STYLE, None, "'self'"));
 
-const SECTIONS: [(&str, &str); 5] = [
+const SECTIONS: &[(&str, &str)] = &[
     ("/", "Runs"),
     ("/anomalies", "Anomalies"),
     ("/trends", "Trends"),
     ("/matrices", "Matrices"),
     ("/searches", "Searches"),
+    ("/sweeps", "Sweeps"),
 ];
 /// Maximum number of other runs in the "Compare" list on a run's page.
 const MAX_COMPARABLE: usize = 100;

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Number of searches that the pages show.
-const MAX_SEARCHES: usize = 500;
+pub(crate) const MAX_SEARCHES: usize = 500;
 
 /// Result of one search, parsed from the output of `search --json`.
 #[derive(Deserialize)]

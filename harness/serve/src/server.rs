@@ -1,6 +1,6 @@
 //! The HTTP server. It has only `GET` routes.
 use crate::index::{RunFilter, RunIndex, RunSummary};
-use crate::{diff, files, overviews, pages, searches};
+use crate::{diff, files, overviews, pages, searches, sweeps};
 use axum::body::Body;
 use axum::extract::{Path as UrlPath, Query, Request, State};
 use axum::http::header::{self, HeaderValue};
@@ -74,6 +74,8 @@ pub fn serve(
         .route("/matrices", overview(overviews::matrices))
         .route("/searches", overview(overviews::searches))
         .route("/search", get(search))
+        .route("/sweeps", overview(overviews::sweeps))
+        .route("/sweep", get(sweep))
         .route("/run", get(run))
         .route("/diff", get(diff))
         .route("/live", get(live))
@@ -177,6 +179,15 @@ async fn search(State(server): Shared, Query(Selection { id, .. }): Query<Select
     blocking(move || {
         page(searches::page(
             &searches::read_one(&server.store, &id).ok_or_else(not_found)?,
+        ))
+    })
+    .await
+}
+
+async fn sweep(State(server): Shared, Query(Selection { id, .. }): Query<Selection>) -> Reply {
+    blocking(move || {
+        page(sweeps::page(
+            &sweeps::read_one(&server.store, &id).ok_or_else(not_found)?,
         ))
     })
     .await

@@ -53,7 +53,7 @@ pub(super) fn arrange_search_flag(arg: Arg) -> Arg {
     arrange(arg, &COMMON_IN_SEARCH)
 }
 
-fn arrange(arg: Arg, also_common: &[&str]) -> Arg {
+pub(super) fn arrange(arg: Arg, also_common: &[&str]) -> Arg {
     let Some(name) = arg.get_long() else { return arg };
     let is_common = COMMON.contains(&name) || also_common.contains(&name);
     match GROUPS.iter().find(|(_, names)| names.contains(&name)) {

@@ -26,6 +26,7 @@ mod protocol_libraries;
 mod redis;
 mod schemas;
 mod shells;
+mod sweep;
 mod systems;
 mod verdicts;
 mod versions;

@@ -23,6 +23,10 @@ pub use session::SearchStrategy;
 pub use shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
 pub use summary::{SearchOutcome, StoredFinding};
 
+pub(crate) use executor::{FinishedRun, RunExecutor};
+pub(crate) use files::save_json;
+pub(crate) use session::prepare_plan;
+
 use crate::error::Error;
 use crate::exit_code::{self, FailOn};
 use crate::harness::Harness;
@@ -30,9 +34,8 @@ use crate::progress::Progress;
 use crate::run;
 use crate::shard::Shard;
 use consequences::Causes;
-use executor::{FinishedRun, RunExecutor};
-use files::{CorpusFiles, save_json};
-use session::{Budget, prepare_plan, start_search};
+use files::CorpusFiles;
+use session::{Budget, start_search};
 use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, seed};
 use splitbrain_runner::run_store::{self, SEARCHES_FOLDER};
 use splitbrain_search::{FindingKind, Observation, Search, Strategy};

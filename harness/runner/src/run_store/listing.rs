@@ -11,6 +11,8 @@ pub const MATRIX_FOLDER: &str = "matrix";
 pub const SEARCHES_FOLDER: &str = "searches";
 /// Folder in the store that contains the results of bisections.
 pub const BISECTIONS_FOLDER: &str = "searches/bisections";
+/// Name of the store's subfolder for the results of sweeps. Each sweep has one file, `TIMESTAMP-SEED.json`.
+pub const SWEEPS_FOLDER: &str = "sweeps";
 /// Name of the file that `splitbrain matrix` keeps locked while it runs.
 pub const MATRIX_LOCK_FILE: &str = "lock";
 

@@ -1,0 +1,191 @@
+//! Reads and displays the results of sweeps.
+use crate::index::{RunFilter, label, read_json};
+use crate::pages::{badge, encode, layout, table};
+use crate::searches::{MAX_SEARCHES, file_url, files_in};
+use maud::{Markup, html};
+use serde::Deserialize;
+use splitbrain_core::{Severity, Validity};
+use splitbrain_report::severity_name;
+use splitbrain_report::text::{format_measurement, plural, show_hidden_chars, truncate_text};
+use splitbrain_runner::run_store::{self, SWEEPS_FOLDER};
+use std::path::{Path, PathBuf};
+
+/// Result of one sweep, parsed from the output of `sweep --json`.
+#[derive(Deserialize)]
+pub(crate) struct Sweep {
+    #[serde(skip)]
+    started: String,
+    /// Name of the file.
+    #[serde(skip)]
+    id: String,
+    name: String,
+    system: String,
+    mutant: Option<String>,
+    seed: u64,
+    crash: String,
+    recording: Option<PathBuf>,
+    problem: Option<String>,
+    covered: u64,
+    points: Vec<Point>,
+    findings: Vec<Finding>,
+    runs: u64,
+    seconds: f64,
+}
+
+#[derive(Deserialize)]
+struct Point {
+    description: String,
+    seconds: f64,
+    status: String,
+    runs: u64,
+    validity: Option<Validity>,
+    recovered: bool,
+    anomalies: Vec<Kind>,
+}
+
+#[derive(Deserialize)]
+struct Kind {
+    checker: String,
+    severity: Severity,
+}
+
+#[derive(Deserialize)]
+struct Finding {
+    #[serde(flatten)]
+    kind: Kind,
+    title: String,
+    point: Option<String>,
+    run: Option<PathBuf>,
+    confirmation: Option<Rate>,
+}
+
+#[derive(Deserialize)]
+struct Rate {
+    hits: u32,
+    runs: u32,
+}
+
+impl Sweep {
+    fn system_label(&self) -> String {
+        let mutant = self.mutant.as_ref().map(|mutant| format!("/{mutant}"));
+        self.system.clone() + &mutant.unwrap_or_default()
+    }
+
+    fn subject(&self) -> String {
+        text(&label(&self.name, &self.system, self.system_label()))
+    }
+
+    fn coverage(&self) -> String {
+        format!(
+            "{} of {}",
+            self.covered,
+            plural(self.points.len() as u64, "point", "points")
+        )
+    }
+
+    /// Returns the findings, with the violations first.
+    fn shown(&self) -> Vec<&Finding> {
+        let mut shown = Vec::from_iter(&self.findings);
+        shown.sort_by_key(|finding| std::cmp::Reverse(finding.kind.severity));
+        shown
+    }
+}
+
+fn text(untrusted: &str) -> String {
+    show_hidden_chars(&truncate_text(untrusted, 300)).to_string()
+}
+
+fn read_file(path: &Path) -> Option<Sweep> {
+    Some(Sweep {
+        started: run_store::start_time(path)?,
+        id: path.file_name()?.to_str()?.to_string(),
+        ..read_json(path)?
+    })
+}
+
+/// Returns the sweep whose file has the name `id`.
+pub(crate) fn read_one(store: &Path, id: &str) -> Option<Sweep> {
+    read_file((files_in(store, SWEEPS_FOLDER).iter()).find(|path| path.file_name() == Some(id.as_ref()))?)
+}
+
+/// Lists the newest sweeps that match `filter`. Only its fields `system`, `checker` and `since` are used.
+pub(crate) fn list(store: &Path, filter: &RunFilter) -> Markup {
+    let accepts = |sweep: &Sweep| {
+        let names = ["", &sweep.system, &sweep.name, &sweep.system_label(), &sweep.subject()];
+        names.contains(&filter.system.as_str())
+            && filter.since <= sweep.started
+            && (filter.checker.is_empty() || sweep.findings.iter().any(|it| it.kind.checker == filter.checker))
+    };
+    let sweeps = files_in(store, SWEEPS_FOLDER)
+        .into_iter()
+        .filter_map(|path| read_file(&path));
+    let rows = html! {
+        @for sweep in sweeps.filter(accepts).take(MAX_SEARCHES) {
+            tr {
+                td.n { a.sweep href=(format!("/sweep?id={}", encode(&sweep.id))) { (sweep.started) } }
+                td { (sweep.subject()) }
+                td.n { (sweep.coverage()) }
+                td.n { (format_measurement(sweep.seconds, "s")) }
+                td.own-line { @for finding in sweep.shown() { div { (describe(&finding.kind)) } } }
+            }
+        }
+    };
+    table(&["sweep (UTC)", "name", "coverage", "duration", "findings"], rows)
+}
+
+fn describe(kind: &Kind) -> Markup {
+    html! { (badge(severity_name(kind.severity))) " " (text(&kind.checker)) }
+}
+
+fn result(point: &Point) -> Markup {
+    html! {
+        @match point.validity {
+            None => (badge(&text(&point.status.replace('-', " ")))),
+            Some(Validity::Unknown) => (badge("unknown")),
+            Some(_) if point.anomalies.is_empty() => (badge("valid")),
+            Some(_) => {}
+        }
+        @for kind in point.anomalies.iter().rev() { div { (describe(kind)) } }
+        @if point.validity.is_some() && !point.recovered { div.quiet { "no leader until all hosts returned" } }
+    }
+}
+
+/// Creates the page of one sweep: its findings, and the result of each point.
+pub(crate) fn page(sweep: &Sweep) -> Markup {
+    let url = |run: &Option<PathBuf>, file| run.as_ref().and_then(|run| file_url(&run.join(file)));
+    let rows = html! {
+        @for point in &sweep.points {
+            tr {
+                td.own-line { (text(&point.description)) }
+                td.n { (format!("{:.3} s", point.seconds)) }
+                td.n data-label="runs " { (point.runs) }
+                td { (result(point)) }
+            }
+        }
+    };
+    let content = html! {
+        p {
+            b { (sweep.coverage()) } " covered by a " (text(&sweep.crash.replace('-', " "))) ". "
+            (sweep.started) " UTC, " (plural(sweep.runs, "run", "runs")) " in "
+            (format_measurement(sweep.seconds, "s")) ", seed " (sweep.seed) ". "
+            @if let Some(url) = url(&sweep.recording, "report.html") { a href=(url) { "The recorded election" } "." }
+        }
+        @if let Some(problem) = &sweep.problem { p { "The sweep has no points, because " (text(problem)) "." } }
+        @if sweep.findings.is_empty() { p { "The sweep found no anomaly." } }
+        @for finding in sweep.shown() {
+            article class={ "card anomaly " (severity_name(finding.kind.severity)) } {
+                h3 { (text(&finding.title)) }
+                p { (describe(&finding.kind)) ", " (text(finding.point.as_deref().unwrap_or("without a point"))) }
+                p {
+                    @if let Some(Rate { hits, runs }) = finding.confirmation {
+                        "Seen again in " (hits) " of " (runs) " runs. "
+                    }
+                    a.report href=[url(&finding.run, "report.html")] { "Report" } ", "
+                    a.plan-file href=[url(&finding.run, "plan.toml")] { "plan" } "."
+                }
+            }
+        }
+        @if !sweep.points.is_empty() { (table(&["point", "after the leader's crash", "runs", "result"], rows)) }
+    };
+    layout(&format!("Sweep of {}", sweep.subject()), "", content)
+}
