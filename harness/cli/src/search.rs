@@ -143,7 +143,7 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
             line.draw(&format!("{version}: {runs} of {max_runs} runs are clean"));
         }
         Progress::EntryRunning { version, rate, .. } => {
-            line.draw(&format!(
+            line.print_permanent_line(&format!(
                 "{version}: problem in {} of {} runs so far",
                 rate.hits, rate.runs
             ));
