@@ -18,6 +18,9 @@
 //! due, the nemesis injects it without a query for the current leader. Other faults that wait for a leader do not
 //! delay the injection.
 //!
+//! **Episodes.** A script can consist of episodes. Each of them waits until the system has recovered from the previous
+//! one (`episodes`).
+//!
 //! **Replay.** [`Nemesis::into_script`] returns all faults of a run as script entries. In the simulator, running this
 //! script with the same seed makes the nemesis behave identically.
 //!
@@ -38,6 +41,7 @@
 
 mod applicability;
 mod catalog;
+mod episodes;
 mod faults;
 mod grudges;
 mod leader_targeting;
@@ -49,6 +53,7 @@ mod schedule;
 mod topology;
 mod triggers;
 
+use episodes::{Episodes, Step};
 pub use faults::{InjectionSupport, Platform, injection_support};
 use leader_targeting::LeaderTargeting;
 use ledger::Ledger;
@@ -80,6 +85,7 @@ pub struct Nemesis {
     effects: FaultEffects,
     leaders: LeaderTargeting,
     triggers: Triggers,
+    episodes: Option<Episodes>,
     /// Faults that are due but have not been injected yet. The list can hold several upgrades or event-triggered faults
     /// at once. All other faults are prepared one at a time.
     pending: Vec<PendingFault>,
@@ -89,8 +95,8 @@ pub struct Nemesis {
     injecting: BTreeMap<u32, usize>,
     /// Start of the faults phase, or `None` in other phases.
     faults_start: Option<Nanos>,
-    /// Total time for which the harness itself was stalled in the current phase. The schedule is delayed by this time.
-    stalled: Nanos,
+    /// Time by which the schedule is delayed: the start of the current episode, and the stalls of the harness.
+    offset: Nanos,
     notes: VecDeque<Body>,
     /// The nemesis has nothing to do until this time, unless a relevant event arrives.
     idle_until: Nanos,
@@ -100,7 +106,10 @@ impl Nemesis {
     /// Creates a nemesis for the faults of `plan`. Returns an error if a fault is not possible on `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
         let topology = Topology::new(hosts);
-        let (schedule, triggered) = Schedule::new(plan, seed, &topology)?;
+        let (mut schedule, mut script) = Schedule::new(plan, seed, &topology)?;
+        let episodes = Episodes::extract(&mut script, plan)?;
+        let mut triggers = Triggers::default();
+        triggers.arm(schedule.add(script));
         Ok(Nemesis {
             seed,
             topology,
@@ -108,15 +117,24 @@ impl Nemesis {
             ledger: Ledger::default(),
             effects: FaultEffects::default(),
             leaders: LeaderTargeting::default(),
-            triggers: Triggers::new(triggered),
+            triggers,
+            episodes,
             pending: Vec::new(),
             recorded: Vec::new(),
             injecting: BTreeMap::new(),
             faults_start: None,
-            stalled: Nanos::ZERO,
+            offset: Nanos::ZERO,
             notes: VecDeque::new(),
             idle_until: Nanos::ZERO,
         })
+    }
+
+    /// Sets the times for which episodes wait. The arguments are the system's election timeout or lease time (default:
+    /// 1 s), and the time within which it recovers (default: 15 s).
+    pub fn set_timers_of_episodes(&mut self, failure_timeout: Nanos, recovery_timeout: Nanos) {
+        if let Some(episodes) = &mut self.episodes {
+            (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);
+        }
     }
 
     /// Returns the planned faults without injecting them. Assumes that each fault has an effect, and that no fault has
@@ -125,18 +143,20 @@ impl Nemesis {
         let mut kinds = std::collections::BTreeSet::new();
         let mut triggered = Vec::from_iter(std::iter::from_fn(|| self.triggers.pop_unused()));
         triggered.reverse();
+        let of_episodes = self.episodes.take().into_iter().flat_map(Episodes::into_faults);
         let timed = std::iter::from_fn(move || {
             let planned = self.schedule.pop(|| kinds.clone())?;
             kinds.insert(planned.entry.fault);
             Some(planned)
         });
-        timed.chain(triggered).map(|planned| planned.entry)
+        timed.chain(triggered).chain(of_episodes).map(|planned| planned.entry)
     }
 
     /// Returns the faults of the finished run as script entries, in order of time.
     pub fn into_script(mut self) -> Vec<ScheduledFault> {
         // Faults with the same time start in the order of the script.
-        self.recorded.sort_by_key(|(entry, position)| (entry.at, *position));
+        self.recorded
+            .sort_by_key(|(entry, position)| (entry.episode, entry.at, *position));
         self.recorded.into_iter().map(|(entry, _)| entry).collect()
     }
 
@@ -153,7 +173,7 @@ impl Nemesis {
             // Only one fault without a trigger is prepared at a time. Later faults wait, but not for an upgrade.
             let can_overlap = |fault: &PendingFault| fault.is_triggered() || fault.is_blocked_upgrade(&self.ledger);
             if at == self.pending.len() && self.pending.iter().all(can_overlap) {
-                let due = self.schedule.next_due().map(|at| view.phase_start + self.stalled + at);
+                let due = self.schedule.next_due().map(|at| view.phase_start + self.offset + at);
                 if due.is_some_and(|at| at <= now) {
                     let covered = || {
                         self.effects
@@ -170,6 +190,9 @@ impl Nemesis {
             }
             if at == self.pending.len() {
                 wake = self.ledger.next_due().min(wake);
+                if self.episodes.is_some() && at == 0 && wake == Nanos::MAX && self.ledger.open_kinds().count() == 0 {
+                    return self.advance_episodes(now, view);
+                }
                 self.idle_until = if at == 0 { wake } else { Nanos::ZERO };
                 return NextCommand::Wait(wake);
             }
@@ -179,6 +202,44 @@ impl Nemesis {
                 command => return command,
             }
         }
+    }
+
+    /// Returns the next command at a time at which no fault is active or due.
+    #[cold]
+    fn advance_episodes(&mut self, now: Nanos, view: &RunView) -> NextCommand {
+        let episodes = self.episodes.as_mut().expect("the script has episodes");
+        match episodes.next(now, view, self.triggers.is_armed()) {
+            Step::Wait(until) => {
+                self.idle_until = until;
+                NextCommand::Wait(until)
+            }
+            Step::Close => NextCommand::Execute(self.miss_unused_fault("the episode").expect("a fault is waiting")),
+            Step::Begin(number, faults) => {
+                self.offset = now - view.phase_start;
+                self.triggers.arm(self.schedule.add(faults));
+                NextCommand::Execute(Command::RecordInfo(Body::Episode { number }))
+            }
+            Step::EndPhase => NextCommand::Done,
+        }
+    }
+
+    /// Records that one of the faults that wait for an event was missed, because `period` has ended.
+    fn miss_unused_fault(&mut self, period: &str) -> Option<Command> {
+        let PlannedFault {
+            entry,
+            target,
+            position,
+            ..
+        } = self.triggers.pop_unused()?;
+        let why = format!("{period} ended before the fault started: {entry}");
+        self.recorded.push((entry, position));
+        let (fault, hit) = (self.ledger.next_number(), TargetMatch::Missed);
+        Some(Command::RecordInfo(Body::Aim {
+            fault,
+            target,
+            hit,
+            why,
+        }))
     }
 
     /// Returns the next command for the fault `self.pending[at]`. Removes the fault when its targets are known.
@@ -216,11 +277,12 @@ impl Nemesis {
     }
 
     fn begin(&mut self, mut planned: PlannedFault, now: Nanos, view: &RunView) {
+        self.episodes.iter_mut().for_each(Episodes::disturb);
         let record = self.recorded.len();
         let choice = *planned.entry.seed.get_or_insert(record as u32 + 1);
         self.recorded.push((planned.entry.clone(), planned.position));
         let rng = fault_rng(self.seed, choice);
-        let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.stalled + self.schedule.last());
+        let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.offset + self.schedule.last());
         let mut pending = PendingFault::new(planned, record, rng, deadline);
         if pending.needs_queries() {
             let mut hosts = self.topology.observable(&pending.scope().candidates(&self.topology));
@@ -237,22 +299,8 @@ impl Nemesis {
     #[inline(never)]
     fn heal(&mut self, now: Nanos, view: &RunView) -> NextCommand {
         self.pending.clear();
-        if let Some(PlannedFault {
-            entry,
-            target,
-            position,
-            ..
-        }) = self.triggers.pop_unused()
-        {
-            let why = format!("the faults phase ended before the fault started: {entry}");
-            self.recorded.push((entry, position));
-            let (fault, hit) = (self.ledger.next_number(), TargetMatch::Missed);
-            return NextCommand::Execute(Command::RecordInfo(Body::Aim {
-                fault,
-                target,
-                hit,
-                why,
-            }));
+        if let Some(command) = self.miss_unused_fault("the faults phase") {
+            return NextCommand::Execute(command);
         }
         let deadline = view.phase_start + INJECTION_TIMEOUT;
         if let Some(step) = self.ledger.heal_any(now, now >= deadline) {
@@ -267,10 +315,10 @@ impl Nemesis {
         }
     }
 
-    /// Returns the time from the start of the faults phase to `event`, not counting stalls of the harness. Returns
-    /// `None` if the run is not in the fault injection phase.
+    /// Returns the time from the start of the faults phase or of the episode to `event`, not counting stalls of the
+    /// harness. Returns `None` if the run is not in the fault injection phase.
     fn elapsed(&self, event: &Event) -> Option<Nanos> {
-        self.faults_start.map(|start| event.time - start - self.stalled)
+        self.faults_start.map(|start| event.time - start - self.offset)
     }
 
     #[inline(never)]
@@ -280,9 +328,9 @@ impl Nemesis {
         self.effects.apply_event(event);
         let elapsed = self.faults_start.map(|start| event.time - start);
         match &event.body {
-            Body::Stalled { duration } => self.stalled += *duration,
+            Body::Stalled { duration } => self.offset += *duration,
             Body::Phase { phase } => {
-                self.stalled = Nanos::ZERO;
+                self.offset = Nanos::ZERO;
                 self.faults_start = (*phase == RunPhase::Faults).then_some(event.time);
             }
             Body::Fault(step) if event.kind == Kind::Ok => {
@@ -316,6 +364,10 @@ impl Generator for Nemesis {
             Some(RunPhase::Heal) => self.heal(now, view),
             Some(RunPhase::Recovery | RunPhase::Final | RunPhase::End) => NextCommand::Done,
         }
+    }
+
+    fn ends_faults_phase(&self) -> bool {
+        self.episodes.as_ref().is_some_and(Episodes::have_ended)
     }
 
     fn notify(&mut self, event: &Event) {

@@ -96,8 +96,8 @@ struct Random {
 }
 
 impl Schedule {
-    /// Creates the schedule. Faults that are triggered by an event have no fixed time, and are returned in a separate
-    /// list. Returns an error if a fault in `plan` is not possible on the hosts.
+    /// Creates a schedule with the random faults of `plan`. The scripted faults are returned in order of time, for
+    /// [`Schedule::add`]. Returns an error if a fault in `plan` is not possible on the hosts.
     pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
         let mut streams = Streams::new(seed);
         let mut script = Vec::with_capacity(plan.script.len());
@@ -122,7 +122,6 @@ impl Schedule {
             script.push(PlannedFault { position, ..planned });
         }
         script.sort_by_key(|planned| planned.entry.at);
-        let triggered = script.extract_if(.., |next| next.entry.when.is_some()).collect();
         let last = Nanos(plan.time_limit.0 / 10 * 9);
         let catalog = Catalog::new(&plan.faults, topology)?;
         if !catalog.is_empty() && plan.faults.every == Nanos::ZERO {
@@ -144,8 +143,19 @@ impl Schedule {
             random.advance_time(plan.faults.kinds.len());
             random
         });
-        let script = script.into();
-        Ok((Schedule { script, random, last }, triggered))
+        let schedule = Schedule {
+            script: VecDeque::new(),
+            random,
+            last,
+        };
+        Ok((schedule, script))
+    }
+
+    /// Adds the faults that have a fixed time. Returns the others, which are triggered by an event.
+    pub(crate) fn add(&mut self, mut script: Vec<PlannedFault>) -> Vec<PlannedFault> {
+        let triggered = script.extract_if(.., |next| next.entry.when.is_some()).collect();
+        self.script.extend(script);
+        triggered
     }
 
     /// Returns the time from the start of the faults phase to the next fault.

@@ -61,6 +61,7 @@ fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topolo
 }
 
 /// Faults that wait for their trigger event, or for the end of a delay after that event.
+#[derive(Default)]
 pub(crate) struct Triggers {
     /// Faults that have not been triggered yet, sorted by earliest start time. Each is paired with the number of events
     /// still needed to trigger it.
@@ -75,18 +76,18 @@ pub(crate) struct Triggers {
 }
 
 impl Triggers {
-    pub(crate) fn new(faults: Vec<PlannedFault>) -> Triggers {
+    /// Makes `faults` wait for their events. They must be in order of time, and no other fault may be waiting.
+    pub(crate) fn arm(&mut self, faults: Vec<PlannedFault>) {
         let counted = |planned: PlannedFault| {
             let count = planned.entry.nth.map_or(1, u32::from);
             (planned, count)
         };
-        Triggers {
-            waiting: faults.into_iter().map(counted).collect(),
-            fired: Vec::new(),
-            sessions: SmallMap::default(),
-            has_one_holder: false,
-            roles: RecentRoles::default(),
-        }
+        self.waiting.extend(faults.into_iter().map(counted));
+    }
+
+    /// Returns `true` if the event of a fault has not occurred yet.
+    pub(crate) fn is_armed(&self) -> bool {
+        !self.waiting.is_empty()
     }
 
     /// Schedules the injection of each fault that `event` triggers. `elapsed` is the time since the fault injection

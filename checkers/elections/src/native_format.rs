@@ -170,6 +170,7 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Verify(step) => ("verify", text(&step.description)),
         Body::Stalled { duration } => ("stalled", number(duration.0)),
         Body::SchedulingDelay { duration } => ("scheduling-delay", number(duration.0)),
+        Body::Episode { number: episode } => ("episode", number(u64::from(*episode))),
         Body::Aim { why, .. } => ("aim", text(why)),
         Body::Phase { phase } => ("phase", text(&format!("{phase:?}").to_lowercase())),
         Body::Aborted { why } => ("aborted", text(why)),

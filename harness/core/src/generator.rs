@@ -119,4 +119,9 @@ pub trait Generator {
     fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand;
     /// Informs the generator about a new event of the history.
     fn notify(&mut self, event: &Event);
+    /// Returns `true` if the faults phase must end before its time limit. The runner asks only the nemesis, and only
+    /// after [`NextCommand::Done`].
+    fn ends_faults_phase(&self) -> bool {
+        false
+    }
 }

@@ -37,6 +37,10 @@ pub struct ScheduledFault {
     /// the time at which the trigger is enabled.
     #[serde(with = "time::text", default)]
     pub at: Nanos,
+    /// Number of the episode of the fault. An episode begins when the system has recovered from the previous one, and
+    /// `at` counts from this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub episode: Option<NonZeroU32>,
     /// Event that starts the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<Condition>,
@@ -142,6 +146,7 @@ impl ScheduledFault {
     pub fn new(fault: FaultKind, at: Nanos, lasting: Nanos) -> ScheduledFault {
         ScheduledFault {
             at,
+            episode: None,
             when: None,
             of: None,
             nth: None,
@@ -184,6 +189,14 @@ impl ScheduledFault {
         }
     }
 
+    /// Returns the event that starts this fault, unless it starts at a fixed time or at a log line.
+    pub fn awaited_event(&self) -> Option<Trigger> {
+        match self.when {
+            Some(Condition::Event(trigger)) => Some(trigger),
+            _ => None,
+        }
+    }
+
     /// Returns this fault with another target.
     pub fn with_target(self, target: Target) -> ScheduledFault {
         ScheduledFault {
@@ -199,6 +212,7 @@ impl ScheduledFault {
 impl fmt::Display for ScheduledFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = format_exact(self.at);
+        self.episode.map_or(Ok(()), |number| write!(f, "episode {number}, "))?;
         match &self.when {
             None => write!(f, "at {at}: ")?,
             Some(condition) => {

@@ -32,13 +32,15 @@ pub fn run_event_loop(
     record_event: &mut dyn FnMut(Event) -> Result<(), String>,
     stop_reason: &dyn Fn() -> Option<String>,
 ) -> RunOutcome {
+    let limits = limits(header);
+    nemesis.set_timers_of_episodes(header.failure_timeout(), limits.recovery_timeout);
     execute_run(EventLoopInputs {
         world,
         belief_source: &header.belief_source,
         hosts: &header.hosts,
         nemesis,
         workload: &mut splitbrain_workloads::Workload::new(&header.plan, header.seed, &header.hosts, operations),
-        limits: limits(header),
+        limits,
         fencing_device: header.plan.stonith,
         accepts_fence_requests: operations.contains(&"fenced"),
         record_event,

@@ -5,7 +5,8 @@
 //! is executed. A run has these phases:
 //!
 //! - *setup*: hosts start and become ready, and a first leader is elected.
-//! - *faults*: the loop invokes operations and injects faults until the time limit of the plan.
+//! - *faults*: the loop invokes operations and injects faults until the time limit of the plan, or until the last
+//!   episode has ended.
 //! - *heal*: the nemesis heals all faults.
 //! - *recovery*: the loop waits until all hosts agree on one leader, or until the promised recovery time has passed.
 //! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.

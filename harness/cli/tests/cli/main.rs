@@ -4,6 +4,7 @@ mod common;
 
 mod architecture;
 mod definitions;
+mod episodes;
 mod example_protocol;
 mod follow;
 mod foreign;

@@ -396,6 +396,11 @@ pub enum Body {
         /// Explanation of the field `hit`, including what the candidates reported about their roles.
         why: String,
     },
+    /// The nemesis begins an episode of the script, because the system has recovered from the previous one.
+    Episode {
+        /// Value of the key `episode` in the script.
+        number: u32,
+    },
     /// The runner starts a new phase of the run.
     Phase {
         /// Phase that the runner starts.
@@ -454,7 +459,7 @@ impl Body {
             | Body::Garbage { host, .. } => Some(host),
             Body::Stored { .. } | Body::Rejected { .. } | Body::Verify(_) | Body::Stalled { .. } => None,
             Body::Fault(_) | Body::Heal(_) | Body::Aim { .. } | Body::Phase { .. } | Body::Aborted { .. } => None,
-            Body::SchedulingDelay { .. } => None,
+            Body::SchedulingDelay { .. } | Body::Episode { .. } => None,
         }
     }
 

@@ -49,7 +49,9 @@ impl Loop<'_> {
                 self.enter(RunPhase::Faults)
             }
             RunPhase::Setup if over => self.fail(self.setup_failure()),
-            RunPhase::Faults if over => self.enter(RunPhase::Heal),
+            RunPhase::Faults if over || (self.nemesis_done && self.input.nemesis.ends_faults_phase()) => {
+                self.enter(RunPhase::Heal)
+            }
             _ if self.stonith.is_stopping_host() => return false,
             RunPhase::Heal if self.nemesis_done && self.state.actions.is_empty() => {
                 let cut_short = self.failure.is_some() || self.interrupted;
