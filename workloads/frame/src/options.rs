@@ -47,6 +47,9 @@ pub fn validate_third_party_plan(plan: &Plan, manifest: &Manifest) -> Result<(),
     }
     check_option_names(plan, &options)?;
     adopted_failover(plan)?;
+    if options.contains(&SNAPSHOT_OPTION) {
+        snapshot_interval(plan)?;
+    }
     let system = &plan.system;
     if let Some(name) = &plan.mutant {
         return Err(format!(
@@ -92,6 +95,25 @@ pub fn parse_duration_as_millis(plan: &Plan, (name, default): (&str, Nanos)) -> 
         86_400_001.. => Err(format!("option {name} must be at most one day")),
         milliseconds => Ok(milliseconds),
     }
+}
+
+/// Name and description of the option that makes servers take snapshots more often.
+pub const SNAPSHOT_OPTION: (&str, &str) = (
+    "snapshot-every",
+    "number of log entries after which a server takes a snapshot, at least 2 (default: that of the server)",
+);
+
+/// Returns the value of [`SNAPSHOT_OPTION`], if the plan sets it.
+pub fn snapshot_interval(plan: &Plan) -> Result<Option<u32>, String> {
+    let name = SNAPSHOT_OPTION.0;
+    let parse = |text: &String| {
+        let entries = text
+            .parse()
+            .ok()
+            .filter(|entries| (2..=1_000_000_000).contains(entries));
+        entries.ok_or_else(|| format!("invalid option {name} = '{text}': expected a number from 2 to 1000000000"))
+    };
+    plan.options.get(name).map(parse).transpose()
 }
 
 /// Returns an error unless the plan uses `--env local --isolation off`. `rights` names the privileges that the system

@@ -9,6 +9,7 @@
 //! - [`custom`]: a program of the user, in any programming language;
 //! - [`defined`]: systems that a file describes, such as `mongodb`;
 //! - `services`: the servers that `clients` and [`custom`] can use;
+//! - [`variations`]: the options that a search varies;
 //! - [`versions`]: the version in `--system NAME@VERSION`;
 //! - [`etcd_json`]: a client for the JSON gateway of etcd.
 //!
@@ -38,6 +39,7 @@ mod patroni;
 mod postgres;
 pub mod redis;
 mod services;
+pub mod variations;
 pub mod versions;
 pub mod zookeeper;
 

@@ -52,7 +52,7 @@ impl ObservedSystem for EtcdSystem {
         required_programs: server::NEEDS,
         ports: server::PORTS,
         operations: &["observe", "get", "set", "cas", "digest", "reconfigure"],
-        options: &[server::BINARY_OPTION],
+        options: &[splitbrain_frame::options::SNAPSHOT_OPTION, server::BINARY_OPTION],
         trigger_lines: &[server::VOTE_LINE],
         helpers: &[EtcdSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS

@@ -165,5 +165,8 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     ];
     let mut argv = vec![options::resolve_program_path(plan, &NEEDS[0])];
     argv.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]));
+    if let Ok(Some(entries)) = options::snapshot_interval(plan) {
+        argv.extend(["--snapshot-count".to_string(), entries.to_string()]);
+    }
     argv
 }

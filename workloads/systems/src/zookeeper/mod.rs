@@ -71,7 +71,12 @@ impl ObservedSystem for ZookeeperSystem {
         required_programs: server::NEEDS,
         ports: server::PORTS,
         operations: &["observe", "get", "set", "cas", "digest", "reconfigure"],
-        options: &[server::TICK_OPTION, server::JAVA_OPTION, server::CLASSPATH_OPTION],
+        options: &[
+            server::TICK_OPTION,
+            splitbrain_frame::options::SNAPSHOT_OPTION,
+            server::JAVA_OPTION,
+            server::CLASSPATH_OPTION,
+        ],
         helpers: &[ZookeeperSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
     };

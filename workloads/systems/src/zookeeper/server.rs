@@ -156,6 +156,9 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
     if plan.fault_kinds().contains(&FaultKind::Membership) {
         config += "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes\n";
     }
+    if let Ok(Some(entries)) = options::snapshot_interval(plan) {
+        config += &format!("snapCount={entries}\n");
+    }
     let words = [
         "/bin/sh",
         "-c",
