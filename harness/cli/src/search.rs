@@ -8,7 +8,7 @@ use crate::output::{print, print_json};
 use crate::status_line::StatusLine;
 use crate::{interrupts, plan_flags};
 use splitbrain_experiment::{
-    Harness, Progress, RepeatOptions, SearchGoal, SearchOptions, SearchStrategy, ShrinkOptions,
+    Harness, Progress, RepeatOptions, SearchGoal, SearchOptions, SearchStrategy, ShrinkOptions, Varied,
 };
 use std::path::Path;
 use std::process::ExitCode;
@@ -27,6 +27,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
             StrategyChoice::Random => SearchStrategy::Random,
         },
         adds_faults: flags.faults.is_none(),
+        varies: if args.no_vary { Vec::new() } else { without_flag(flags) },
         shrinks: !args.no_shrink,
         corpus: (!args.no_corpus).then(|| args.corpus.clone().unwrap_or(flags.store.join("corpus"))),
         shard: args.shard,
@@ -39,6 +40,17 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     // The result was printed, so this error does not change the exit code.
     outcome.save_error.as_ref().map(exit::print_error);
     Ok(ExitCode::from(outcome.exit_code))
+}
+
+/// Returns the properties that no flag sets. A flag fixes its property even at the default value.
+fn without_flag(flags: &RunArgs) -> Vec<Varied> {
+    let has_flag = |property: &Varied| match property {
+        Varied::Workload => flags.workload.is_some(),
+        Varied::Rate => flags.rate.is_some(),
+        Varied::TimeLimit => flags.time_limit.is_some(),
+        _ => false,
+    };
+    Vec::from_iter(Varied::ALL.into_iter().filter(|property| !has_flag(property)))
 }
 
 /// Runs `splitbrain run` with `--repeat` or `--until-fail`.
@@ -107,18 +119,29 @@ pub fn with_status_line<T>(
 
 fn show(line: &mut StatusLine, progress: Progress<'_>) {
     match progress {
-        Progress::SearchStarted { plan, jobs, schedules } => {
+        Progress::SearchStarted {
+            plan,
+            jobs,
+            follows_load,
+            schedules,
+        } => {
+            let more = if follows_load { " or more" } else { "" };
             let continued = match schedules {
                 0 => String::new(),
                 n => format!(", continuing a corpus of {n} schedules"),
             };
             let (system, environment, seed) = (&plan.system, plan.environment, plan.seed.unwrap_or(0));
             line.print_permanent_line(&format!(
-                "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{continued}"
+                "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{more}{continued}"
             ));
         }
         Progress::Found { run, finding } => {
             line.print_permanent_line(&format!("run {run}: {}: {}", finding.kind, finding.title));
+        }
+        Progress::Narrowed { dropped, why } => {
+            line.print_permanent_line(&format!(
+                "continuing without {dropped}, because a run could not start: {why}"
+            ));
         }
         Progress::Searched { search, elapsed } => line.update(|| {
             let states = match search.corpus.reached_state_count() {

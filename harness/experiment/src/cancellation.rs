@@ -47,6 +47,15 @@ impl Cancellation {
         self.is_killed.load(Ordering::SeqCst)
     }
 
+    /// Cancels as far as `other` is cancelled.
+    pub(crate) fn follow(&self, other: &Cancellation) {
+        if other.was_killed() {
+            self.kill_runs();
+        } else if other.was_interrupted() {
+            self.stop_runs_gracefully();
+        }
+    }
+
     /// Waits until a run exits. Returns `None` if the run was stopped because it exceeded `limit`.
     pub(crate) fn wait_for_run_exit(&self, mut run: Subprocess, limit: Duration) -> anyhow::Result<Option<ExitStatus>> {
         let tokens = self.tokens()?;

@@ -11,6 +11,7 @@
 //! Searches, shrinking and matrices execute many plans. This crate prints nothing and handles no signals. It reports
 //! [`Progress`] to a callback, and a [`Cancellation`] ends its work early.
 
+mod admission;
 pub mod backends;
 mod baseline;
 mod binary;
@@ -61,10 +62,10 @@ pub use registry::Registry;
 pub use replay::restore_recorded_faults;
 pub use run::{Experiment, RunFolder, RunOptions, random_seed};
 pub use search::{
-    BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, MutantBaselineEntry, MutantOptions,
-    MutantSearchResults, RepeatOptions, SearchGoal, SearchOptions, SearchOutcome, SearchStrategy, ShrinkOptions,
-    ShrunkMutant, ShrunkSchedule, StoredFinding, TestedVersion, VersionChange, VersionResult, abandoned_temp_dirs,
-    read_mutant_baseline, write_mutant_baseline,
+    BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, Doubt, MinimalFault, MutantBaselineEntry,
+    MutantOptions, MutantSearchResults, RepeatOptions, SearchGoal, SearchOptions, SearchOutcome, SearchStrategy,
+    ShrinkOptions, ShrunkMutant, ShrunkSchedule, StoredFinding, TestedVersion, Varied, VersionChange, VersionResult,
+    abandoned_temp_dirs, read_mutant_baseline, write_mutant_baseline,
 };
 pub use shard::Shard;
 pub use sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};

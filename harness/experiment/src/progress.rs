@@ -30,8 +30,10 @@ pub enum Progress<'a> {
     SearchStarted {
         /// Plan of the search, with its seed.
         plan: &'a Plan,
-        /// Maximum number of concurrent runs.
+        /// Number of concurrent runs.
         jobs: usize,
+        /// Whether more runs start if the machine has room for them.
+        follows_load: bool,
         /// Number of schedules that earlier searches have saved.
         schedules: usize,
     },
@@ -41,6 +43,13 @@ pub enum Progress<'a> {
         run: u64,
         /// The anomaly.
         finding: &'a Finding,
+    },
+    /// A varied run of a search could not start, so the search varies less.
+    Narrowed {
+        /// What the search no longer uses, for example `the fault disk`.
+        dropped: &'a str,
+        /// Reason why the run could not start.
+        why: &'a str,
     },
     /// A search has evaluated one more run.
     Searched {

@@ -34,11 +34,13 @@ pub(crate) struct Generator {
     pub(crate) kinds: Vec<FaultKind>,
     pub(crate) sampler: FaultSampler,
     /// Sets of fault kinds. Each new schedule is limited to one of these sets.
-    kind_sets: Vec<Vec<FaultKind>>,
+    pub(crate) kind_sets: Vec<Vec<FaultKind>>,
+    /// Whether the current schedule may hold a system call, although `kinds` lacks the fault `point`.
+    pub(crate) has_points: bool,
     pub(crate) replicas: Vec<Name>,
     /// Timeouts with which the backing servers, such as etcd, elect their own leader. `None` if the system has no
     /// separate election of a server leader.
-    server_timers: Option<Timers>,
+    pub(crate) server_timers: Option<Timers>,
     /// Whether the run has a storage server and is not simulated.
     pub(crate) has_real_storage: bool,
     /// Whether the faults being generated target the backing servers, such as etcd, rather than their clients.
@@ -88,6 +90,7 @@ impl Generator {
             kinds: all.clone(),
             sampler: FaultSampler::new(&header.plan, header.seed, &header.hosts)?,
             kind_sets,
+            has_points: false,
             replicas: replicas.map(|host| host.name).collect(),
             unused_kind_sets: Vec::new(),
             unused_patterns: Vec::new(),
@@ -111,11 +114,10 @@ impl Generator {
                 .timers
                 .between(0.3, 1.5, &mut self.rng)
                 .min(scale(self.time_limit, 0.1));
-            let timers = self.timers;
-            self.targets_servers = self.server_timers.is_some() && self.rng.random_ratio(1, 3);
-            self.timers = self.server_timers.filter(|_| self.targets_servers).unwrap_or(timers);
-            at = next_of_round(&mut self.unused_patterns, self.patterns, &mut self.rng)(self, at);
-            self.timers = timers;
+            at = self.add_pattern(
+                |this| next_of_round(&mut this.unused_patterns, this.patterns, &mut this.rng),
+                at,
+            );
         }
         self.targets_servers = false;
         if self.rng.random_bool(0.8) {
@@ -133,6 +135,24 @@ impl Generator {
         }
         let script = std::mem::take(&mut self.script);
         self.sanitize(script)
+    }
+
+    /// Decides whether the next pattern targets the servers, and adds the pattern that `select` returns. Returns the
+    /// time at which the pattern ends.
+    pub(crate) fn add_pattern(&mut self, select: impl FnOnce(&mut Generator) -> Pattern, at: Nanos) -> Nanos {
+        let timers = self.timers;
+        self.targets_servers = self.server_timers.is_some() && self.rng.random_ratio(1, 3);
+        self.timers = self.server_timers.filter(|_| self.targets_servers).unwrap_or(timers);
+        let end = select(self)(self, at);
+        self.timers = timers;
+        end
+    }
+
+    /// Returns `true` if the current schedule may have the kind of `fault`, and the system reports its events.
+    pub(crate) fn is_possible(&self, fault: &ScheduledFault) -> bool {
+        let events = [fault.awaited_event(), fault.target.and_then(Target::needed_event)];
+        (self.kinds.contains(&fault.fault) || (fault.fault == FaultKind::Point && self.has_points))
+            && events.iter().flatten().all(|event| self.triggers.contains(event))
     }
 
     /// Rewrites the end of the schedule so that the final fault stops or isolates the leader. The old leader comes back
@@ -216,7 +236,7 @@ impl Generator {
 }
 
 /// Removes and returns one element of `round`. If `round` is empty, it is first refilled with a shuffled copy of `all`.
-fn next_of_round<T: Clone>(round: &mut Vec<T>, all: &[T], rng: &mut Rng) -> T {
+pub(crate) fn next_of_round<T: Clone>(round: &mut Vec<T>, all: &[T], rng: &mut Rng) -> T {
     if round.is_empty() {
         round.extend_from_slice(all);
         round.shuffle(rng);

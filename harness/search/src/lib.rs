@@ -10,7 +10,7 @@
 //! the run came to a violation. A schedule is added to the [`Corpus`] if its run produces a cluster state or a safety
 //! margin not seen before. The search mutates the schedules in the corpus to create more schedules. Mallory (Meng et
 //! al., CCS 2023) guides its faults in a similar way. [`shrink()`] simplifies a schedule as long as the anomaly still
-//! occurs.
+//! occurs. On real hosts, a run is a series of episodes, each with one pattern (module `episodes`).
 //!
 //! **Caveats.** This crate only plans and evaluates runs. The caller executes them, in the simulator or on real hosts.
 //! On real hosts, the search does not see the messages between the hosts.
@@ -18,6 +18,8 @@
 #![deny(missing_docs)]
 
 mod corpus;
+mod episode_patterns;
+mod episodes;
 mod generator;
 mod grid;
 mod mutation;
@@ -32,6 +34,7 @@ pub mod statistics;
 mod timers;
 
 pub use corpus::Corpus;
+pub use episodes::{Cluster, plan_of_episode};
 pub use grid::{CoverageGrid, ElectionPhase};
 pub use observation::{Finding, FindingKind, Margin, Observation, Observer};
 pub use search::{FindingGroup, Search, Strategy, Summary};

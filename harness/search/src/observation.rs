@@ -4,13 +4,15 @@
 //! miss of a violation is a feature. Features are stored as hashes. The state of a host contains its role and its
 //! faults. The state also includes how far the host's epoch and applied index lag behind the other hosts. The cluster
 //! state is the multiset of all host states, so the names of the hosts do not matter.
+mod by_episode;
+
 use crate::grid::{CoverageGrid, ElectionPhase};
 use crate::timers::{Timers, scale};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::event::{FaultStep, RunPhase};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{
-    Action, Body, Event, Guarantee, Header, Kind, Name, Nanos, Role, Severity, SmallMap, Validity, Verdict,
+    Action, Body, Event, FaultKind, Guarantee, Header, Kind, Name, Nanos, Role, Severity, SmallMap, Validity, Verdict,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -118,7 +120,8 @@ pub(crate) struct Moment {
 /// Data that a search collects from one run: its faults, anomalies and coverage.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
-    /// Faults of the run. With the same seed, this script repeats a simulated run exactly.
+    /// Faults of the run. With the same seed, this script repeats a simulated run exactly. Episodes are replaced by
+    /// the times at which they took place.
     pub script: Vec<ScheduledFault>,
     /// Anomalies, one of each kind. Violations are first.
     pub findings: Vec<Finding>,
@@ -134,6 +137,11 @@ pub struct Observation {
     pub margins: BTreeMap<Margin, i64>,
     /// Number of injected faults in each election phase.
     pub grid: CoverageGrid,
+    /// Violations that an overloaded machine can explain. They depend on time, and the machine was overloaded.
+    pub doubtful: Vec<FindingKind>,
+    /// Time from the start of the faults phase to the start of each episode, and to the end of the phase.
+    pub(crate) episode_starts: BTreeMap<u32, Nanos>,
+    pub(crate) faults_end: Nanos,
     /// When each cluster state and each message sequence first occurred in the run. The keys are hashes.
     pub(crate) states: BTreeMap<u64, Moment>,
     /// When each near miss first occurred in the run. Each key is the hash of a `Margin` and its approximate value.
@@ -183,6 +191,7 @@ pub struct Observer<'a> {
     timers: Timers,
     hosts: SmallMap<Name, HostState>,
     faults_start: Option<Nanos>,
+    was_overloaded: bool,
     /// Time and host of the last event of each kind.
     latest: SmallMap<Trigger, (Nanos, Name)>,
     /// The epoch of the last vote, and the voters of each candidate in this epoch.
@@ -203,6 +212,7 @@ impl<'a> Observer<'a> {
             timers: Timers::new(header),
             hosts: hosts.collect(),
             faults_start: None,
+            was_overloaded: false,
             latest: SmallMap::default(),
             votes: (0, BTreeMap::new()),
             highest_epoch: 0,
@@ -229,13 +239,16 @@ impl<'a> Observer<'a> {
             Body::Phase {
                 phase: RunPhase::Faults,
             } => self.faults_start = Some(event.time),
+            Body::Phase { phase: RunPhase::Heal } => self.result.faults_end = self.elapsed(event.time),
+            Body::Episode { number } => _ = self.result.episode_starts.insert(*number, self.elapsed(event.time)),
+            Body::SchedulingDelay { duration } => self.was_overloaded |= *duration > self.header.max_scheduling_delay(),
             Body::Fault(step) if event.kind == Kind::Invoke => return self.count_fault(step, event.time),
             Body::Fault(step) | Body::Heal(step) if event.kind == Kind::Ok => self.apply_action(step),
             _ => {}
         }
         let trigger = Trigger::from_event(event);
         let moment = Moment {
-            at: event.time - self.faults_start.unwrap_or(event.time),
+            at: self.elapsed(event.time),
             trigger: trigger.map(|(trigger, _)| trigger),
         };
         self.apply_leadership(event, moment);
@@ -259,11 +272,16 @@ impl<'a> Observer<'a> {
     /// sequence and the time of its first occurrence.
     pub fn add_message_patterns(&mut self, patterns: &[(u16, Nanos)]) {
         for (pattern, time) in patterns {
-            let (at, trigger) = (*time - self.faults_start.unwrap_or(*time), None);
+            let (at, trigger) = (self.elapsed(*time), None);
             self.result
                 .states
                 .insert(mix(1, u64::from(*pattern)), Moment { at, trigger });
         }
+    }
+
+    /// Notes that the machine was overloaded during the run, even if the history shows no long scheduling delay.
+    pub fn set_overloaded(&mut self) {
+        self.was_overloaded = true;
     }
 
     /// Returns the finished observation. `script` contains the faults of the run. If the run failed, `failure` is the
@@ -274,12 +292,17 @@ impl<'a> Observer<'a> {
         for verdict in verdicts {
             for equal in verdict.anomalies.chunk_by(|a, b| a.severity == b.severity) {
                 let (first, checker) = (&equal[0], verdict.checker.clone());
+                let kind = FindingKind {
+                    severity: first.severity,
+                    checker,
+                    brief: first.severity == Severity::Hazard && first.is_brief_overlap(),
+                };
+                if self.was_overloaded && kind.severity == Severity::Violation && self.depends_on_time(first.guarantee)
+                {
+                    self.result.doubtful.push(kind.clone());
+                }
                 findings.push(Finding {
-                    kind: FindingKind {
-                        severity: first.severity,
-                        checker,
-                        brief: first.severity == Severity::Hazard && first.is_brief_overlap(),
-                    },
+                    kind,
                     title: first.title.clone(),
                     hosts: first.hosts.clone(),
                     from: first.from - start,
@@ -298,12 +321,31 @@ impl<'a> Observer<'a> {
             }
         }
         Observation {
-            script,
+            script: match self.result.episode_starts.is_empty() {
+                true => script,
+                false => by_episode::flatten(script, &self.result.episode_starts),
+            },
             findings,
             validity: splitbrain_core::verdict::worst_validity(verdicts),
             failure,
             ..self.result
         }
+    }
+
+    /// Returns the time since the start of the faults phase.
+    fn elapsed(&self, time: Nanos) -> Nanos {
+        time - self.faults_start.unwrap_or(time)
+    }
+
+    /// Returns `true` if a correct system can break this guarantee when its processes run too late.
+    fn depends_on_time(&self, guarantee: Guarantee) -> bool {
+        let mut own = self
+            .header
+            .promises
+            .iter()
+            .filter(|promise| promise.guarantee == guarantee);
+        matches!(guarantee, Guarantee::FinalAgreement | Guarantee::Stability)
+            || own.any(|promise| promise.time_bound.is_some() || promise.holds.excludes(FaultKind::Pause))
     }
 
     fn update(&mut self, hosts: &[Name], change: impl Fn(&mut HostState)) {

@@ -41,7 +41,13 @@ pub(crate) const PATTERNS: &[Pattern] = &[
 impl Generator {
     /// Returns a fault that starts after an event. If the system cannot report the event, the fault starts at the fixed
     /// time `at`.
-    fn draw_after(&mut self, trigger: Trigger, kinds: &[FaultKind], at: Nanos, lasting: Nanos) -> ScheduledFault {
+    pub(crate) fn draw_after(
+        &mut self,
+        trigger: Trigger,
+        kinds: &[FaultKind],
+        at: Nanos,
+        lasting: Nanos,
+    ) -> ScheduledFault {
         let trigger = match trigger {
             Trigger::Elected if self.targets_servers => Trigger::ServerElected,
             trigger => trigger,
@@ -58,15 +64,15 @@ impl Generator {
         fault
     }
 
-    fn between(&mut self, least: f64, most: f64) -> Nanos {
+    pub(crate) fn between(&mut self, least: f64, most: f64) -> Nanos {
         self.timers.between(least, most, &mut self.rng)
     }
 
-    fn short(&mut self) -> Nanos {
+    pub(crate) fn short(&mut self) -> Nanos {
         self.timers.short(&mut self.rng)
     }
 
-    fn add(&mut self, kinds: &[FaultKind], targets: &[Target], at: Nanos, lasting: Nanos) {
+    pub(crate) fn add(&mut self, kinds: &[FaultKind], targets: &[Target], at: Nanos, lasting: Nanos) {
         let fault = self.draw(kinds, targets, at, lasting);
         self.script.push(fault);
     }
@@ -116,7 +122,7 @@ impl Generator {
     }
 
     /// The leader fails after a write or a lease renewal, and recovers after the failure timeout has expired.
-    fn leader_outage(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn leader_outage(&mut self, at: Nanos) -> Nanos {
         let lasting = self.timers.expired(&mut self.rng);
         let trigger = *[Trigger::Stored, Trigger::Renewed]
             .choose(&mut self.rng)
@@ -131,7 +137,7 @@ impl Generator {
 
     /// Injects the same kind of fault into several newly elected leaders in a row, as in figure 3.7 of the Raft thesis.
     /// Some leaders fail immediately, and the others fail after about one network round trip.
-    fn repeated_failover(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn repeated_failover(&mut self, at: Nanos) -> Nanos {
         let kind = self.draw(OUTAGES, &[], at, Nanos::ZERO).fault;
         let (mut end, rounds) = (at, self.rng.random_range(2..=4));
         for round in 0..=rounds {
@@ -159,7 +165,7 @@ impl Generator {
     }
 
     /// The leader is paused. Its successor fails shortly before the pause ends.
-    fn returning_leader(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn returning_leader(&mut self, at: Nanos) -> Nanos {
         let (absence, lasting) = (self.between(2.5, 3.5), self.between(2.5, 4.0));
         self.add(&[Pause], &[Target::Leader], at, absence);
         let start = at + absence - self.short();
@@ -190,7 +196,7 @@ impl Generator {
     }
 
     /// The leader fails, and the other hosts are separated into two groups.
-    fn split_election(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn split_election(&mut self, at: Nanos) -> Nanos {
         let lasting = self.between(2.2, 3.0);
         self.add(OUTAGES, &[Target::Leader], at, lasting);
         let mut split = self.draw(&[Partition], &[], at, lasting).with_target(Target::One);
@@ -200,7 +206,7 @@ impl Generator {
     }
 
     /// The leader is removed or resigns, and another fault disturbs the next election.
-    fn reconfiguration(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn reconfiguration(&mut self, at: Nanos) -> Nanos {
         if !self.kinds.iter().any(|kind| kind.needed_operation().is_some()) {
             return self.split_election(at);
         }
@@ -212,7 +218,7 @@ impl Generator {
     }
 
     /// All servers fail at the same time.
-    fn power_cut(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn power_cut(&mut self, at: Nanos) -> Nanos {
         let lasting = if self.rng.random_bool(0.5) {
             self.short()
         } else {
@@ -226,7 +232,7 @@ impl Generator {
 
     /// Links are slow, so that several candidates compete in the same epoch. A host that has just voted suffers a brief
     /// outage.
-    fn contested_election(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn contested_election(&mut self, at: Nanos) -> Nanos {
         let end = at + self.between(4.0, 10.0);
         self.slow_links(Target::All, 0.5, at, end - at);
         let lasting = self.between(1.5, 2.5);
@@ -243,7 +249,7 @@ impl Generator {
     }
 
     /// Leaders fail repeatedly, and some messages are delayed until after the next election.
-    fn late_messages(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn late_messages(&mut self, at: Nanos) -> Nanos {
         let end = at + self.between(6.0, 10.0);
         let (delay, punctual) = (self.between(0.9, 4.0).min(MAX_DELAY), self.rng.random_range(40..80));
         self.late_packets(delay, punctual, at, end - at);
@@ -259,7 +265,7 @@ impl Generator {
     /// A write of the leader is delayed until another host leads (Kleppmann, "How to do distributed locking"). This
     /// pattern is skipped in the simulator. The simulator does not need this pattern, because ordinary packet delays
     /// (up to [`MAX_DELAY`]) already exceed its timeouts.
-    fn late_write(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn late_write(&mut self, at: Nanos) -> Nanos {
         if !self.has_real_storage || self.targets_servers || !self.kinds.contains(&Packet) {
             return at;
         }
@@ -275,7 +281,7 @@ impl Generator {
     }
 
     /// The leader cannot renew its lease. The leader is then paused shortly before the lease ends.
-    fn expiring_lease(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn expiring_lease(&mut self, at: Nanos) -> Nanos {
         let (delay, lasting) = (self.between(0.5, 0.95), self.timers.expired(&mut self.rng));
         let cut = self.draw_after(Trigger::Renewed, &[Partition], at, delay + lasting);
         let cut = self.retarget(cut, &[Target::Leader]);
@@ -288,7 +294,7 @@ impl Generator {
     }
 
     /// Random faults start at about the same time.
-    fn overlapping_faults(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn overlapping_faults(&mut self, at: Nanos) -> Nanos {
         let mut end = at;
         for _ in 0..self.rng.random_range(2..=5) {
             let (start, lasting) = (at + self.between(0.0, 2.5), self.timers.any(&mut self.rng));
@@ -300,7 +306,7 @@ impl Generator {
 
     /// Servers restart in one of three ways. In the first variant, at least a majority restarts at once. The second
     /// variant is a rolling restart. In the third variant, all servers stop together and then start one by one.
-    fn cluster_restart(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn cluster_restart(&mut self, at: Nanos) -> Nanos {
         let step = if self.rng.random_bool(0.5) {
             self.short()
         } else {
@@ -326,7 +332,7 @@ impl Generator {
 
     /// Makes some followers unavailable, so that they miss writes. As soon as these followers are back, a second fault
     /// hits the leader.
-    fn catch_up(&mut self, at: Nanos) -> Nanos {
+    pub(crate) fn catch_up(&mut self, at: Nanos) -> Nanos {
         let (absence, lasting) = (self.timers.expired(&mut self.rng), self.between(1.1, 2.5));
         let fault = self.draw(OUTAGES, &[Target::NonLeader, Target::Minority], at, absence);
         let trigger = match fault.fault {

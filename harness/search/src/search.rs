@@ -1,5 +1,6 @@
 //! Proposes the plans of a search, and summarizes their results.
 use crate::corpus::Corpus;
+use crate::episodes::{Cluster, Planner, faults_of_episode};
 use crate::generator::Generator;
 use crate::grid::CoverageGrid;
 use crate::mutation::Mutation;
@@ -78,6 +79,7 @@ pub struct Search {
     seed: u64,
     strategy: Strategy,
     generator: Option<Generator>,
+    episodes: Planner,
     proposed: u64,
 }
 
@@ -102,14 +104,29 @@ impl Search {
             seed: header.seed,
             strategy,
             generator,
+            episodes: Planner::default(),
             proposed: 0,
         })
+    }
+
+    /// Returns the seed that is derived for the next run.
+    pub fn next_seed(&self) -> u64 {
+        seed::derive_seed(self.seed, &format!("run {}", self.proposed))
+    }
+
+    /// Returns the plan of the next run on real hosts: a series of episodes for `cluster`.
+    ///
+    /// # Errors
+    /// Returns an error if no faults can be generated for the cluster.
+    pub fn propose_episodes(&mut self, cluster: Cluster) -> Result<Plan, String> {
+        self.proposed += 1;
+        self.episodes.plan(cluster, &mut self.corpus)
     }
 
     /// Returns the plan of the next run, with its seed.
     pub fn propose_next_plan(&mut self) -> Plan {
         let mut plan = self.plan.clone();
-        let mut seed = seed::derive_seed(self.seed, &format!("run {}", self.proposed));
+        let mut seed = self.next_seed();
         if let Some(generator) = &mut self.generator {
             let is_mutated = self.corpus.schedule_count() >= MIN_CORPUS && generator.rng.random_bool(0.5);
             let mutated = is_mutated.then(|| mutated(generator, &mut self.corpus, &mut seed));
@@ -140,22 +157,34 @@ impl Search {
         }
         if self.generator.is_some() && observation.failure.is_none() {
             let seed = plan.seed.unwrap_or(0) as u32;
-            self.corpus
-                .add(seed, &plan.script[self.plan.script.len()..], observation);
-        }
-        let mut new = Vec::new();
-        for finding in &observation.findings {
-            if let Some(group) = summary.findings.iter_mut().find(|group| group.kind == finding.kind) {
-                group.runs += 1;
-                continue;
+            if plan.script.iter().all(|fault| fault.episode.is_none()) {
+                self.corpus
+                    .add(seed, &plan.script[self.plan.script.len()..], observation);
             }
-            new.push(finding.kind.clone());
-            summary.findings.push(FindingGroup {
-                kind: finding.kind.clone(),
-                title: finding.title.clone(),
-                first_run: summary.runs,
-                runs: 1,
-            });
+            for &number in observation.episode_starts.keys() {
+                let faults = faults_of_episode(&plan.script, number);
+                self.corpus.add(seed, &faults, &observation.coverage_of_episode(number));
+            }
+        }
+        for group in &mut summary.findings {
+            group.runs += u64::from(observation.finding_of_kind(&group.kind).is_some());
+        }
+        self.record_new_findings(observation)
+    }
+
+    /// Records only the kinds of anomaly that no earlier run had, and returns them. The run itself is not counted.
+    pub fn record_new_findings(&mut self, observation: &Observation) -> Vec<FindingKind> {
+        let (summary, mut new) = (&mut self.summary, Vec::new());
+        for finding in &observation.findings {
+            if summary.findings.iter().all(|group| group.kind != finding.kind) {
+                new.push(finding.kind.clone());
+                summary.findings.push(FindingGroup {
+                    kind: finding.kind.clone(),
+                    title: finding.title.clone(),
+                    first_run: summary.runs,
+                    runs: 1,
+                });
+            }
         }
         new
     }

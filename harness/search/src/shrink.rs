@@ -10,7 +10,7 @@
 use crate::observation::{FindingKind, Observation};
 use crate::reductions::{Case, size};
 use crate::statistics::ReproductionRate;
-use crate::timers::Timers;
+use crate::timers::{Timers, scale};
 use rand::RngExt;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{FaultKind, Header, Nanos, Plan};
@@ -93,6 +93,13 @@ pub fn shrink(
         plan: Plan {
             script: observation.script.clone(),
             faults: Default::default(),
+            // A run with episodes ends before its time limit.
+            time_limit: match observation.episode_starts.is_empty() {
+                true => plan.time_limit,
+                false => plan
+                    .time_limit
+                    .min(scale(observation.faults_end, 1.0) + Nanos::millis(1)),
+            },
             ..plan.clone()
         },
         finding: finding.clone(),

@@ -15,6 +15,10 @@ pub(crate) struct Timers {
     pub(crate) timeout: Nanos,
     /// Time within which the system promises a new leader.
     pub(crate) failover: Nanos,
+    /// Time within which an old leader should step down.
+    pub(crate) step_down: Nanos,
+    /// Whether the part of a duration that exceeds two timeouts is shortened to a third.
+    pub(crate) is_brief: bool,
 }
 
 impl Timers {
@@ -23,12 +27,17 @@ impl Timers {
         Timers {
             timeout,
             failover: header.guarantee_time_bound(Guarantee::Progress).unwrap_or(timeout * 10),
+            step_down: header.guarantee_time_bound(Guarantee::StepDown).unwrap_or(timeout * 3),
+            is_brief: false,
         }
     }
 
     /// Returns `self.timeout` multiplied by a random factor in `least..=most`.
     pub(crate) fn between(&self, least: f64, most: f64, rng: &mut Rng) -> Nanos {
-        scale(self.timeout, rng.random_range(least..=most))
+        match rng.random_range(least..=most) {
+            factor if self.is_brief && factor > 2.0 => scale(self.timeout, 2.0 + (factor - 2.0) / 3.0),
+            factor => scale(self.timeout, factor),
+        }
     }
 
     /// Returns `self.timeout` multiplied by a random element of [`FACTORS`], with 5% jitter.

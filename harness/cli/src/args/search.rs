@@ -37,9 +37,12 @@ pub struct SearchArgs {
     /// reports
     #[arg(long, value_name = "CHECKER", num_args = 0..=1, require_equals = true)]
     pub first: Option<Option<String>>,
-    /// Maximum number of runs that execute at the same time [default: depends on the number of processors]
+    /// Maximum number of runs that execute at the same time [default: depends on the processors and their load]
     #[arg(long, value_name = "N", value_parser = jobs())]
     pub jobs: Option<u32>,
+    /// On real hosts, give each run the cluster, workload, rate, options and time limit of the plan
+    #[arg(long)]
+    pub no_vary: bool,
     /// Method that selects the faults
     #[arg(long, default_value = "guided")]
     pub strategy: StrategyChoice,

@@ -4,7 +4,7 @@ use crate::exit::Failure;
 use crate::output::{coverage_table, format_terminal_table, print, print_json, terminal_width, wrap};
 use splitbrain_core::Severity;
 use splitbrain_experiment::plan_file::shell_quote;
-use splitbrain_experiment::{FindingGroup, MinimalFault, SearchOutcome, ShrunkSchedule, StoredFinding};
+use splitbrain_experiment::{Doubt, FindingGroup, MinimalFault, SearchOutcome, ShrunkSchedule, StoredFinding};
 use splitbrain_report::text::plural;
 use splitbrain_search::statistics::ReproductionRate;
 
@@ -25,6 +25,10 @@ pub fn print_outcome(outcome: &SearchOutcome, flags: &RunArgs, verbose: bool) ->
     for finding in findings {
         let fails = finding.group.kind.severity >= flags.fail_on.to_fail_on().min_severity();
         text += &format_finding(outcome, finding, fails || verbose, verbose);
+    }
+    for Doubt { kind, title, run } in &outcome.doubts {
+        text += &format!("\nnot counted: a {kind} on an overloaded machine, which did not repeat\n{title}\n");
+        text.extend(run.iter().map(|run| format!("run: {}\n", run.display())));
     }
     if let Some((why, run)) = &outcome.first_failure {
         text += &format!(
@@ -58,6 +62,12 @@ fn format_finding(outcome: &SearchOutcome, finding: &StoredFinding, lists_faults
     if !folded.is_empty() {
         head += &format!("{}\n", wrap(&format!("folded: {folded}"), terminal_width()));
     }
+    if let Some(ReproductionRate { hits, runs }) = finding.confirmed.filter(|_| finding.minimal.is_none()) {
+        head += &format!(
+            "its episode alone showed it on {hits} of {}\n",
+            plural(runs.into(), "fresh cluster", "fresh clusters")
+        );
+    }
     match (&finding.minimal, &finding.run) {
         (Some(minimal), _) if lists_faults => head + &format_schedule(minimal, verbose),
         (Some(minimal), _) => format!("{head}{}\n{}", minimal.title, replay_line(minimal)),
@@ -90,7 +100,10 @@ fn conclusion(outcome: &SearchOutcome) -> String {
         kinds(violations, "violation"),
         kinds(hazards, "hazard")
     );
-    let runs = plural(outcome.summary.runs, "run", "runs");
+    let mut runs = plural(outcome.summary.runs, "run", "runs");
+    if outcome.episodes > 0 {
+        runs += &format!(" with {}", plural(outcome.episodes, "episode", "episodes"));
+    }
     let time = match outcome.findings.iter().any(|finding| finding.minimal.is_some()) {
         true => format!(
             "{:.1} s, {:.1} s with shrinking",

@@ -15,8 +15,8 @@
 //!
 //! - [`plan`] creates the list of runs, and checks all runs before the first run starts.
 //! - [`variants`] implements `--vary`, which repeats each run with several values of one option.
-//! - [`pool`] executes several runs at the same time. [`admission`] decides whether the machine has the capacity for
-//!   another run.
+//! - [`pool`] executes several runs at the same time. [`crate::admission`] decides whether the machine has the
+//!   capacity for another run.
 //! - [`merge`] combines the results of shards.
 //! - [`record`] converts the output of each run to a line of `cells.jsonl`.
 //!
@@ -27,7 +27,6 @@
 //! matrix is killed, the kernel stops the active runs with SIGTERM, and each run heals its faults. `--continue` starts
 //! all runs that have no line in `cells.jsonl`. Active runs hold a lock file named `lock`, so that `--continue` can
 //! wait for them to exit.
-mod admission;
 mod merge;
 mod options;
 mod plan;
@@ -43,7 +42,6 @@ use crate::progress::Progress;
 use crate::shard::Shard;
 use merge::MergedShards;
 pub use options::{MatrixOptions, ParseRunFlags};
-pub use plan::{CpuDemand, cpu_demand};
 use plan::{MatrixPlan, PLAN_FILE};
 use pool::ParallelRunExecutor;
 pub use pool::available_cpu_count;

@@ -3,7 +3,7 @@
 //! All command lines are validated before the first run starts. The checks are the same as in `splitbrain run`.
 use super::options::MatrixOptions;
 use super::variants::{self, Variant};
-use crate::backends::backend_for_environment;
+use crate::admission::{CpuDemand, cpu_demand};
 use crate::definition_file::is_path;
 use crate::error::Error;
 use crate::event_loop::create_history_header;
@@ -14,7 +14,6 @@ use crate::shard::Shard;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Nanos, Plan};
-use splitbrain_nemesis::Platform;
 use splitbrain_systems::System;
 use std::path::{Path, PathBuf};
 
@@ -84,21 +83,6 @@ pub struct PlannedCell {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "left-out")]
     pub skip_reason: Option<String>,
-}
-
-/// Processor time that a run requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum CpuDemand {
-    /// The run is a simulation, which keeps one processor busy.
-    Simulated,
-    /// The run needs only a fraction of a processor, because its processes are mostly idle.
-    Real,
-    /// Like `Real`, but the JVM needs all processors for several seconds after its start.
-    Java,
-    /// The run must execute alone, because only one run at a time can use the ssh or vagrant hosts.
-    #[serde(rename = "alone")]
-    AllProcessors,
 }
 
 /// Opens a file in the folder of a matrix. The folder may come from another machine and is not trusted, so symbolic
@@ -369,22 +353,4 @@ fn check(registry: &Registry, plan: &Plan, seed: u64) -> Result<(), Error> {
     let hosts = system.hosts(plan);
     splitbrain_nemesis::Nemesis::new(plan, seed, &hosts).map_err(Error::usage_error)?;
     Ok(())
-}
-
-/// Returns how much processor time a run of `plan` needs.
-pub fn cpu_demand(plan: &Plan, system: &dyn System) -> CpuDemand {
-    match backend_for_environment(plan.environment).platform {
-        Platform::Simulator => CpuDemand::Simulated,
-        Platform::Machine => CpuDemand::AllProcessors,
-        Platform::Sandbox | Platform::Container
-            if system
-                .requirements(plan)
-                .programs
-                .iter()
-                .any(|(_, program)| program.name == "java") =>
-        {
-            CpuDemand::Java
-        }
-        Platform::Sandbox | Platform::Container => CpuDemand::Real,
-    }
 }

@@ -3,11 +3,12 @@
 //! For each run, a separate thread starts the process and waits for its exit. If the thread ends before the process,
 //! the kernel sends SIGTERM to the process (see [`splitbrain_host::subprocess`]). A run that exceeds its time limit is
 //! interrupted. An interrupted run heals its faults before it exits.
-use super::admission::{self, LoadLimiter};
-use super::plan::{CpuDemand, MatrixPlan, PlannedCell};
+use super::plan::{MatrixPlan, PlannedCell};
 use super::record::{self, RunProcessExit};
+use crate::admission::{CpuDemand, LoadLimiter};
 use crate::harness::Harness;
 use crate::progress::Progress;
+use splitbrain_core::Nanos;
 use splitbrain_host::subprocess::{StdioFiles, Subprocess};
 use splitbrain_report::matrix::Cell;
 use std::fs::File;
@@ -15,6 +16,9 @@ use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::{Scope, scope};
 use std::time::{Duration, Instant};
+
+/// Minimum time between two measurements of the load.
+const LOAD_SAMPLE_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Executes the runs of a matrix concurrently.
 pub struct ParallelRunExecutor<'a> {
@@ -37,7 +41,8 @@ impl ParallelRunExecutor<'_> {
     /// Executes the runs in `pending`, and passes each result to `save`. After an interrupt or an error of `save`, no
     /// further runs are started.
     pub fn run(&self, pending: &[&PlannedCell], save: impl Fn(&Cell) -> Result<(), String>) -> Result<(), String> {
-        let mut admission = LoadLimiter::start().map_err(|e| format!("failed to start a thread: {e}"))?;
+        let mut admission =
+            LoadLimiter::start(LOAD_SAMPLE_INTERVAL).map_err(|e| format!("failed to start a thread: {e}"))?;
         let (mut waiting, mut active) = (pending.iter().peekable(), Vec::new());
         let (send, ended) = channel();
         let mut failed = None;
@@ -55,7 +60,7 @@ impl ParallelRunExecutor<'_> {
                 if active.is_empty() {
                     break;
                 }
-                match ended.recv_timeout(admission::LOAD_SAMPLE_INTERVAL) {
+                match ended.recv_timeout(LOAD_SAMPLE_INTERVAL) {
                     Err(RecvTimeoutError::Timeout) => self.harness.report(Progress::CellsRunning),
                     Err(RecvTimeoutError::Disconnected) => unreachable!("this function holds one of the senders"),
                     Ok((planned, cell)) => {
@@ -81,7 +86,10 @@ impl ParallelRunExecutor<'_> {
             _ if needs_all(&next) || active.iter().any(needs_all) => active.is_empty(),
             (Some(jobs), _) => active.len() < jobs.max(1) as usize,
             (None, CpuDemand::Simulated) => active.len() < available_cpu_count() as usize,
-            (None, _) => admission.admit(next, active),
+            (None, demand) => {
+                let limit = (active.iter()).fold(next.max_delay_ms, |limit, cell| limit.min(cell.max_delay_ms));
+                admission.admit(demand, Nanos::millis(limit), active.len())
+            }
         }
     }
 

@@ -7,6 +7,7 @@
 //! killed. In other programs it is a thread, because a child process would not know their systems and checkers.
 use super::consequences::Consequences;
 use super::scratch::{self, TempStore};
+use crate::admission::{CpuDemand, cpu_demand};
 use crate::backends::create_simulator;
 use crate::cancellation::Cancellation;
 use crate::error::Error;
@@ -14,13 +15,14 @@ use crate::event_loop::{create_history_header, run_event_loop};
 use crate::exit_code::{self, FailOn};
 use crate::harness::Harness;
 use crate::judge::Run;
-use crate::matrix::{CpuDemand, available_cpu_count, cpu_demand};
+use crate::matrix::available_cpu_count;
 use crate::registry::Registry;
 use crate::run::{RunOptions, SCHEDULE_FILE};
 use crate::{child_output, plan_file};
 use splitbrain_core::history::Header;
 use splitbrain_core::{Environment, Event, Plan, secrets};
 use splitbrain_elections::Judge;
+use splitbrain_host::load::MachineUsage;
 use splitbrain_host::subprocess::{StdioFiles, Subprocess};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::RunOutcome;
@@ -36,6 +38,8 @@ use std::time::{Duration, Instant};
 /// Number of simulated events that the checkers receive in one batch. The simulator and the checkers do not both fit in
 /// the instruction cache, so frequent switches between them are slow.
 const EVENT_BATCH: usize = 128;
+/// Share of idle processor time below which the machine was overloaded during a run.
+const SATURATED_BELOW: f64 = 0.05;
 
 /// Result of one run.
 pub struct FinishedRun {
@@ -43,6 +47,7 @@ pub struct FinishedRun {
     pub consequences: Consequences,
     /// Temporary store that contains the run. A simulated run has no files.
     pub folder: Option<TempStore>,
+    pub ended: Instant,
 }
 
 impl FinishedRun {
@@ -51,6 +56,7 @@ impl FinishedRun {
             observation: Observation::for_failed_run(why),
             consequences: Consequences::default(),
             folder: None,
+            ended: Instant::now(),
         }
     }
 }
@@ -58,8 +64,11 @@ impl FinishedRun {
 /// Executes plans concurrently.
 pub struct RunExecutor<'a> {
     pub harness: &'a Harness,
-    /// Maximum number of runs that execute at the same time.
+    /// Number of runs that execute at the same time.
     pub jobs: usize,
+    /// Whether a search may start more than `jobs` runs if the machine has room for them.
+    pub follows_load: bool,
+    pub cpu_demand: CpuDemand,
     /// Time after which no run is started.
     pub deadline: Option<Instant>,
     /// Results that count as failures in the stored JUnit files.
@@ -72,7 +81,8 @@ pub struct RunExecutor<'a> {
 impl<'a> RunExecutor<'a> {
     /// Creates an executor. `plan` determines the default number of concurrent runs.
     pub fn new(harness: &'a Harness, plan: &Plan, jobs: Option<u32>) -> Result<RunExecutor<'a>, Error> {
-        let default = match cpu_demand(plan, harness.registry.system_of(plan)?.as_ref()) {
+        let cpu_demand = cpu_demand(plan, harness.registry.system_of(plan)?.as_ref());
+        let default = match cpu_demand {
             CpuDemand::AllProcessors if jobs.is_some_and(|jobs| jobs > 1) => {
                 return Err(Error::usage_error(
                     "--jobs must be 1, because all runs use the same machines",
@@ -86,6 +96,9 @@ impl<'a> RunExecutor<'a> {
         scratch::remove_abandoned_temp_dirs(&harness.store);
         Ok(RunExecutor {
             jobs: jobs.unwrap_or(default).max(1) as usize,
+            // The load of this machine says nothing about the nodes of Kubernetes.
+            follows_load: jobs.is_none() && matches!(plan.environment, Environment::Local | Environment::Docker),
+            cpu_demand,
             harness,
             deadline: None,
             fail_on: FailOn::default(),
@@ -123,7 +136,8 @@ impl<'a> RunExecutor<'a> {
                 let Some(plan) = plans.get(index) else { break };
                 let result = match plan.environment {
                     Environment::Sim => simulate(self.harness, plan),
-                    _ => self.run_on_hosts(plan),
+                    _ => (self.try_on_hosts(plan, &self.harness.cancellation))
+                        .or_else(|refusal| self.failure_of_refused_run(refusal).map(Some)),
                 };
                 if let Some(result) = result.transpose() {
                     results[index].get_or_init(|| result);
@@ -166,24 +180,40 @@ impl<'a> RunExecutor<'a> {
         Ok(Some(dir))
     }
 
-    /// Returns `None` if the run was interrupted.
-    fn run_on_hosts(&self, plan: &Plan) -> Result<Option<FinishedRun>, Error> {
+    /// Returns `refusal` if no run has started yet. Otherwise, the refused run counts as a failed run.
+    pub fn failure_of_refused_run(&self, refusal: Error) -> Result<FinishedRun, Error> {
+        match self.has_started.load(Ordering::Relaxed) {
+            true => Ok(FinishedRun::failed(refusal.message().to_string())),
+            false => Err(refusal),
+        }
+    }
+
+    /// Executes a run on real hosts. Returns `None` if it was interrupted. `stop` ends only a child process.
+    ///
+    /// # Errors
+    /// Returns an error if the run cannot start.
+    pub fn try_on_hosts(&self, plan: &Plan, stop: &Cancellation) -> Result<Option<FinishedRun>, Error> {
         let folder = TempStore::create(&self.harness.store).map_err(|e| self.failed_to_start(e.into()))?;
+        let usage = MachineUsage::read();
         let error = match self.harness.can_delegate_runs() {
-            true => self.run_in_child(plan, &folder).map_err(|e| self.failed_to_start(e))?,
+            true => (self.run_in_child(plan, &folder, stop)).map_err(|e| self.failed_to_start(e))?,
             false => self.run_in_thread(plan, &folder, Cancellation::was_interrupted),
         };
-        if self.was_interrupted() {
+        if self.was_interrupted() || stop.was_interrupted() {
             return Ok(None);
         }
         let failure = match error {
-            Some(error) if error.exit_code() == exit_code::USAGE_ERROR && !self.has_started.load(Ordering::Relaxed) => {
-                return Err(error);
-            }
+            Some(error) if error.exit_code() == exit_code::USAGE_ERROR => return Err(error),
             error => error.map(|error| error.message().to_string()),
         };
         self.has_started.store(true, Ordering::Relaxed);
-        let mut run = match analyze_stored_run(self.harness, &folder.path().join(&plan.name).join("latest")) {
+        // A busy process can starve although the scheduling delay, which a sleeping thread measures, is short.
+        let was_overloaded = MachineUsage::read().idle_share_since(&usage) < SATURATED_BELOW;
+        let mut run = match analyze(
+            self.harness,
+            &folder.path().join(&plan.name).join("latest"),
+            was_overloaded,
+        ) {
             Ok(mut run) => {
                 run.observation.failure = failure;
                 run
@@ -207,7 +237,7 @@ impl<'a> RunExecutor<'a> {
     }
 
     /// Like [`RunExecutor::run_in_thread`], but executes `splitbrain run`. Fails if the process cannot start.
-    fn run_in_child(&self, plan: &Plan, folder: &TempStore) -> anyhow::Result<Option<Error>> {
+    fn run_in_child(&self, plan: &Plan, folder: &TempStore, stop: &Cancellation) -> anyhow::Result<Option<Error>> {
         let [file, stdout, stderr] = ["plan.toml", "result.json", "errors"].map(|name| folder.path().join(name));
         std::fs::write(&file, plan_file::to_toml(&secrets::masked_plan(plan)))?;
         let owned = |(name, value): (&String, &mut String)| (name.clone(), value.clone());
@@ -221,7 +251,7 @@ impl<'a> RunExecutor<'a> {
         let arguments = ["run", &file, "--json", "--store", &store].map(String::from);
         let limit = Duration::from_secs(600) + 2 * Duration::from(plan.time_limit);
         let child = Subprocess::start_with_env_vars(&arguments, &variables, Path::new("."), streams)?;
-        let status = self.harness.cancellation.wait_for_run_exit(child, limit)?;
+        let status = stop.wait_for_run_exit(child, limit)?;
         let killed = "the run was killed, or has exceeded its time limit";
         let why = || {
             (child_output::read_error(&stdout).or_else(|| child_output::read_text(&stderr))).unwrap_or(killed.into())
@@ -259,9 +289,16 @@ pub fn create_header_and_nemesis(registry: &Registry, plan: &Plan) -> Result<(He
 
 /// Runs the checkers on a stored run. Returns an error if the run's history or schedule cannot be read.
 pub fn analyze_stored_run(harness: &Harness, run: &Path) -> Result<FinishedRun, Error> {
+    analyze(harness, run, false)
+}
+
+fn analyze(harness: &Harness, run: &Path, was_overloaded: bool) -> Result<FinishedRun, Error> {
     let Run { history, verdicts, .. } = harness.check(run)?;
     let mut observer = Observer::new(&history.header);
     history.events.iter().for_each(|event| observer.process_event(event));
+    if was_overloaded {
+        observer.set_overloaded();
+    }
     let text = std::fs::read_to_string(run.join(SCHEDULE_FILE)).map_err(|e| e.to_string());
     let schedule = text.and_then(|text| plan_file::parse(&text));
     let failed = |e| Error::usage_error(format!("failed to read {}/{}: {e}", run.display(), SCHEDULE_FILE));
@@ -269,11 +306,12 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path) -> Result<FinishedRun, 
         observation: observer.finish(&verdicts, schedule.map_err(failed)?.script, None),
         consequences: Consequences::of_run(&history.header, &verdicts),
         folder: None,
+        ended: Instant::now(),
     })
 }
 
 /// Returns `None` if the run was interrupted.
-fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, Error> {
+pub fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, Error> {
     let Harness {
         registry, cancellation, ..
     } = harness;
@@ -317,6 +355,7 @@ fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, Error
             observation,
             consequences: Consequences::of_run(&header, &verdicts),
             folder: None,
+            ended: Instant::now(),
         }
     };
     // The panic hook has printed the message and its place.

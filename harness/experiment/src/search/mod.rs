@@ -5,14 +5,19 @@
 //! `STORE/corpus/`, in one file for each plan. The summary of a search is stored in `STORE/searches/`.
 mod baseline;
 mod bisect;
+mod confirmation;
 mod consequences;
 mod executor;
 mod files;
+mod findings;
 pub mod known_bugs;
 mod mutants;
+mod pool;
+mod proposals;
 mod scratch;
 mod session;
 mod shrink;
+mod space;
 mod summary;
 
 pub use baseline::{MutantBaselineEntry, MutantSearchResults, read_mutant_baseline, write_mutant_baseline};
@@ -21,7 +26,8 @@ pub use mutants::{MutantOptions, ShrunkMutant};
 pub use scratch::abandoned_temp_dirs;
 pub use session::SearchStrategy;
 pub use shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
-pub use summary::{SearchOutcome, StoredFinding};
+pub use space::Varied;
+pub use summary::{Doubt, SearchOutcome, StoredFinding};
 
 pub(crate) use executor::{FinishedRun, RunExecutor};
 pub(crate) use files::save_json;
@@ -33,24 +39,18 @@ use crate::harness::Harness;
 use crate::progress::Progress;
 use crate::run;
 use crate::shard::Shard;
-use consequences::Causes;
 use files::CorpusFiles;
-use session::{Budget, start_search};
+use findings::{Case, Findings};
+use proposals::Proposals;
+use session::{Budget, RunFinishedCallback, start_search};
 use splitbrain_core::{Environment, Nanos, Plan, Severity, Validity, seed};
 use splitbrain_runner::run_store::{self, SEARCHES_FOLDER};
-use splitbrain_search::{FindingKind, Observation, Search, Strategy};
+use splitbrain_search::{FindingKind, Search, Strategy};
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 /// How often a search saves its fault schedules, so that little work is lost if the process is killed.
 const SAVE_INTERVAL: Duration = Duration::from_secs(30);
-
-/// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
-struct Case {
-    plan: Plan,
-    observation: Observation,
-    folder: Option<PathBuf>,
-}
 
 /// Settings of [`Harness::search`].
 #[derive(Clone, Debug)]
@@ -61,13 +61,15 @@ pub struct SearchOptions {
     pub time: Option<Nanos>,
     /// Anomaly at which the search stops. Only this anomaly is shrunk.
     pub first: Option<SearchGoal>,
-    /// Maximum number of concurrent runs. The default depends on the number of processors.
+    /// Maximum number of concurrent runs. The default depends on the number of processors, and on their load.
     pub jobs: Option<u32>,
     /// Method that selects the faults.
     pub strategy: SearchStrategy,
     /// Whether a plan without kinds of fault gets all kinds that suit its system and environment. The default is
     /// `true`.
     pub adds_faults: bool,
+    /// Properties that a guided search on real hosts varies if the plan has their default value. The default is all.
+    pub varies: Vec<Varied>,
     /// Whether to shrink the schedules that cause anomalies. The default is `true`.
     pub shrinks: bool,
     /// Folder from which a guided search reads the schedules of earlier searches, and to which it adds its own. By
@@ -88,6 +90,7 @@ impl Default for SearchOptions {
             jobs: None,
             strategy: SearchStrategy::Guided,
             adds_faults: true,
+            varies: Varied::ALL.to_vec(),
             shrinks: true,
             corpus: None,
             shard: None,
@@ -145,6 +148,14 @@ impl Harness {
     /// # Errors
     /// Returns an error if the plan is invalid, or if the first run cannot start.
     pub fn search(&self, plan: &Plan, options: &SearchOptions) -> Result<SearchOutcome, Error> {
+        let mut varied = options.varies.clone();
+        let adds_faults = options.adds_faults && plan.faults.kinds.is_empty() && plan.faults.targets.is_empty();
+        varied.retain(|property| match property {
+            Varied::Faults => adds_faults,
+            // Some workloads cannot check the standbys.
+            Varied::Workload => plan.check_standbys != Some(true),
+            _ => true,
+        });
         let mut plan = prepare_plan(&self.registry, plan, options.adds_faults)?;
         if let Some(SearchGoal::Checker(name)) = &options.first {
             self.registry.validate_checker_name(name)?;
@@ -176,7 +187,10 @@ impl Harness {
         let mut runs = RunExecutor::new(self, &plan, options.jobs)?;
         runs.fail_on = options.fail_on.clone();
         let started = run_store::format_timestamp(SystemTime::now());
-        let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, corpus.as_ref())?;
+        let on_hosts =
+            (plan.environment != Environment::Sim).then(|| Proposals::new(self, &plan, options.strategy, &varied));
+        let on_hosts = on_hosts.transpose()?;
+        let (mut outcome, cases) = explore(&plan, &mut search, &budget, &mut runs, corpus.as_ref(), on_hosts)?;
         let shrinking = Instant::now();
         let mut cases = Vec::from_iter(outcome.findings.iter_mut().zip(cases));
         // Shrinking can take minutes, so violations are first.
@@ -232,7 +246,7 @@ impl Harness {
         };
         let mut runs = RunExecutor::new(self, &plan, options.jobs)?;
         runs.fail_on = options.fail_on.clone();
-        let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, None)?;
+        let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, None, None)?;
         outcome.compute_failure_rate_bound(options.fail_on.min_severity());
         outcome.exit_code = exit_code_of_runs(&outcome, &runs, search.summary.unknown_runs > 0);
         Ok(outcome)
@@ -240,86 +254,39 @@ impl Harness {
 }
 
 /// Executes runs until a limit in `budget` is reached. Returns a summary and one example run for each kind of anomaly.
-/// The example is the run with the fewest faults before the anomaly.
+/// The example is the run with the fewest faults before the anomaly. Without `on_hosts`, the runs start in batches.
 fn explore(
     plan: &Plan,
     search: &mut Search,
     budget: &Budget,
     runs: &mut RunExecutor,
     corpus: Option<&CorpusFiles>,
+    on_hosts: Option<Proposals>,
 ) -> Result<(SearchOutcome, Vec<Case>), Error> {
-    let (mut outcome, mut cases, mut folders) = (SearchOutcome::new(plan), Vec::new(), Vec::new());
-    let (began, mut saved, mut causes) = (Instant::now(), Instant::now(), Causes::default());
+    let (mut findings, mut saved) = (Findings::new(plan), Instant::now());
     runs.harness.report(Progress::SearchStarted {
         plan,
         jobs: runs.jobs,
+        follows_load: runs.follows_load && on_hosts.is_some(),
         schedules: search.corpus.schedule_count(),
     });
-    budget.run_until_exhausted(search, runs, &mut |search, runs, plan, run, new| {
-        let FinishedRun {
-            observation,
-            consequences,
-            folder,
-        } = run;
-        causes.add_run(&observation, &consequences);
-        let failure = observation.failure.clone().filter(|_| outcome.first_failure.is_none());
-        let groups = &search.summary.findings;
-        let is_simpler = |n: &usize| {
-            let (kind, case): (_, &Case) = (&groups[*n].kind, &cases[*n]);
-            let faults = observation.fault_count_before_finding(kind);
-            faults.is_some()
-                && faults < case.observation.fault_count_before_finding(kind)
-                && observation.failure.is_none()
-        };
-        let simpler = Vec::from_iter((0..cases.len()).filter(is_simpler));
-        // A run on hosts cannot be repeated exactly, so its history must be kept.
-        let is_stored = !new.is_empty() || failure.is_some() || (!simpler.is_empty() && folder.is_some());
-        let dir = if is_stored {
-            runs.persist_run(plan, folder)?.map(|dir| dir.path)
-        } else {
-            None
-        };
-        let case = || Case {
-            plan: plan.clone(),
-            observation: observation.clone(),
-            folder: dir.clone(),
-        };
-        simpler.into_iter().for_each(|n| cases[n] = case());
-        for finding in observation
-            .findings
-            .iter()
-            .filter(|finding| new.contains(&finding.kind))
-        {
-            if consequences.cause_of(&finding.kind).is_none() {
-                let run = search.summary.runs;
-                runs.harness.report(Progress::Found { run, finding });
-            }
-            cases.push(case());
-            folders.push((dir.clone(), began.elapsed().as_secs_f64()));
-        }
-        outcome.first_failure = outcome.first_failure.take().or(failure.map(|why| (why, dir)));
+    let on_run: &mut RunFinishedCallback = &mut |search, runs, plan, run| {
+        let new = findings.add(search, runs, plan, run)?;
         if let Some(files) = corpus.filter(|_| saved.elapsed() > SAVE_INTERVAL) {
             files.save_and_merge_shards(&mut search.corpus)?;
             saved = Instant::now();
         }
-        runs.harness.report(Progress::Searched {
-            search,
-            elapsed: began.elapsed(),
-        });
-        Ok(())
-    })?;
+        let elapsed = findings.elapsed();
+        runs.harness.report(Progress::Searched { search, elapsed });
+        Ok(new)
+    };
+    let jobs = match on_hosts {
+        Some(mut proposals) => pool::run_on_hosts(budget, &mut proposals, search, runs, on_run)?,
+        None => budget.run_until_exhausted(search, runs, on_run).map(|()| runs.jobs)?,
+    };
     corpus.map_or(Ok(()), |files| files.save_and_merge_shards(&mut search.corpus))?;
-    let stored = search.summary.findings.iter().cloned().zip(folders);
-    outcome.findings = Vec::from_iter(stored.map(|(group, (run, first_seconds))| StoredFinding {
-        follows: causes.cause_of(&group.kind),
-        group,
-        first_seconds,
-        run,
-        minimal: None,
-    }));
-    (outcome.summary, outcome.seconds) = (search.summary.clone(), began.elapsed().as_secs_f64());
-    outcome.total_seconds = outcome.seconds;
-    Ok((outcome, cases))
+    let (outcome, cases) = findings.finish(search);
+    Ok((SearchOutcome { jobs, ..outcome }, cases))
 }
 
 fn exit_code_of_runs(outcome: &SearchOutcome, runs: &RunExecutor, is_unknown: bool) -> u8 {

@@ -69,11 +69,13 @@ impl Harness {
         for repeat in 0..options.repeats {
             plan.seed = Some(seed::derive_seed(options.seed, &format!("repeat {repeat}")));
             let mut search = start_search(&self.registry, &plan, options.strategy)?;
-            budget.run_until_exhausted(&mut search, runs, &mut |_, _, plan, run, new| {
-                if let Some(kind) = new.into_iter().find(is_caught) {
-                    first.get_or_insert((plan.clone(), run.observation, kind));
+            budget.run_until_exhausted(&mut search, runs, &mut |search, _, plan, finished| {
+                let observation = finished.run.observation;
+                let new = search.record_observation(plan, &observation);
+                if let Some(kind) = new.iter().find(|kind| is_caught(kind)) {
+                    first.get_or_insert((plan.clone(), observation, kind.clone()));
                 }
-                Ok(())
+                Ok(new)
             })?;
             let found = search.summary.findings.iter().find(|group| is_caught(&group.kind));
             counts.push(found.map(|group| group.first_run));

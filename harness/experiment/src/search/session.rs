@@ -1,4 +1,5 @@
 //! Prepares a search, and executes its runs in batches.
+use super::confirmation::Confirmed;
 use super::executor::{FinishedRun, RunExecutor, create_header_and_nemesis};
 use crate::error::Error;
 use crate::registry::Registry;
@@ -63,9 +64,9 @@ pub fn start_search(registry: &Registry, plan: &Plan, choice: SearchStrategy) ->
     Search::new(plan, &create_header_and_nemesis(registry, plan)?.0, strategy).map_err(Error::usage_error)
 }
 
-/// Callback for each finished run. The last argument lists the newly discovered kinds of anomaly.
+/// Records a finished run in the search. Returns the kinds of anomaly that no earlier run had.
 pub type RunFinishedCallback<'a> =
-    dyn FnMut(&mut Search, &RunExecutor, &Plan, FinishedRun, Vec<FindingKind>) -> Result<(), Error> + 'a;
+    dyn FnMut(&mut Search, &RunExecutor, &Plan, Confirmed) -> Result<Vec<FindingKind>, Error> + 'a;
 
 /// Limits of a search.
 pub struct Budget<'a> {
@@ -76,16 +77,19 @@ pub struct Budget<'a> {
 }
 
 impl Budget<'_> {
-    /// Executes runs until a limit is reached, or until the user interrupts the search.
+    /// Returns the time after which no run starts, if the search starts now.
+    pub fn deadline(&self) -> Option<Instant> {
+        (self.time).and_then(|time| Instant::now().checked_add(Duration::from(time)))
+    }
+
+    /// Executes runs in batches until a limit is reached, or until the user interrupts the search.
     pub fn run_until_exhausted(
         &self,
         search: &mut Search,
         runs: &mut RunExecutor,
         on_run: &mut RunFinishedCallback,
     ) -> Result<(), Error> {
-        runs.deadline = self
-            .time
-            .and_then(|time| Instant::now().checked_add(Duration::from(time)));
+        runs.deadline = self.deadline();
         let (mut is_finished, mut remaining) = (false, self.runs.saturating_sub(search.summary.runs));
         let (mut previous, mut next) = (Vec::new(), Vec::new());
         while !is_finished && remaining > 0 {
@@ -129,16 +133,26 @@ impl Budget<'_> {
         on_run: &mut RunFinishedCallback,
     ) -> Result<bool, Error> {
         for (plan, run) in batch.drain(..) {
-            let new = search.record_observation(&plan, &run.observation);
-            // If the first runs all fail, the system or the environment is broken.
-            let is_broken = search.summary.failed_runs == search.summary.runs && search.summary.runs >= 4;
-            let is_last = is_broken || new.iter().any(self.stops_at);
-            on_run(search, runs, &plan, run, new)?;
-            if is_last {
+            if self.evaluate_run(search, runs, &plan, run.into(), on_run)? {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Records the result of one run. Returns `true` if the search must end.
+    pub fn evaluate_run(
+        &self,
+        search: &mut Search,
+        runs: &RunExecutor,
+        plan: &Plan,
+        run: Confirmed,
+        on_run: &mut RunFinishedCallback,
+    ) -> Result<bool, Error> {
+        let new = on_run(search, runs, plan, run)?;
+        // If the first runs all fail, the system or the environment is broken.
+        let is_broken = search.summary.failed_runs == search.summary.runs && search.summary.runs >= 4;
+        Ok(is_broken || new.iter().any(self.stops_at))
     }
 }
 

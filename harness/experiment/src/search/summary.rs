@@ -3,7 +3,7 @@ use super::shrink::ShrunkSchedule;
 use crate::error::Error;
 use serde::Serialize;
 use splitbrain_core::{Plan, Severity};
-use splitbrain_search::statistics::failure_rate_upper_bound;
+use splitbrain_search::statistics::{ReproductionRate, failure_rate_upper_bound};
 use splitbrain_search::{FindingGroup, FindingKind, Summary};
 use std::path::PathBuf;
 
@@ -22,8 +22,23 @@ pub struct StoredFinding {
     /// Such a kind is shrunk only if it is the named goal of the search.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follows: Option<FindingKind>,
+    /// How many fresh clusters have shown the anomaly with its episode alone. The repetitions end at the first one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmed: Option<ReproductionRate>,
     /// Minimal schedule, if the search has shrunk this finding.
     pub minimal: Option<ShrunkSchedule>,
+}
+
+/// A violation of a time bound in a run on an overloaded machine, which no fresh cluster has shown again.
+#[derive(Debug, Serialize)]
+pub struct Doubt {
+    /// Checker and severity.
+    #[serde(flatten)]
+    pub kind: FindingKind,
+    /// Title of the anomaly.
+    pub title: String,
+    /// Folder of the run.
+    pub run: Option<PathBuf>,
 }
 
 /// Combined result of a search or of a series of repeated runs. `--json` prints this struct.
@@ -47,6 +62,13 @@ pub struct SearchOutcome {
     pub summary: Summary,
     /// One entry for each kind of anomaly.
     pub findings: Vec<StoredFinding>,
+    /// Number of episodes with a fault. Only a guided search on real hosts has episodes.
+    pub episodes: u64,
+    /// Largest number of runs that were active at the same time.
+    pub jobs: usize,
+    /// The first run of each kind of violation that stayed doubtful. Such a run has the verdict `unknown`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub doubts: Vec<Doubt>,
     /// Error message and folder of the first failed run. A run fails if the harness or a host fails.
     pub first_failure: Option<(String, Option<PathBuf>)>,
     /// Upper bound, at 95 % confidence, on the probability that a run has an anomaly that causes exit code 1. Set only
@@ -73,6 +95,9 @@ impl SearchOutcome {
             total_seconds: 0.0,
             summary: Summary::default(),
             findings: Vec::new(),
+            episodes: 0,
+            jobs: 0,
+            doubts: Vec::new(),
             first_failure: None,
             failure_rate_below: None,
             exit_code: 0,

@@ -1,0 +1,157 @@
+//! Collects the findings of a search, and stores their runs.
+use super::confirmation::Confirmed;
+use super::consequences::Causes;
+use super::executor::{FinishedRun, RunExecutor};
+use super::summary::{Doubt, SearchOutcome, StoredFinding};
+use crate::error::Error;
+use crate::progress::Progress;
+use splitbrain_core::Plan;
+use splitbrain_search::statistics::ReproductionRate;
+use splitbrain_search::{FindingKind, Observation, Search};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
+pub struct Case {
+    pub plan: Plan,
+    pub observation: Observation,
+    pub folder: Option<PathBuf>,
+}
+
+/// The runs of one kind of anomaly.
+struct Examples {
+    first_run: Option<PathBuf>,
+    first_seconds: f64,
+    /// Run with the fewest faults before the anomaly.
+    simplest: Case,
+}
+
+pub struct Findings {
+    began: Instant,
+    outcome: SearchOutcome,
+    examples: BTreeMap<FindingKind, Examples>,
+    confirmations: BTreeMap<FindingKind, ReproductionRate>,
+    causes: Causes,
+}
+
+impl Findings {
+    pub fn new(plan: &Plan) -> Findings {
+        Findings {
+            began: Instant::now(),
+            outcome: SearchOutcome::new(plan),
+            examples: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
+            causes: Causes::default(),
+        }
+    }
+
+    /// Records a run with its repetitions in `search`. Returns the kinds of anomaly that no earlier run had.
+    pub fn add(
+        &mut self,
+        search: &mut Search,
+        runs: &RunExecutor,
+        plan: &Plan,
+        confirmed: Confirmed,
+    ) -> Result<Vec<FindingKind>, Error> {
+        let Confirmed {
+            run,
+            rates,
+            repetitions,
+            mut doubts,
+        } = confirmed;
+        let mut new = search.record_observation(plan, &run.observation);
+        self.outcome.episodes += run.observation.episode_count() as u64;
+        doubts.retain(|doubt| self.outcome.doubts.iter().all(|known| known.kind != doubt.kind));
+        let folder = self.keep(search.summary.runs, runs, plan, run, &new, !doubts.is_empty())?;
+        self.outcome.doubts.extend(doubts.into_iter().map(|finding| Doubt {
+            kind: finding.kind,
+            title: finding.title,
+            run: folder.clone(),
+        }));
+        self.confirmations.extend(rates);
+        for (plan, mut run) in repetitions {
+            // An episode alone has fewer kinds of fault, so a hazard can become a violation.
+            let Observation { findings, doubtful, .. } = &mut run.observation;
+            findings.retain(|finding| self.examples.contains_key(&finding.kind) || !doubtful.contains(&finding.kind));
+            let more = search.record_new_findings(&run.observation);
+            self.keep(search.summary.runs, runs, &plan, run, &more, false)?;
+            new.extend(more);
+        }
+        Ok(new)
+    }
+
+    /// Stores a run if it is needed, or if it has a `new` kind of anomaly, the first failure, or a simpler example.
+    fn keep(
+        &mut self,
+        number: u64,
+        runs: &RunExecutor,
+        plan: &Plan,
+        run: FinishedRun,
+        new: &[FindingKind],
+        is_needed: bool,
+    ) -> Result<Option<PathBuf>, Error> {
+        let observation = &run.observation;
+        self.causes.add_run(observation, &run.consequences);
+        let failure = (observation.failure.clone()).filter(|_| self.outcome.first_failure.is_none());
+        let simpler = Vec::from_iter(self.examples.iter_mut().filter(|(kind, examples)| {
+            let faults = observation.fault_count_before_finding(kind);
+            faults.is_some()
+                && faults < examples.simplest.observation.fault_count_before_finding(kind)
+                && observation.failure.is_none()
+        }));
+        // A run on hosts cannot be repeated exactly, so its history must be kept.
+        let is_example = !new.is_empty() || (!simpler.is_empty() && run.folder.is_some());
+        let folder = match is_needed || is_example || failure.is_some() {
+            true => runs.persist_run(plan, run.folder)?.map(|dir| dir.path),
+            false => None,
+        };
+        let case = || Case {
+            plan: plan.clone(),
+            observation: observation.clone(),
+            folder: folder.clone(),
+        };
+        simpler.into_iter().for_each(|(_, examples)| examples.simplest = case());
+        for finding in observation.findings.iter().filter(|found| new.contains(&found.kind)) {
+            if run.consequences.cause_of(&finding.kind).is_none() {
+                runs.harness.report(Progress::Found { run: number, finding });
+            }
+            let examples = Examples {
+                first_run: folder.clone(),
+                first_seconds: (run.ended - self.began).as_secs_f64(),
+                simplest: case(),
+            };
+            self.examples.insert(finding.kind.clone(), examples);
+        }
+        if let Some(why) = failure {
+            self.outcome.first_failure = Some((why, folder.clone()));
+        }
+        Ok(folder)
+    }
+
+    pub fn elapsed(&self) -> std::time::Duration {
+        self.began.elapsed()
+    }
+
+    /// Returns the result of the search, and the simplest run for each of its findings.
+    pub fn finish(mut self, search: &Search) -> (SearchOutcome, Vec<Case>) {
+        let mut cases = Vec::new();
+        for group in &search.summary.findings {
+            let examples = self.examples.remove(&group.kind).expect("each kind has a first run");
+            self.outcome.doubts.retain(|doubt| doubt.kind != group.kind);
+            self.outcome.findings.push(StoredFinding {
+                group: group.clone(),
+                first_seconds: examples.first_seconds,
+                run: examples.first_run,
+                follows: self.causes.cause_of(&group.kind),
+                confirmed: self.confirmations.remove(&group.kind),
+                minimal: None,
+            });
+            cases.push(examples.simplest);
+        }
+        self.outcome.summary = search.summary.clone();
+        self.outcome.seconds = self.began.elapsed().as_secs_f64();
+        self.outcome.total_seconds = self.outcome.seconds;
+        (self.outcome, cases)
+    }
+}

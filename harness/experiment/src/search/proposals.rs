@@ -1,0 +1,165 @@
+//! Creates the plan of each run of a search on real hosts.
+use super::session::SearchStrategy;
+use super::space::{Space, Varied};
+use crate::error::Error;
+use crate::event_loop::create_history_header;
+use crate::harness::Harness;
+use crate::progress::Progress;
+use splitbrain_core::{Nanos, Plan};
+use splitbrain_search::{Cluster, Search};
+use splitbrain_systems::System;
+use std::collections::BTreeSet;
+
+/// Time for the episodes of one cluster. A longer run would report its findings later, and its later faults would
+/// hide more of the damage that only the final checks see.
+const DURATION: Nanos = Nanos::secs(40);
+/// The same time for a slow system, as a multiple of its election timeout or lease time.
+const DURATION_IN_TIMEOUTS: u64 = 8;
+/// Time limit that leaves room for each episode, also for a long isolation or a slow recovery.
+const SPARE_TIME: Nanos = Nanos::secs(90);
+
+pub struct Proposals<'a> {
+    harness: &'a Harness,
+    system: Box<dyn System>,
+    /// `None` if the runs have no episodes.
+    space: Option<Space>,
+    chooses_time_limit: bool,
+    /// Reasons for which runs could not start.
+    refusals: BTreeSet<String>,
+    /// Longest scheduling delay that all runs so far tolerate.
+    pub max_scheduling_delay: Nanos,
+}
+
+impl<'a> Proposals<'a> {
+    /// Prepares the runs for a valid plan. They consist of episodes, unless the plan has faults at fixed times.
+    pub fn new(
+        harness: &'a Harness,
+        plan: &Plan,
+        strategy: SearchStrategy,
+        varied: &[Varied],
+    ) -> Result<Proposals<'a>, Error> {
+        let system = harness.registry.system_of(plan)?;
+        let has_episodes = strategy == SearchStrategy::Guided && plan.script.is_empty() && plan.upgrade_to.is_none();
+        let is_default = plan.time_limit == Plan::new(&plan.system, plan.environment).time_limit;
+        Ok(Proposals {
+            harness,
+            refusals: BTreeSet::new(),
+            space: has_episodes.then(|| Space::new(&harness.registry, plan, system.as_ref(), varied)),
+            chooses_time_limit: is_default && varied.contains(&Varied::TimeLimit),
+            max_scheduling_delay: create_history_header(plan, 0, system.as_ref()).max_scheduling_delay(),
+            system,
+        })
+    }
+
+    /// Returns the plan of the next run. `left` is the remaining time of the search.
+    pub fn next(&mut self, search: &mut Search, left: Option<Nanos>) -> Result<Plan, Error> {
+        let Some(space) = &self.space else {
+            return Ok(search.propose_next_plan());
+        };
+        let (system, seed) = (self.system.as_ref(), search.next_seed());
+        let mut plan = space.draw(seed, system);
+        let mut header = create_history_header(&plan, seed, system);
+        let mut duration = plan.time_limit;
+        if self.chooses_time_limit {
+            duration = DURATION.max(header.failure_timeout() * DURATION_IN_TIMEOUTS);
+            plan.time_limit = duration * 2 + SPARE_TIME;
+            header.plan.time_limit = plan.time_limit;
+        }
+        self.max_scheduling_delay = self.max_scheduling_delay.min(header.max_scheduling_delay());
+        let cluster = Cluster {
+            plan: &plan,
+            header: &header,
+            triggers: Vec::from_iter(system.triggers(&plan).into_iter().map(|(trigger, _)| trigger)),
+            server_timeout: system.server_timeout(&plan),
+            duration: left.map_or(duration, |left| left.min(duration)),
+        };
+        search.propose_episodes(cluster).map_err(Error::usage_error)
+    }
+
+    /// Stops to vary what may have prevented the start of a run. Returns `false` if the plan was not varied.
+    pub fn avoid(&mut self, refused: &Plan, refusal: &Error) -> bool {
+        let Some(dropped) = self.space.as_mut().and_then(|space| space.narrow(refused)) else {
+            return false;
+        };
+        let why = refusal.message();
+        if self.refusals.insert(why.to_string()) {
+            self.harness.report(Progress::Narrowed { dropped: &dropped, why });
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::search::executor::create_header_and_nemesis;
+    use crate::search::session::{prepare_plan, start_search};
+    use splitbrain_core::{Environment, FaultKind};
+
+    /// Returns the first plans of a search, after a run with the fault `refused` could not start.
+    fn plans(plan: &Plan, varied: &[Varied], refused: Option<FaultKind>) -> Vec<Plan> {
+        let harness = Harness::new("unused");
+        let plan = Plan {
+            seed: Some(1),
+            ..prepare_plan(&harness.registry, plan, true).unwrap()
+        };
+        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let mut proposals = Proposals::new(&harness, &plan, SearchStrategy::Guided, varied).unwrap();
+        let refusal = Error::usage_error("the kernel is too old");
+        assert!(!proposals.avoid(&plan, &refusal), "the plan itself is not varied");
+        if let Some(kind) = refused {
+            let mut varied = plan.clone();
+            varied.faults.kinds.push(kind);
+            assert!(proposals.avoid(&varied, &refusal));
+        }
+        let plans = Vec::from_iter((0..200).map(|_| proposals.next(&mut search, None).unwrap()));
+        for plan in &plans {
+            assert!(!plan.script.is_empty());
+            harness.registry.system_for_plan(plan).unwrap();
+            create_header_and_nemesis(&harness.registry, plan).unwrap();
+        }
+        plans
+    }
+
+    fn distinct<T: Ord>(plans: &[Plan], of: impl Fn(&Plan) -> T) -> Vec<T> {
+        Vec::from_iter(BTreeSet::from_iter(plans.iter().map(of)))
+    }
+
+    #[test]
+    fn the_clusters_vary_and_all_their_plans_are_valid() {
+        for system in ["raft", "lease-server"] {
+            let plans = plans(&Plan::new(system, Environment::Local), &Varied::ALL, None);
+            assert_eq!(distinct(&plans, |plan| plan.rate as u32), [20, 50, 200, 2000]);
+            assert!(distinct(&plans, |plan| (plan.nodes, plan.candidates)).len() > 1);
+            assert!(distinct(&plans, |plan| plan.workload.name()).len() > 2);
+            for kind in [FaultKind::Clock, FaultKind::Connection, FaultKind::Cpu] {
+                assert_eq!(
+                    distinct(&plans, |plan| plan.fault_kinds().contains(&kind)),
+                    [false, true]
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn what_the_user_has_set_does_not_vary() {
+        let mut plan = Plan::new("raft", Environment::Local);
+        let cluster = |plan: &Plan| (plan.nodes, plan.rate as u32, plan.options.clone(), plan.time_limit);
+        assert_eq!(distinct(&plans(&plan, &[], None), cluster), [cluster(&plan)]);
+        (plan.nodes, plan.rate, plan.time_limit) = (7, 30.0, Nanos::secs(4));
+        plan.options.insert("snapshot-every".into(), "7".into());
+        assert_eq!(distinct(&plans(&plan, &Varied::ALL, None), cluster), [cluster(&plan)]);
+    }
+
+    #[test]
+    fn a_fault_with_which_a_run_could_not_start_is_no_longer_used() {
+        let plans = plans(
+            &Plan::new("raft", Environment::Local),
+            &Varied::ALL,
+            Some(FaultKind::Connection),
+        );
+        let faults = || plans.iter().flat_map(|plan| &plan.script);
+        assert!(faults().all(|fault| fault.fault != FaultKind::Connection && !fault.reject));
+        assert!(faults().any(|fault| fault.fault == FaultKind::Point));
+    }
+}

@@ -1,0 +1,146 @@
+//! Plans runs that consist of episodes.
+//!
+//! On real hosts, the start of a cluster costs as much as several faults. One cluster therefore serves a series of
+//! *episodes*. Each episode is one pattern of faults, or a mutation of an earlier episode, and begins when the system
+//! has recovered from the previous one. The corpus stores single episodes.
+use crate::corpus::Corpus;
+use crate::episode_patterns::EPISODE_PATTERNS;
+use crate::generator::{Generator, Pattern, next_of_round};
+use crate::mutation::Mutation;
+use crate::timers::scale;
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::{FaultKind, Header, Nanos, Plan};
+use std::num::NonZeroU32;
+
+/// Number of episodes that the corpus needs before mutation starts. By then, each pattern has had its turn.
+const MIN_CORPUS: usize = EPISODE_PATTERNS.len();
+/// Share of the episodes that are mutations.
+const MUTATED_SHARE: f64 = 0.25;
+/// Number of patterns in a row that may be empty. A plan can forbid all faults of a pattern.
+const MAX_EMPTY_PATTERNS: usize = 4 * EPISODE_PATTERNS.len();
+
+/// The cluster of one run with episodes.
+pub struct Cluster<'a> {
+    /// Plan of the run, with its seed and its kinds of fault, and without a script.
+    pub plan: &'a Plan,
+    /// Header for this plan.
+    pub header: &'a Header,
+    /// Events that the system can report.
+    pub triggers: Vec<Trigger>,
+    /// Election timeout of the servers, if the candidates are clients of separate servers.
+    pub server_timeout: Option<Nanos>,
+    /// Time that the episodes should take together. A run has at least one episode.
+    pub duration: Nanos,
+}
+
+/// What the planning of episodes keeps from run to run.
+#[derive(Default)]
+pub(crate) struct Planner {
+    unused_patterns: Vec<Pattern>,
+    runs: usize,
+}
+
+impl Planner {
+    /// Returns the plan of the cluster with a script of episodes.
+    pub(crate) fn plan(&mut self, cluster: Cluster, corpus: &mut Corpus) -> Result<Plan, String> {
+        let mut generator = Generator::new(cluster.header, cluster.triggers, cluster.server_timeout, &[])?;
+        // A run keeps its kinds of fault, because one fault can cancel a promise for the whole run.
+        generator.kinds = generator.kind_sets[self.runs % generator.kind_sets.len()].clone();
+        self.runs += 1;
+        // A point on its own rarely has an effect, so only its pattern uses it.
+        generator.has_points = generator.kinds.contains(&FaultKind::Point);
+        if generator.kinds.len() > 1 {
+            generator.kinds.retain(|kind| *kind != FaultKind::Point);
+        }
+        let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
+        while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
+            let is_mutated = corpus.schedule_count() >= MIN_CORPUS && generator.rng.random_bool(MUTATED_SHARE);
+            let mutated = is_mutated.then(|| mutated(&mut generator, corpus)).flatten();
+            let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator));
+            let mut faults = generator.sanitize(faults);
+            remove_orphans(&mut faults);
+            let Some(end) = faults.iter().map(|fault| fault.at + fault.delay + fault.lasting).max() else {
+                empty += 1;
+                continue;
+            };
+            faults.iter_mut().for_each(|fault| fault.episode = Some(number));
+            script.extend(faults);
+            (number, empty) = (number.saturating_add(1), 0);
+            total += end + scale(generator.timers.timeout, 0.5);
+        }
+        Ok(Plan {
+            script,
+            faults: Default::default(),
+            ..cluster.plan.clone()
+        })
+    }
+
+    fn new_episode(&mut self, generator: &mut Generator) -> Vec<ScheduledFault> {
+        // The leader needs time to write.
+        let at = generator.between(0.1, 0.5).min(Nanos::secs(2));
+        let pattern = next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng);
+        let (timers, is_brief) = (generator.timers, generator.rng.random_ratio(5, 6));
+        let select = |generator: &mut Generator| {
+            // A fault of the servers can also matter because it outlasts the sessions of their clients.
+            if generator.rng.random_bool(0.5) {
+                generator.timers = timers;
+            }
+            generator.timers.is_brief = is_brief;
+            pattern
+        };
+        generator.add_pattern(select, at);
+        generator.targets_servers = false;
+        let mut script = std::mem::take(&mut generator.script);
+        for fault in &mut script {
+            // Rejections need the same features of the kernel as connection faults.
+            let may_reject = fault.fault == FaultKind::Partition && generator.kinds.contains(&FaultKind::Connection);
+            fault.reject = may_reject && generator.rng.random_ratio(1, 3);
+            // A terminated host restarts only after its grace period.
+            let is_short = fault.fault == FaultKind::Terminate && fault.lasting < Nanos::secs(3);
+            fault.grace = is_short.then(|| fault.lasting.max(Nanos::millis(500)));
+        }
+        script
+    }
+}
+
+/// Returns a changed copy of an episode of the corpus, without the faults that the cluster cannot have.
+fn mutated(generator: &mut Generator, corpus: &mut Corpus) -> Option<Vec<ScheduledFault>> {
+    use Mutation::{Add, Drop, Move, Retarget, Snap, Split, Stretch};
+    let parent = corpus.select(&mut generator.rng)?;
+    let moment = *parent.moments.choose(&mut generator.rng)?;
+    let mut script = parent.script;
+    for _ in 0..generator.rng.random_range(1..=2) {
+        let mutation = *[Move, Stretch, Split, Add, Add, Drop, Retarget, Snap].choose(&mut generator.rng)?;
+        script = generator.mutate(mutation, script, moment, &[]);
+    }
+    script.retain(|fault| generator.is_possible(fault));
+    script
+        .iter_mut()
+        .for_each(|fault| fault.reject &= generator.kinds.contains(&FaultKind::Connection));
+    Some(script)
+}
+
+/// Removes the faults that wait for a point if no fault selects one.
+fn remove_orphans(faults: &mut Vec<ScheduledFault>) {
+    if faults.iter().all(|fault| fault.fault != FaultKind::Point) {
+        faults.retain(|fault| fault.awaited_event() != Some(Trigger::Point));
+    }
+}
+
+/// Returns the faults of one episode, as a script without episodes.
+pub(crate) fn faults_of_episode(script: &[ScheduledFault], number: u32) -> Vec<ScheduledFault> {
+    let own = script.iter().filter(|fault| fault.episode == NonZeroU32::new(number));
+    Vec::from_iter(own.map(|fault| ScheduledFault {
+        episode: None,
+        ..fault.clone()
+    }))
+}
+
+/// Returns a plan that executes only one episode of `plan`.
+pub fn plan_of_episode(plan: &Plan, number: u32) -> Plan {
+    let mut plan = plan.clone();
+    plan.script.retain(|fault| fault.episode == NonZeroU32::new(number));
+    plan
+}
