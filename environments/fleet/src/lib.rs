@@ -16,6 +16,7 @@ mod labels;
 mod output;
 mod program;
 pub mod ssh;
+mod user_containers;
 
 pub use fleet::{Fleet, HealReport, heal_host};
 pub use output::IsSignal;

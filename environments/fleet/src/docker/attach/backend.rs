@@ -1,23 +1,23 @@
 //! The hosts of a run that is attached to running containers.
 //!
-//! A process in the sidecar stands for the user's container, and receives its output ([`stands_for_container`]). When
-//! the container exits, its agent ends too, and the [`Fleet`] treats the host as down until this process starts again.
+//! A process in the sidecar stands for the user's container, and receives its output
+//! ([`crate::output::stands_for_container`]). When the container exits, its agent ends too, and the [`Fleet`] treats
+//! the host as down until this process starts again.
 use super::target::Target;
 use crate::Fleet;
 use crate::docker::container_run::ContainerRun;
-use crate::output::{Output, stands_for_container};
+use crate::output::Output;
+use crate::user_containers::UserContainers;
 use anyhow::{Context, Result, ensure};
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::{Action, ClusterLayout, FaultBypass, FaultKind, Name, Proof};
-use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
-use splitbrain_host::logs::Logs;
-use splitbrain_host::threads::{map_concurrently, spawn_named};
+use splitbrain_core::{Action, FaultBypass, FaultKind, Name, Proof};
+use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
+use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 
 /// The attached containers. Dropping this value heals them, and removes the sidecars.
-pub struct AttachedHosts {
+pub(super) struct AttachedHosts {
     fleet: Fleet,
     run: Arc<ContainerRun>,
     targets: Arc<BTreeMap<Name, Target>>,
@@ -66,16 +66,6 @@ impl AttachedHosts {
             .rejoin(target.host, &target.remote(&self.run, &self.network)?)?;
         engine.set_paused(&target.id, false)?;
         Ok(output)
-    }
-
-    fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
-        let target = &self.targets[&launch.host];
-        let first = (self.first_outputs.lock().expect("the mutex is not poisoned")).remove(&launch.host);
-        let output = first.map_or_else(|| self.restart(target), Ok)?;
-        (self.copiers.lock().expect("the mutex is not poisoned")).insert(launch.host, launch.process.clone());
-        output.copy_to_new_process(&self.fleet, launch, || ())?;
-        let proof = vec![Proof::new(launch.host, format!("the container {} runs", target.name))];
-        Ok(LaunchResult { proof, pipes: None })
     }
 
     /// Calls `act` for each of `hosts` at the same time. Its result is the proof.
@@ -127,34 +117,26 @@ impl AttachedHosts {
     }
 }
 
-impl HostBackend for AttachedHosts {
-    fn cluster_layout(&self) -> &ClusterLayout {
-        self.fleet.cluster_layout()
+impl UserContainers for AttachedHosts {
+    fn fleet(&self) -> &Fleet {
+        &self.fleet
     }
 
-    fn logs(&self) -> &Logs {
-        self.fleet.logs()
-    }
-
-    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
+    fn obstacles_to(&self, kind: FaultKind) -> Vec<String> {
         let ends_container = matches!(kind, FaultKind::Kill | FaultKind::Terminate);
         let removed = (self.targets.values()).filter(|target| ends_container && target.is_removed_at_exit);
         let explain = |target: &Target| format!("the engine would remove {}: start it without --rm", target.name);
-        removed
-            .map(explain)
-            .chain(self.fleet.check_fault_support(kind))
-            .collect()
+        removed.map(explain).collect()
     }
 
-    fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
-        self.fleet.write_file(host, file)
-    }
-
-    fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
-        match stands_for_container(launch) {
-            true => (self.launch_container(launch)).map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
-            false => self.fleet.launch(launch),
-        }
+    fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
+        let target = &self.targets[&launch.host];
+        let first = (self.first_outputs.lock().expect("the mutex is not poisoned")).remove(&launch.host);
+        let output = first.map_or_else(|| self.restart(target), Ok)?;
+        (self.copiers.lock().expect("the mutex is not poisoned")).insert(launch.host, launch.process.clone());
+        output.copy_to_new_process(&self.fleet, launch, || ())?;
+        let proof = vec![Proof::new(launch.host, format!("the container {} runs", target.name))];
+        Ok(LaunchResult { proof, pipes: None })
     }
 
     /// An observer runs only while its program runs, because it counts the time in which the program can log.
@@ -191,30 +173,20 @@ impl HostBackend for AttachedHosts {
     }
 
     /// The loss of an agent is the exit of the program, if the container has exited.
-    fn process_exits(&self) -> Receiver<ProcessExit> {
-        let (exits, (sender, receiver)) = (self.fleet.process_exits(), channel());
+    fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {
         let (run, targets, copiers) = (self.run.clone(), self.targets.clone(), self.copiers.clone());
-        // Without the thread, the channel closes, which fails the run.
-        let _ = spawn_named("container exits", move || {
-            for mut exit in exits {
-                if let Ok(code) = run.engine.await_exit(&targets[&exit.host].id) {
-                    if copiers.lock().expect("the mutex is not poisoned").get(&exit.host) != Some(&exit.process) {
-                        continue;
-                    }
-                    (exit.exit_reason, exit.is_host_lost) = (format!("exit status {code}"), false);
+        move |mut exit| {
+            if let Ok(code) = run.engine.await_exit(&targets[&exit.host].id) {
+                if copiers.lock().expect("the mutex is not poisoned").get(&exit.host) != Some(&exit.process) {
+                    return None;
                 }
-                let _ = sender.send(exit);
+                (exit.exit_reason, exit.is_host_lost) = (format!("exit status {code}"), false);
             }
-        });
-        receiver
+            Some(exit)
+        }
     }
 
-    fn shut_down(&self) {
-        self.fleet.shut_down();
+    fn clean_up(&self) {
         self.run.remove();
-    }
-
-    fn failure_reason(&self) -> String {
-        self.fleet.failure_reason()
     }
 }

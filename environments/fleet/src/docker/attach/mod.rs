@@ -10,7 +10,6 @@ mod backend;
 mod selector;
 mod target;
 
-pub use backend::AttachedHosts;
 pub use selector::{RunningContainer, running_containers};
 
 use super::cleanup::{self, Scope};
@@ -18,10 +17,12 @@ use super::container_run::ContainerRun;
 use super::engine::Engine;
 use crate::Fleet;
 use crate::output::IsSignal;
+use crate::user_containers::ContainerHosts;
 use anyhow::Result;
+use backend::AttachedHosts;
 use splitbrain_core::compose::Compose;
 use splitbrain_core::environment;
-use splitbrain_host::backend::HostBackendConfig;
+use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use target::Target;
@@ -36,7 +37,7 @@ pub fn start(
     settings: &Compose,
     sidecars: &environment::Docker,
     is_signal: Option<IsSignal>,
-) -> Result<AttachedHosts> {
+) -> Result<impl HostBackend + use<>> {
     let engine = Engine::connect()?;
     // A killed run may have left a container paused. An error shows again in the next steps.
     let _ = cleanup::heal(&engine, Scope::EndedRuns);
@@ -54,5 +55,7 @@ pub fn start(
     let (outputs, remotes) = joined.into_iter().collect::<Result<(BTreeMap<_, _>, Vec<_>)>>()?;
     let bypass = config.fault_bypass;
     let fleet = Fleet::start(config, remotes, None)?;
-    Ok(AttachedHosts::new(fleet, run, targets, network, outputs, bypass))
+    Ok(ContainerHosts(AttachedHosts::new(
+        fleet, run, targets, network, outputs, bypass,
+    )))
 }

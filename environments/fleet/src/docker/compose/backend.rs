@@ -1,27 +1,25 @@
 //! The hosts of a compose project.
 //!
-//! A process in the sidecar stands for the user's container ([`stands_for_container`]). Starting this process starts
-//! the container. The process receives the output of the container, and ends with it. The agent finds the processes of
-//! the container in the shared pid namespace, so it kills, pauses and skews them like its own.
+//! A process in the sidecar stands for the user's container ([`crate::output::stands_for_container`]). Starting this
+//! process starts the container. The process receives the output of the container, and ends with it. The agent finds
+//! the processes of the container in the shared pid namespace, so it kills, pauses and skews them like its own.
 use super::model::{container_of, project_name};
 use crate::Fleet;
 use crate::docker::container_run::ContainerRun;
-use crate::output::{Output, stands_for_container};
+use crate::output::Output;
+use crate::user_containers::UserContainers;
 use anyhow::{Result, ensure};
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::{Action, ClusterLayout, FaultBypass, FaultKind, Name, Proof};
-use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
-use splitbrain_host::logs::Logs;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_core::{Action, FaultBypass, FaultKind, Name, Proof};
+use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 
 /// Host, name and incarnation of a process.
 type ProcessStart = (Name, String, u32);
 
 /// The hosts of a compose project. Dropping this value removes the project.
-pub struct ComposeHosts {
+pub(super) struct ComposeHosts {
     fleet: Fleet,
     run: Arc<ContainerRun>,
     /// Output of the containers that Compose has started.
@@ -56,6 +54,12 @@ impl ComposeHosts {
         let output = self.run.engine.output(container)?;
         self.run.engine.start(container).map(|()| output)
     }
+}
+
+impl UserContainers for ComposeHosts {
+    fn fleet(&self) -> &Fleet {
+        &self.fleet
+    }
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
         let (host, container) = (launch.host, self.container(launch.host));
@@ -70,31 +74,6 @@ impl ComposeHosts {
             }
         })?;
         Ok(LaunchResult { proof, pipes: None })
-    }
-}
-
-impl HostBackend for ComposeHosts {
-    fn cluster_layout(&self) -> &ClusterLayout {
-        self.fleet.cluster_layout()
-    }
-
-    fn logs(&self) -> &Logs {
-        self.fleet.logs()
-    }
-
-    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
-        self.fleet.check_fault_support(kind)
-    }
-
-    fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
-        self.fleet.write_file(host, file)
-    }
-
-    fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
-        match stands_for_container(launch) {
-            true => (self.launch_container(launch)).map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
-            false => self.fleet.launch(launch),
-        }
     }
 
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
@@ -117,27 +96,18 @@ impl HostBackend for ComposeHosts {
         proofs.collect()
     }
 
-    fn process_exits(&self) -> Receiver<ProcessExit> {
-        let (exits, codes, (sender, receiver)) = (self.fleet.process_exits(), self.exit_codes.clone(), channel());
-        // Without the thread, the channel closes, which fails the run.
-        let _ = spawn_named("container exits", move || {
-            for mut exit in exits {
-                let key = (exit.host, exit.process.clone(), exit.incarnation);
-                if let Some(code) = codes.lock().expect("the mutex is not poisoned").remove(&key) {
-                    exit.exit_reason = format!("exit status {code}");
-                }
-                let _ = sender.send(exit);
+    fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {
+        let codes = self.exit_codes.clone();
+        move |mut exit| {
+            let key = (exit.host, exit.process.clone(), exit.incarnation);
+            if let Some(code) = codes.lock().expect("the mutex is not poisoned").remove(&key) {
+                exit.exit_reason = format!("exit status {code}");
             }
-        });
-        receiver
+            Some(exit)
+        }
     }
 
-    fn shut_down(&self) {
-        self.fleet.shut_down();
+    fn clean_up(&self) {
         self.run.remove();
-    }
-
-    fn failure_reason(&self) -> String {
-        self.fleet.failure_reason()
     }
 }

@@ -17,7 +17,6 @@ mod backend;
 mod command;
 mod model;
 
-pub use backend::ComposeHosts;
 pub use model::Project;
 
 use super::cleanup::{self, Scope};
@@ -26,12 +25,14 @@ use super::engine::Engine;
 use super::sidecar::Sidecar;
 use crate::Fleet;
 use crate::output::Output;
+use crate::user_containers::ContainerHosts;
 use anyhow::{Result, anyhow};
+use backend::ComposeHosts;
 use command::ComposeCommand;
 use model::{container_of, project_name, sidecar_of};
 use splitbrain_core::compose::Compose;
 use splitbrain_core::{Name, environment};
-use splitbrain_host::backend::HostBackendConfig;
+use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::doctor::Check;
 use splitbrain_host::isolation::ProcessIsolation;
 use splitbrain_host::remote::Remote;
@@ -45,7 +46,11 @@ const WAIT_SECONDS: &str = "300";
 ///
 /// # Errors
 /// Returns an error if the project does not become healthy. Everything that was created is then removed.
-pub fn start(config: HostBackendConfig, settings: &Compose, sidecars: &environment::Docker) -> Result<ComposeHosts> {
+pub fn start(
+    config: HostBackendConfig,
+    settings: &Compose,
+    sidecars: &environment::Docker,
+) -> Result<impl HostBackend + use<>> {
     let (engine, project) = (Engine::connect()?, Project::read(settings)?);
     // An error is ignored, because old projects do not affect this run.
     let _ = cleanup::heal(&engine, Scope::EndedRuns);
@@ -75,12 +80,12 @@ pub fn start(config: HostBackendConfig, settings: &Compose, sidecars: &environme
     };
     let remotes = hosts().map(sidecar).collect::<Result<_>>()?;
     let bypass = config.fault_bypass;
-    Ok(ComposeHosts::new(
+    Ok(ContainerHosts(ComposeHosts::new(
         Fleet::start(config, remotes, None)?,
         run,
         outputs,
         bypass,
-    ))
+    )))
 }
 
 /// Checks whether Docker Compose is installed.

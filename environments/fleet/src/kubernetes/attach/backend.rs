@@ -1,7 +1,8 @@
 //! The hosts of a run that is attached to pods.
 //!
-//! A process of the agent stands for the tested container, and receives its log ([`stands_for_container`]). It ends
-//! with the container. The kubelet restarts the container, and the next start of the process waits for it.
+//! A process of the agent stands for the tested container, and receives its log
+//! ([`crate::output::stands_for_container`]). It ends with the container. The kubelet restarts the container, and the
+//! next start of the process waits for it.
 use super::api_cut::outside_majority;
 use super::guest::Agents;
 use super::logs::Follower;
@@ -9,15 +10,13 @@ use super::workload::{Replica, Workload};
 use crate::Fleet;
 use crate::kubernetes::POLL_INTERVAL;
 use crate::kubernetes::objects::START_TIMEOUT;
-use crate::output::{IsSignal, stands_for_container};
+use crate::output::IsSignal;
+use crate::user_containers::UserContainers;
 use anyhow::{Result, anyhow, ensure};
 use splitbrain_core::impairment::Impairment;
-use splitbrain_core::{Action, ClusterLayout, FaultBypass, FaultKind, Link, Name, Proof};
-use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
-use splitbrain_host::logs::Logs;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_core::{Action, FaultBypass, FaultKind, Link, Name, Proof};
+use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
@@ -25,7 +24,7 @@ use std::time::Instant;
 const API_CUT: u32 = u32::MAX;
 
 /// The attached pods. Dropping this value heals them.
-pub struct AttachedPods {
+pub(super) struct AttachedPods {
     fleet: Fleet,
     workload: Workload,
     agents: Agents,
@@ -130,24 +129,6 @@ impl AttachedPods {
         Ok(())
     }
 
-    fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
-        let (host, state) = (launch.host, &mut *lock(&self.state));
-        if self.fleet.hosts_that_are_down().contains(&host) || self.workload.refresh(&state.pods[&host])?.is_none() {
-            self.fleet.let_go(host);
-            self.adopt_replacement(state, host)?;
-        }
-        let (pod, previous) = (
-            state.pods[&host].clone(),
-            state.followers.get(&host).map(|(_, it)| &**it),
-        );
-        let proof = vec![Proof::new(host, format!("the host is the pod {}", pod.name()))];
-        let (follower, output) = Follower::start(self.workload.clone(), pod, previous, self.is_signal.clone())?;
-        state.followers.insert(host, (launch.process.clone(), follower));
-        output.copy_to_new_process(&self.fleet, launch, || ())?;
-        self.update_api_cuts(state).map_err(|why| anyhow!(why))?;
-        Ok(LaunchResult { proof, pipes: None })
-    }
-
     /// Deletes the pod of `host`. If its container has exited, only the processes of the agent are killed, because the
     /// runner does this before each restart.
     fn kill(&self, host: Name) -> Result<Vec<Proof>, String> {
@@ -177,28 +158,27 @@ impl AttachedPods {
     }
 }
 
-impl HostBackend for AttachedPods {
-    fn cluster_layout(&self) -> &ClusterLayout {
-        self.fleet.cluster_layout()
+impl UserContainers for AttachedPods {
+    fn fleet(&self) -> &Fleet {
+        &self.fleet
     }
 
-    fn logs(&self) -> &Logs {
-        self.fleet.logs()
-    }
-
-    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
-        self.fleet.check_fault_support(kind)
-    }
-
-    fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
-        self.fleet.write_file(host, file)
-    }
-
-    fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
-        match stands_for_container(launch) {
-            true => (self.launch_container(launch)).map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
-            false => self.fleet.launch(launch),
+    fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
+        let (host, state) = (launch.host, &mut *lock(&self.state));
+        if self.fleet.hosts_that_are_down().contains(&host) || self.workload.refresh(&state.pods[&host])?.is_none() {
+            self.fleet.let_go(host);
+            self.adopt_replacement(state, host)?;
         }
+        let (pod, previous) = (
+            state.pods[&host].clone(),
+            state.followers.get(&host).map(|(_, it)| &**it),
+        );
+        let proof = vec![Proof::new(host, format!("the host is the pod {}", pod.name()))];
+        let (follower, output) = Follower::start(self.workload.clone(), pod, previous, self.is_signal.clone())?;
+        state.followers.insert(host, (launch.process.clone(), follower));
+        output.copy_to_new_process(&self.fleet, launch, || ())?;
+        self.update_api_cuts(state).map_err(|why| anyhow!(why))?;
+        Ok(LaunchResult { proof, pipes: None })
     }
 
     fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
@@ -238,40 +218,30 @@ impl HostBackend for AttachedPods {
     }
 
     /// The loss of an agent is the exit of the program, if another program has deleted the pod.
-    fn process_exits(&self) -> Receiver<ProcessExit> {
-        let (exits, (sender, receiver)) = (self.fleet.process_exits(), channel());
+    fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static {
         let (workload, state) = (self.workload.clone(), self.state.clone());
-        // Without the thread, the channel closes, which fails the run.
-        let _ = spawn_named("pod exits", move || {
-            for mut exit in exits {
-                let (pod, is_container) = {
-                    let state = lock(&state);
-                    let process = state.followers.get(&exit.host).map(|(process, _)| process);
-                    (state.pods[&exit.host].clone(), process == Some(&exit.process))
-                };
-                if exit.is_host_lost && matches!(workload.refresh(&pod), Ok(None)) {
-                    if !is_container {
-                        continue;
-                    }
-                    (exit.exit_reason, exit.is_host_lost) = ("the pod was deleted".into(), false);
-                } else if is_container && !exit.is_host_lost {
-                    exit.exit_reason = "the container has exited".into();
+        move |mut exit| {
+            let (pod, is_container) = {
+                let state = lock(&state);
+                let process = state.followers.get(&exit.host).map(|(process, _)| process);
+                (state.pods[&exit.host].clone(), process == Some(&exit.process))
+            };
+            if exit.is_host_lost && matches!(workload.refresh(&pod), Ok(None)) {
+                if !is_container {
+                    return None;
                 }
-                let _ = sender.send(exit);
+                (exit.exit_reason, exit.is_host_lost) = ("the pod was deleted".into(), false);
+            } else if is_container && !exit.is_host_lost {
+                exit.exit_reason = "the container has exited".into();
             }
-        });
-        receiver
+            Some(exit)
+        }
     }
 
-    fn shut_down(&self) {
-        self.fleet.shut_down();
+    fn clean_up(&self) {
         lock(&self.state)
             .followers
             .values()
             .for_each(|(_, follower)| follower.end());
-    }
-
-    fn failure_reason(&self) -> String {
-        self.fleet.failure_reason()
     }
 }

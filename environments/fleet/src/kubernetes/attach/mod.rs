@@ -11,15 +11,16 @@ mod guest;
 mod logs;
 mod workload;
 
-pub use backend::AttachedPods;
 pub use workload::running_pods;
 
 use crate::Fleet;
 use crate::output::IsSignal;
+use crate::user_containers::ContainerHosts;
 use anyhow::{Context, Result, ensure};
+use backend::AttachedPods;
 use splitbrain_core::compose::ComposeContainer;
 use splitbrain_core::environment::Kubernetes;
-use splitbrain_host::backend::HostBackendConfig;
+use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use workload::Workload;
@@ -33,7 +34,7 @@ pub fn start(
     settings: &Kubernetes,
     hosts: &[ComposeContainer],
     is_signal: Option<IsSignal>,
-) -> Result<AttachedPods> {
+) -> Result<impl HostBackend + use<>> {
     ensure!(!settings.image.is_empty(), super::MISSING_IMAGE);
     let workload = Workload::open(settings)?;
     let (pods, cut) = (workload.pods()?, api_cut::impairment(&workload.kubectl)?);
@@ -47,5 +48,7 @@ pub fn start(
     let remotes = map_concurrently(&pods, |(_, pod)| agents.add_to(pod));
     let fleet = Fleet::start(config, remotes.into_iter().collect::<Result<_>>()?, None)?;
     let pods = BTreeMap::from_iter(pods);
-    Ok(AttachedPods::new(fleet, workload, agents, pods, cut, is_signal))
+    Ok(ContainerHosts(AttachedPods::new(
+        fleet, workload, agents, pods, cut, is_signal,
+    )))
 }

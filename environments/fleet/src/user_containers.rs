@@ -1,0 +1,82 @@
+//! The backend for hosts whose tested program runs in a container of the user, next to an agent.
+//!
+//! Compose projects, attached containers and attached pods differ in how they start and stop this container. The
+//! [`Fleet`] of the agents does the rest.
+use crate::Fleet;
+use crate::output::stands_for_container;
+use splitbrain_core::{Action, ClusterLayout, FaultKind, Name, Proof};
+use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
+use splitbrain_host::logs::Logs;
+use splitbrain_host::threads::spawn_named;
+use std::sync::mpsc::{Receiver, channel};
+
+/// The containers of the user in one environment.
+pub(crate) trait UserContainers: Send + Sync {
+    /// Returns the agents.
+    fn fleet(&self) -> &Fleet;
+    /// Returns why the containers cannot get faults of this kind, even if the agents can inject them.
+    fn obstacles_to(&self, _: FaultKind) -> Vec<String> {
+        Vec::new()
+    }
+    /// Starts a container, and the process that stands for it.
+    fn launch_container(&self, launch: &LaunchRequest) -> anyhow::Result<LaunchResult>;
+    /// See [`HostBackend::execute_action`].
+    fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String>;
+    /// Returns a function that turns an exit that an agent reports into the exit of the container, or drops it.
+    fn exit_translator(&self) -> impl FnMut(ProcessExit) -> Option<ProcessExit> + Send + 'static;
+    /// Removes what the run has added. The agents have ended before.
+    fn clean_up(&self);
+}
+
+/// Makes a [`HostBackend`] of the containers of the user.
+pub(crate) struct ContainerHosts<C>(pub C);
+
+impl<C: UserContainers> HostBackend for ContainerHosts<C> {
+    fn cluster_layout(&self) -> &ClusterLayout {
+        self.0.fleet().cluster_layout()
+    }
+
+    fn logs(&self) -> &Logs {
+        self.0.fleet().logs()
+    }
+
+    fn check_fault_support(&self, kind: FaultKind) -> Vec<String> {
+        [self.0.obstacles_to(kind), self.0.fleet().check_fault_support(kind)].concat()
+    }
+
+    fn write_file(&self, host: Name, file: &HostFile) -> Result<(), String> {
+        self.0.fleet().write_file(host, file)
+    }
+
+    fn launch(&self, launch: &LaunchRequest) -> Result<LaunchResult, String> {
+        match stands_for_container(launch) {
+            true => (self.0.launch_container(launch)).map_err(|e| format!("failed to start {}: {e:#}", launch.host)),
+            false => self.0.fleet().launch(launch),
+        }
+    }
+
+    fn execute_action(&self, action: &Action) -> Result<Vec<Proof>, String> {
+        self.0.execute_action(action)
+    }
+
+    fn process_exits(&self) -> Receiver<ProcessExit> {
+        let (exits, translate) = (self.0.fleet().process_exits(), self.0.exit_translator());
+        let (sender, receiver) = channel();
+        // Without the thread, the channel closes, which fails the run.
+        let _ = spawn_named("container exits", move || {
+            for exit in exits.into_iter().filter_map(translate) {
+                let _ = sender.send(exit);
+            }
+        });
+        receiver
+    }
+
+    fn shut_down(&self) {
+        self.0.fleet().shut_down();
+        self.0.clean_up();
+    }
+
+    fn failure_reason(&self) -> String {
+        self.0.fleet().failure_reason()
+    }
+}
