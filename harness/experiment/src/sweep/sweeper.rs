@@ -64,7 +64,7 @@ impl<'a> Sweeper<'a> {
 
     /// Records an election and lists its points. Returns the scenario that has worked, and the time of its election.
     pub fn record(&mut self, scenarios: Vec<Scenario>) -> Result<Option<(Scenario, Nanos)>, Error> {
-        let (mut scenarios, mut has_waited_for_writes) = (VecDeque::from(scenarios), false);
+        let (mut scenarios, mut has_waited_for_writes, mut failures) = (VecDeque::from(scenarios), false, 0);
         while let Some(scenario) = scenarios.pop_front() {
             let plan = scenario.recording(self.plan);
             self.runs.harness.report(Progress::Recording {
@@ -74,7 +74,7 @@ impl<'a> Sweeper<'a> {
             let Some(run) = self.runs.execute(std::slice::from_ref(&plan))?.pop() else {
                 break;
             };
-            let election = read(&plan, &run).map_or(Err("the run has failed"), |(folder, history)| {
+            let election = read(&plan, &run).map(|(folder, history)| {
                 let hosts = Vec::from_iter(history.header.hosts.iter().map(|host| host.name));
                 let calls = read_recorded_calls(&folder, &hosts);
                 Course::new(&scenario, &history.events).election(&calls, self.options.occurrences)
@@ -82,20 +82,26 @@ impl<'a> Sweeper<'a> {
             self.outcome.recording = self.count_and_store(&plan, run, None, true)?;
             match election {
                 // The clients of a slow system need more time.
-                Ok(election) if election.lacks_writes && !has_waited_for_writes => {
+                Some(Ok(election)) if election.lacks_writes && !has_waited_for_writes => {
                     has_waited_for_writes = true;
                     scenarios.push_front(scenario.at_half_speed());
                     self.outcome.problem = Some("too few writes were acknowledged".to_string());
                 }
-                Ok(election) => {
+                Some(Ok(election)) => {
                     let problem = "the election has made no system call that can be a point";
                     self.outcome.problem = election.points.is_empty().then(|| problem.to_string());
                     self.outcome.points = election.points;
                     return Ok(Some((scenario, election.duration)));
                 }
-                Err(problem) => self.outcome.problem = Some(problem.to_string()),
+                Some(Err(problem)) => self.outcome.problem = Some(problem.to_string()),
+                // A failed run says nothing about its scenario.
+                None => {
+                    failures += 1;
+                    scenarios.push_front(scenario);
+                    self.outcome.problem = Some("the recording has failed".to_string());
+                }
             }
-            if self.has_failing_case() || self.is_late() {
+            if failures == MAX_TRIALS || self.has_failing_case() || self.is_late() {
                 break;
             }
         }
