@@ -32,7 +32,7 @@ pub struct Election {
     pub duration: Nanos,
     /// Whether the lagging hosts have no write, or have missed none. They would then not catch up as usual.
     pub lacks_writes: bool,
-    /// The first occurrences of all calls come first, each group in the order of time.
+    /// The points in the order of their calls.
     pub points: Vec<SweepPoint>,
 }
 
@@ -127,7 +127,6 @@ impl<'a> Course<'a> {
                 points.extend([false, true].map(|after| SweepPoint::new(role, point(after), *time - crashed)));
             }
         }
-        points.sort_by_key(|point| point.point.nth);
         let isolated = self.start + self.scenario.unit;
         let is_idle = |writes: &Vec<Nanos>| {
             let periods = [self.start..isolated, isolated..crashed];

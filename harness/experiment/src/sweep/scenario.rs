@@ -15,8 +15,8 @@ use splitbrain_core::point::{Call, Point};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Header, HostRole, HostSpec, Name, Nanos, Plan, UnsyncedWrites};
 
-/// Calls that can be points of a sweep.
-const CALLS: [Call; 5] = [Call::Sync, Call::Rename, Call::Write, Call::Accept, Call::Connect];
+/// Calls that can be points, in the order of their trials. Renames and syncs commit the state that a restart finds.
+pub const CALLS: [Call; 5] = [Call::Rename, Call::Sync, Call::Write, Call::Connect, Call::Accept];
 /// Shortest unit of time. A process needs about this time for its start.
 const MIN_UNIT: Nanos = Nanos::millis(500);
 /// Units from the start of the faults phase to the crash of the leader.
@@ -80,7 +80,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Returns the scenarios to try until one of them shows an election. The later ones are slower, and suit a system
+    /// Returns the scenarios to try until one of them shows an election. The later ones suit a system that is slow,
     /// whose first host keeps leading when it is isolated, or that does not recover from a partition.
     pub fn alternatives(header: &Header, crash: Crash) -> Result<Vec<Scenario>, String> {
         let names = |is_wanted: fn(&HostSpec) -> bool| {
@@ -107,9 +107,11 @@ impl Scenario {
         };
         let mut all = vec![
             scenario(&electors[..minority]),
-            scenario(&electors[electors.len() - minority..]).at_half_speed(),
+            scenario(&electors[..minority]).at_half_speed(),
         ];
-        all.extend((minority > 0).then(|| scenario(&[]).at_half_speed()));
+        if minority > 0 {
+            all.extend([&electors[electors.len() - minority..], &[]].map(|lagging| scenario(lagging).at_half_speed()));
+        }
         Ok(all)
     }
 

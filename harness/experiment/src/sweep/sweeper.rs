@@ -2,7 +2,7 @@
 use super::SweepOptions;
 use super::course::Course;
 use super::outcome::{PointStatus, SweepFinding, SweepOutcome, SweepPoint};
-use super::scenario::{Scenario, fraction};
+use super::scenario::{CALLS, Scenario, fraction};
 use crate::error::Error;
 use crate::exit_code::{self, FailOn};
 use crate::harness::Harness;
@@ -110,10 +110,7 @@ impl<'a> Sweeper<'a> {
 
     /// Executes the trials. A point that needs another trial goes to the end of the queue.
     pub fn try_points(&mut self, scenario: &Scenario, election: Nanos) -> Result<(), Error> {
-        let (mut queue, failed_before) = (
-            VecDeque::from_iter(0..self.outcome.points.len()),
-            self.outcome.failed_runs,
-        );
+        let (mut queue, failed_before) = (order_of_trials(&self.outcome.points), self.outcome.failed_runs);
         while !queue.is_empty() && !self.runs.was_interrupted() && !self.is_late() {
             let is_broken = self.outcome.failed_runs - failed_before >= MAX_EARLY_FAILURES
                 && (self.outcome.points.iter()).all(|point| point.status <= PointStatus::Failed);
@@ -231,6 +228,16 @@ impl<'a> Sweeper<'a> {
     fn is_late(&self) -> bool {
         (self.options.time).is_some_and(|time| self.began.elapsed() >= Duration::from(time))
     }
+}
+
+/// Returns the indices of the points. First occurrences precede all repetitions.
+pub fn order_of_trials(points: &[SweepPoint]) -> VecDeque<usize> {
+    let mut order = Vec::from_iter(0..points.len());
+    order.sort_by_key(|index| {
+        let point = &points[*index].point;
+        (point.nth, CALLS.iter().position(|call| *call == point.call))
+    });
+    order.into()
 }
 
 fn is_confirmed(finding: &SweepFinding) -> bool {

@@ -1,7 +1,7 @@
 //! Tests of the parts of a sweep that perform no I/O.
 use super::course::Course;
 use super::scenario::Scenario;
-use super::sweeper::{add_trial, exit_code_of, needs_trial};
+use super::sweeper::{add_trial, exit_code_of, needs_trial, order_of_trials};
 use super::*;
 use crate::exit_code::FailingResult;
 use splitbrain_core::event::{FaultStep, RunPhase};
@@ -141,7 +141,7 @@ fn the_points_are_the_distinct_calls_of_each_role_after_the_crash() {
         (2200, "n2", "sync of ./wal"),
         (2300, "n2", "sync of ./wal"),
         (2400, "n2", "sync of ./wal"),
-        (2500, "n1", "sync of ./wal"),
+        (2500, "n1", "rename of ./wal"),
         (2600, "storage", "accept on port 1"),
         (9100, "n1", "sync of ./after"),
     ];
@@ -157,12 +157,13 @@ fn the_points_are_the_distinct_calls_of_each_role_after_the_crash() {
         [
             "survivor: before sync of ./wal",
             "survivor: after sync of ./wal",
-            "lagging: before sync of ./wal",
-            "lagging: after sync of ./wal",
             "survivor: before sync of ./wal, number 2",
             "survivor: after sync of ./wal, number 2",
+            "lagging: before rename of ./wal",
+            "lagging: after rename of ./wal",
         ]
     );
+    assert_eq!(order_of_trials(&found.points), [4, 5, 0, 1, 2, 3]);
     let lacks_writes = |writes: &[&str]| {
         let events = history(&[&["2000 kill n3", "2700 elect n2"], writes].concat());
         Course::new(&scenario, &events).election(&[], 1).unwrap().lacks_writes
