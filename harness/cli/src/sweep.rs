@@ -101,6 +101,7 @@ fn result(point: &SweepPoint) -> String {
         (PointStatus::Unverified, _) => "crash not verified",
         (PointStatus::Covered, Some(kind)) => return kind.to_string(),
         (PointStatus::Covered, _) if !point.is_judged() => "covered, verdict unknown",
+        (PointStatus::Covered, _) if !point.had_writes => "covered, too few writes",
         (PointStatus::Covered, _) if !point.recovered => "covered, no leader until all hosts returned",
         (PointStatus::Covered, _) if point.validity == Some(Validity::Valid) => "valid",
         (PointStatus::Covered, _) => "valid with hazards",
@@ -190,5 +191,6 @@ fn conclusion(outcome: &SweepOutcome, only_lists: bool) -> String {
     };
     add_count("not tried", |it| it.status == PointStatus::Untried);
     add_count("verdict unknown", |it| it.validity == Some(Validity::Unknown));
+    add_count("too few writes", |it| it.is_judged() && !it.had_writes);
     text + end
 }

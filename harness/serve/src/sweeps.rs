@@ -39,6 +39,7 @@ struct Point {
     status: String,
     runs: u64,
     validity: Option<Validity>,
+    had_writes: bool,
     recovered: bool,
     anomalies: Vec<Kind>,
 }
@@ -146,7 +147,9 @@ fn result(point: &Point) -> Markup {
             Some(_) => {}
         }
         @for kind in point.anomalies.iter().rev() { div { (describe(kind)) } }
-        @if point.validity.is_some() && !point.recovered { div.quiet { "no leader until all hosts returned" } }
+        @if point.validity.is_some() && !point.recovered {
+            div.quiet { @if point.had_writes { "no leader until all hosts returned" } @else { "too few writes" } }
+        }
     }
 }
 

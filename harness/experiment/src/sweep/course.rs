@@ -7,6 +7,7 @@ use splitbrain_core::point::Point;
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Time from the crash of the leader until a trial has armed its point. Earlier calls cannot be points.
 const ARMING: Nanos = Nanos::millis(50);
@@ -30,7 +31,7 @@ pub struct Course<'a> {
 pub struct Election {
     /// Time of the failover, or of the first start and election if that is longer. Restarted hosts need about as long.
     pub duration: Nanos,
-    /// Whether the lagging hosts have no write, or have missed none. They would then not catch up as usual.
+    /// See [`Course::lacks_writes`].
     pub lacks_writes: bool,
     /// The points in the order of their calls.
     pub points: Vec<SweepPoint>,
@@ -127,16 +128,21 @@ impl<'a> Course<'a> {
                 points.extend([false, true].map(|after| SweepPoint::new(role, point(after), *time - crashed)));
             }
         }
-        let isolated = self.start + self.scenario.unit;
-        let is_idle = |writes: &Vec<Nanos>| {
-            let periods = [self.start..isolated, isolated..crashed];
-            (periods.iter()).any(|period| !writes.iter().any(|time| period.contains(time)))
-        };
         Ok(Election {
-            lacks_writes: !self.scenario.lagging.is_empty() && self.writes.as_ref().is_some_and(is_idle),
+            lacks_writes: self.lacks_writes(),
             duration: self.start.max(elected - crashed),
             points,
         })
+    }
+
+    /// Returns whether the lagging hosts have no write, or have missed none. They then do not catch up as usual.
+    pub fn lacks_writes(&self) -> bool {
+        let Some((writes, (crashed, _))) = self.writes.as_ref().zip(self.leader_crash()) else {
+            return false;
+        };
+        let isolated = self.start + self.scenario.unit;
+        let is_idle = |period: &Range<Nanos>| !writes.iter().any(|time| period.contains(time));
+        !self.scenario.lagging.is_empty() && [self.start..isolated, isolated..crashed].iter().any(is_idle)
     }
 
     /// Returns whether the host of a trial has crashed while its call was held.

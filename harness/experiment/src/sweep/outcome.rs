@@ -41,7 +41,9 @@ pub struct SweepPoint {
     pub runs: u32,
     /// Verdict of the runs that covered the point. It is unknown only if each of them had this verdict.
     pub validity: Option<Validity>,
-    /// Whether the hosts that remained after the crash elected a leader before the others returned.
+    /// Whether a run that covered the point had the acknowledged writes that its scenario needs.
+    pub had_writes: bool,
+    /// Whether the hosts that remained after the crash elected a leader before the others returned, in such a run.
     pub recovered: bool,
     /// Kinds of anomaly in the runs that covered the point.
     pub anomalies: Vec<FindingKind>,
@@ -59,6 +61,7 @@ impl SweepPoint {
             status: PointStatus::Untried,
             runs: 0,
             validity: None,
+            had_writes: false,
             recovered: false,
             anomalies: Vec::new(),
         }

@@ -274,7 +274,10 @@ pub fn add_trial(point: &mut SweepPoint, course: Option<&Course>, validity: Vali
     if status != PointStatus::Covered {
         return false;
     }
-    point.recovered |= course.is_some_and(|course| course.has_recovered(point.role));
+    if let Some(course) = course.filter(|course| !course.lacks_writes()) {
+        point.had_writes = true;
+        point.recovered |= course.has_recovered(point.role);
+    }
     let both = [point.validity, Some(validity)].into_iter().flatten();
     point.validity = both.max_by_key(|validity| (*validity != Validity::Unknown, *validity));
     point.anomalies.extend(findings.iter().map(|found| found.kind.clone()));
@@ -289,7 +292,7 @@ pub fn needs_trial(point: &SweepPoint, fail_on: &FailOn) -> bool {
         .anomalies
         .iter()
         .any(|kind| kind.severity >= fail_on.min_severity());
-    let wanted = match (point.is_judged(), point.recovered) {
+    let wanted = match (point.is_judged() && point.had_writes, point.recovered) {
         (true, true) => 1,
         (true, false) => 2,
         (false, _) => MAX_TRIALS,

@@ -225,6 +225,8 @@ fn a_point_is_tried_again_until_it_has_a_verdict() {
     ];
     let results = points.each_ref().map(|point| (point.runs, point.is_judged()));
     assert_eq!(results, [(1, true), (2, true), (3, false), (3, false)]);
+    let idle = trials(&[&steps[..], &["100 write n1"]].concat(), Validity::Valid);
+    assert_eq!((idle.runs, idle.had_writes, idle.recovered), (3, false, false));
 
     let code = |points: &[SweepPoint], fail_on: &[FailingResult]| {
         let (mut outcome, mut options) = (SweepOutcome::default(), SweepOptions::default());
