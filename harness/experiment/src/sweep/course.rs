@@ -1,6 +1,6 @@
 //! Reads from a history what has happened in a run of a sweep. This module performs no I/O.
 use super::outcome::{PointStatus, SweepPoint};
-use super::scenario::{Scenario, SweepRole, fraction};
+use super::scenario::{ISOLATION, Scenario, SweepRole, fraction};
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::point::Point;
@@ -140,7 +140,7 @@ impl<'a> Course<'a> {
         let Some((writes, (crashed, _))) = self.writes.as_ref().zip(self.leader_crash()) else {
             return false;
         };
-        let isolated = self.start + self.scenario.unit;
+        let isolated = self.start + self.scenario.unit * ISOLATION;
         let is_idle = |period: &Range<Nanos>| !writes.iter().any(|time| period.contains(time));
         !self.scenario.lagging.is_empty() && [self.start..isolated, isolated..crashed].iter().any(is_idle)
     }

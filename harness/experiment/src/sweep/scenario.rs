@@ -19,8 +19,10 @@ use splitbrain_core::{FaultKind, Header, HostRole, HostSpec, Name, Nanos, Plan, 
 pub const CALLS: [Call; 5] = [Call::Rename, Call::Sync, Call::Write, Call::Connect, Call::Accept];
 /// Shortest unit of time. A process needs about this time for its start.
 const MIN_UNIT: Nanos = Nanos::millis(500);
+/// Units from the start of the faults phase to the partition. Clients must open their sessions and write before it.
+pub const ISOLATION: u64 = 3;
 /// Units from the start of the faults phase to the crash of the leader.
-const LEADER_CRASH: u64 = 4;
+const LEADER_CRASH: u64 = 6;
 /// Units for which the election is recorded.
 const RECORDING: u64 = 10;
 
@@ -181,11 +183,15 @@ impl Scenario {
 
     /// The run continues for `rest` after the crash of the leader, which returns at the event `until`.
     fn failover(&self, base: &Plan, rest: Nanos, until: Option<Condition>) -> Plan {
-        let start = self.unit * LEADER_CRASH;
+        let (isolated, start) = (self.unit * ISOLATION, self.unit * LEADER_CRASH);
         // The partition ends after the point is armed.
         let partition = ScheduledFault {
             shape: Some(Grudge::IsolateOne),
-            ..ScheduledFault::new(FaultKind::Partition, self.unit, start - fraction(self.unit, 2))
+            ..ScheduledFault::new(
+                FaultKind::Partition,
+                isolated,
+                start - isolated + fraction(self.unit, 2),
+            )
         };
         let partition = (!self.lagging.is_empty()).then(|| on_hosts(partition, self.lagging.clone(), Target::Minority));
         let crash = ScheduledFault {

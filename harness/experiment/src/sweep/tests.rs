@@ -98,16 +98,16 @@ fn a_trial_leaves_a_bare_majority_with_the_crashed_host() {
         Vec::from_iter(trial.script.iter().map(ToString::to_string))
     };
     let lagging = [
-        "at 500ms: isolate-one host:n1 for 1s 750ms",
-        "at 2s: kill leader for 5s 500ms or until restarted",
-        "at 2s: point fault host:n1 for 5s 500ms",
-        "after point (from 2s): kill event-host for 500ms",
-        "125ms after point (from 2s): kill n2 n3 for 5s 500ms",
+        "at 1s 500ms: isolate-one host:n1 for 1s 750ms",
+        "at 3s: kill leader for 5s 500ms or until restarted",
+        "at 3s: point fault host:n1 for 5s 500ms",
+        "after point (from 3s): kill event-host for 500ms",
+        "125ms after point (from 3s): kill n2 n3 for 5s 500ms",
     ];
     assert_eq!(script(SweepRole::Lagging), lagging);
     let survivor = [
-        "at 2s: kill leader for 5s 500ms",
-        "at 2s: point fault n2 n3 for 5s 500ms",
+        "at 3s: kill leader for 5s 500ms",
+        "at 3s: point fault n2 n3 for 5s 500ms",
     ];
     assert_eq!(
         script(SweepRole::Survivor),
@@ -168,8 +168,8 @@ fn the_points_are_the_distinct_calls_of_each_role_after_the_crash() {
         let events = history(&[&["2000 kill n3", "2700 elect n2"], writes].concat());
         Course::new(&scenario, &events).election(&[], 1).unwrap().lacks_writes
     };
-    assert!(!lacks_writes(&[]) && !lacks_writes(&["100 write n1", "900 write n2"]));
-    assert!(lacks_writes(&["100 write-fails n1", "900 write n2"]) && lacks_writes(&["100 write n1", "3000 write n2"]));
+    assert!(!lacks_writes(&[]) && !lacks_writes(&["100 write n1", "1800 write n2"]));
+    assert!(lacks_writes(&["100 write-fails n1", "1800 write n2"]) && lacks_writes(&["100 write n1", "3000 write n2"]));
     assert!(election(&["2000 kill n3", "9100 elect n2"]).is_err());
     assert!(election(&["2000 kill n1", "2700 elect n2"]).is_err());
 }
