@@ -152,6 +152,7 @@ impl Generator {
     pub(crate) fn is_possible(&self, fault: &ScheduledFault) -> bool {
         let events = [fault.awaited_event(), fault.target.and_then(Target::needed_event)];
         (self.kinds.contains(&fault.fault) || (fault.fault == FaultKind::Point && self.has_points))
+            && (!fault.reject || self.kinds.contains(&FaultKind::Connection))
             && events.iter().flatten().all(|event| self.triggers.contains(event))
     }
 

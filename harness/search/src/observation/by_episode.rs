@@ -36,7 +36,7 @@ impl Observation {
     }
 
     /// Returns the episode that ran at a time of the faults phase.
-    fn episode_at(&self, time: Nanos) -> Option<u32> {
+    pub(crate) fn episode_at(&self, time: Nanos) -> Option<u32> {
         let mut begun = self.episode_starts.iter().filter(|(_, start)| **start <= time);
         begun.next_back().map(|(number, _)| *number)
     }
