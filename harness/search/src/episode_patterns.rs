@@ -34,10 +34,6 @@ pub(crate) const EPISODE_PATTERNS: &[Pattern] = &[
     Generator::overdue_step_down,
     Generator::skewed_leader,
     Generator::absent_server,
-    Generator::crash_at_point,
-    Generator::crash_at_point,
-    Generator::crash_at_point,
-    Generator::crash_at_point,
     Generator::leader_outage,
     Generator::split_election,
     Generator::reconfiguration,
@@ -155,8 +151,8 @@ impl Generator {
 
     /// The leader is isolated. A voter, or the old leader after its return, is killed at one of its next syncs or
     /// renames. Sometimes this call fails instead, and the host is killed later.
-    fn crash_at_point(&mut self, at: Nanos) -> Nanos {
-        if !self.has_points || !self.kinds.contains(&Kill) || self.replicas.len() < 2 {
+    pub(crate) fn crash_at_point(&mut self, at: Nanos) -> Nanos {
+        if !self.kinds.contains(&Kill) || self.replicas.len() < 2 {
             return self.single_outage(at);
         }
         // Only servers have files.

@@ -12,6 +12,7 @@ use crate::timers::scale;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::Target;
+use splitbrain_core::impairment::WhichConnection;
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Header, Nanos, Plan};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,10 +121,15 @@ impl Planner {
     }
 
     fn new_episode(&mut self, generator: &mut Generator) -> Vec<ScheduledFault> {
-        self.new_episodes += 1;
         // The leader needs time to write.
         let at = generator.between(0.1, 0.5).min(Nanos::secs(2));
-        let pattern = next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng);
+        // Many points are never reached, so a cluster that pays for their filter gets several of them.
+        let pattern = if generator.has_points && generator.rng.random_ratio(2, 3) {
+            Generator::crash_at_point
+        } else {
+            self.new_episodes += 1;
+            next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng)
+        };
         let (timers, is_brief) = (generator.timers, generator.rng.random_ratio(5, 6));
         let select = |generator: &mut Generator| {
             // A fault of the servers can also matter because it outlasts the sessions of their clients.
@@ -140,6 +146,10 @@ impl Planner {
             // Rejections need the same features of the kernel as connection faults.
             let may_reject = fault.fault == FaultKind::Partition && generator.kinds.contains(&FaultKind::Connection);
             fault.reject = may_reject && generator.rng.random_ratio(1, 3);
+            // A single connection is often idle.
+            if let Some(connection) = fault.connection.as_mut().filter(|_| generator.rng.random_ratio(3, 4)) {
+                connection.which = WhichConnection::All;
+            }
             // A terminated host restarts only after its grace period.
             let is_short = fault.fault == FaultKind::Terminate && fault.lasting < Nanos::secs(3);
             fault.grace = is_short.then(|| fault.lasting.max(Nanos::millis(500)));

@@ -14,7 +14,7 @@ use splitbrain_systems::{System, custom};
 const MORE_FAULTS: [(FaultKind, usize); 7] = [
     (FaultKind::Disk, 6),
     (FaultKind::Clock, 6),
-    (FaultKind::Point, 2),
+    (FaultKind::Point, 4),
     (FaultKind::Connection, 2),
     (FaultKind::Cpu, 6),
     (FaultKind::Resign, 4),
