@@ -87,7 +87,7 @@ impl Coverage {
         } else if !absent.is_empty() && state.header.has_fault_rounds() {
             let kinds: Vec<&str> = absent.into_iter().map(FaultKind::name).collect();
             let is_complete = state.abort_reason.is_none() && state.phases.contains_key(&RunPhase::End);
-            let remedy = if is_complete {
+            let remedy = if is_complete && !state.header.plan.has_episodes() {
                 ": increase --time-limit or decrease --every"
             } else {
                 ""

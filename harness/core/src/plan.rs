@@ -171,6 +171,11 @@ impl Plan {
         self.environment == Environment::Compose || self.attaches_to_pods()
     }
 
+    /// Returns `true` if the script consists of episodes.
+    pub fn has_episodes(&self) -> bool {
+        self.script.iter().any(|fault| fault.episode.is_some())
+    }
+
     /// Returns the kinds of all random and scripted faults.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
         let scripted = self.script.iter().map(|fault| fault.fault);

@@ -157,7 +157,7 @@ impl Search {
         }
         if self.generator.is_some() && observation.failure.is_none() {
             let seed = plan.seed.unwrap_or(0) as u32;
-            if plan.script.iter().all(|fault| fault.episode.is_none()) {
+            if !plan.has_episodes() {
                 self.corpus
                     .add(seed, &plan.script[self.plan.script.len()..], observation);
             }

@@ -82,4 +82,6 @@ fn episodes_do_not_mix_with_other_faults() {
         "{}",
         ran.err
     );
+    let ran = bench.run("search plan.toml").exits(2);
+    assert!(ran.err.contains("or use `run --repeat`"), "{}", ran.err);
 }

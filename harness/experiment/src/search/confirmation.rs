@@ -67,7 +67,7 @@ impl Confirmer {
 
     fn confirm(&self, plan: &Plan, run: FinishedRun, repeat: impl Fn(&Plan) -> Option<FinishedRun>) -> Confirmed {
         let mut confirmed = Confirmed::from(run);
-        if plan.script.iter().all(|fault| fault.episode.is_none()) {
+        if !plan.has_episodes() {
             return confirmed;
         }
         for (episode, mut open) in self.new_kinds_by_episode(&confirmed.run) {

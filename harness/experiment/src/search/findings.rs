@@ -136,6 +136,7 @@ impl Findings {
     /// Returns the result of the search, and the simplest run for each of its findings.
     pub fn finish(mut self, search: &Search) -> (SearchOutcome, Vec<Case>) {
         let mut cases = Vec::new();
+        let is_found = |kind: &FindingKind| search.summary.findings.iter().any(|group| group.kind == *kind);
         for group in &search.summary.findings {
             let examples = self.examples.remove(&group.kind).expect("each kind has a first run");
             self.outcome.doubts.retain(|doubt| doubt.kind != group.kind);
@@ -143,7 +144,8 @@ impl Findings {
                 group: group.clone(),
                 first_seconds: examples.first_seconds,
                 run: examples.first_run,
-                follows: self.causes.cause_of(&group.kind),
+                // A cause that stayed doubtful must not hide its consequences.
+                follows: self.causes.cause_of(&group.kind).filter(is_found),
                 confirmed: self.confirmations.remove(&group.kind),
                 minimal: None,
             });

@@ -148,6 +148,11 @@ impl Harness {
     /// # Errors
     /// Returns an error if the plan is invalid, or if the first run cannot start.
     pub fn search(&self, plan: &Plan, options: &SearchOptions) -> Result<SearchOutcome, Error> {
+        if plan.has_episodes() {
+            return Err(Error::usage_error(
+                "a search cannot add faults to a script with episodes: remove the script, or use `run --repeat`",
+            ));
+        }
         let mut varied = options.varies.clone();
         let adds_faults = options.adds_faults && plan.faults.kinds.is_empty() && plan.faults.targets.is_empty();
         varied.retain(|property| match property {
