@@ -77,7 +77,7 @@ fn a_blind_search_rejects_another_cause_and_keeps_its_runs() {
     );
     add_entry(&bench, "toy", 3, ["1.1", "1.4"], ANOMALY);
     let search = |name, code| {
-        let line = format!("corpus search {name} --entries entries --time 3s --jobs 1 --json");
+        let line = format!("corpus search {name} --entries entries --time 3s --jobs 1 --seed 1 --json");
         serde_json::from_str::<Value>(&run(&bench, &line).exits(code).out).unwrap()
     };
     let (other, toy) = std::thread::scope(|scope| {
@@ -96,7 +96,7 @@ fn a_blind_search_rejects_another_cause_and_keeps_its_runs() {
 fn entries_are_listed_and_invalid_ones_are_refused() {
     let bench = bench_with_versions();
     let listed = run(&bench, "corpus list --only set-aside").exits(0).out;
-    assert!(listed.contains("zookeeper-lost-sync") && !listed.contains("pysyncobj"));
+    assert!(listed.contains("zookeeper-lost-sync") && !listed.contains("etcd-lost-lock-call"));
     let plan = run(&bench, "corpus show redlock-restart --plan").exits(0).out;
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     run(&bench, "run plan.toml --dry-run").exits(0);

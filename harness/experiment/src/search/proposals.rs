@@ -57,7 +57,7 @@ impl<'a> Proposals<'a> {
             return Ok(search.propose_next_plan());
         };
         let (system, seed) = (self.system.as_ref(), search.next_seed());
-        let mut plan = space.draw(seed, system);
+        let mut plan = space.draw(seed, &self.harness.registry, system);
         let mut header = create_history_header(&plan, seed, system);
         let mut duration = plan.time_limit;
         if self.chooses_time_limit {
@@ -183,6 +183,13 @@ mod tests {
         (plan.nodes, plan.rate, plan.time_limit) = (7, 30.0, Nanos::secs(4));
         plan.options.insert("snapshot-every".into(), "7".into());
         assert_eq!(distinct(&plans(&plan, &Varied::ALL, None), cluster), [cluster(&plan)]);
+    }
+
+    #[test]
+    fn each_cluster_has_the_hosts_that_the_faults_need() {
+        let mut plan = Plan::new("raft", Environment::Local);
+        plan.faults.targets = vec!["host:n5".parse().unwrap()];
+        assert_eq!(distinct(&plans(&plan, &[Varied::Nodes], None), |plan| plan.nodes), [5]);
     }
 
     #[test]

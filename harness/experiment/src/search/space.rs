@@ -2,6 +2,7 @@
 //!
 //! Each *dimension* is a list of settings, from which each run takes one. A setting that is listed twice is taken
 //! twice as often. A dimension exists only if the plan leaves its value at the default.
+use super::executor::create_header_and_nemesis;
 use crate::fault_inputs::obstacle_to_standby_check;
 use crate::registry::Registry;
 use splitbrain_core::plan::Workload;
@@ -97,7 +98,7 @@ impl Space {
                 let mut changed = plan.clone();
                 setting.apply(&mut changed);
                 fit_together(&mut changed, system);
-                *setting == Setting::Unchanged || registry.system_for_plan(&changed).is_ok()
+                *setting == Setting::Unchanged || is_valid(registry, &changed)
             });
         }
         dimensions.retain(|settings| settings.iter().any(|setting| *setting != Setting::Unchanged));
@@ -105,16 +106,19 @@ impl Space {
         Space { plan, dimensions }
     }
 
-    /// Returns the plan for the run with this seed.
-    pub fn draw(&self, seed: u64, system: &dyn System) -> Plan {
-        let mut plan = self.plan.clone();
-        plan.seed = Some(seed);
+    /// Returns the plan for the run with this seed. If the drawn settings exclude each other, nothing is varied.
+    pub fn draw(&self, seed: u64, registry: &Registry, system: &dyn System) -> Plan {
+        let unchanged = Plan {
+            seed: Some(seed),
+            ..self.plan.clone()
+        };
+        let mut plan = unchanged.clone();
         for (n, settings) in self.dimensions.iter().enumerate() {
             let drawn = seed::derive_seed(seed, &format!("dimension {n}"));
             settings[drawn as usize % settings.len()].apply(&mut plan);
         }
         fit_together(&mut plan, system);
-        plan
+        if is_valid(registry, &plan) { plan } else { unchanged }
     }
 
     /// Removes what may have prevented the start of a run with the plan `refused`: one of its additional kinds of
@@ -140,6 +144,11 @@ impl Space {
             "varied clusters".to_string()
         })
     }
+}
+
+/// Returns `true` if the system supports the plan, and its cluster has the hosts that the faults need.
+fn is_valid(registry: &Registry, plan: &Plan) -> bool {
+    registry.system_for_plan(plan).is_ok() && create_header_and_nemesis(registry, plan).is_ok()
 }
 
 /// Removes what the drawn workload does not support.
@@ -187,6 +196,8 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
             let more = MORE_FAULTS
                 .into_iter()
                 .filter(|(kind, _)| !plan.faults.kinds.contains(kind));
+            // On other hosts, a clock fault can set the clock of the user's machine.
+            let more = more.filter(|(kind, _)| *kind != FaultKind::Clock || plan.environment == Environment::Local);
             let one_of = |(kind, runs)| [vec![Setting::Fault(kind)], vec![Setting::Unchanged; runs - 1]].concat();
             return Vec::from_iter(more.map(one_of));
         }
