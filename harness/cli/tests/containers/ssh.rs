@@ -139,7 +139,8 @@ fn lost_host_fails_the_run_and_others_are_healed() {
     let child = start_until_fault(&bench, &line);
     sh("docker", &["kill", &hosts.names[1]]);
     let ran = Ran::of(child.wait_with_output().unwrap()).exits(4);
-    assert!(ran.err.contains("n1") && ran.err.contains("lost"), "{}", ran.err);
+    let error = ran.err.lines().find(|line| line.starts_with("error: ")).unwrap();
+    assert!(error.contains("n2") && error.contains("lost"), "{}", ran.err);
     assert!(bench.latest("raft").join("report.html").is_file());
     for name in hosts.names.iter().filter(|name| **name != hosts.names[1]) {
         assert_eq!(hosts.ours_on(name), Vec::<String>::new());
