@@ -11,11 +11,11 @@ use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_core::impairment::{ConnectionMode, WhichConnection};
 use splitbrain_core::point::{Call, CallError};
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
-use splitbrain_core::{HostRole, Nanos};
+use splitbrain_core::{ClockOffset, HostRole, Nanos, Skew, SkewedClocks};
 
 /// Longest isolation that waits for the step-down of a leader.
 const MAX_ISOLATION: Nanos = Nanos::secs(60);
-/// Longest absence of a server that waits for the end of the failover time.
+/// Longest absence of a server that waits for the end of the failover time, or for an election.
 const MAX_ABSENCE: Nanos = Nanos::secs(20);
 
 pub(crate) const EPISODE_PATTERNS: &[Pattern] = &[
@@ -34,11 +34,12 @@ pub(crate) const EPISODE_PATTERNS: &[Pattern] = &[
     Generator::overdue_step_down,
     Generator::skewed_leader,
     Generator::absent_server,
+    Generator::restart_without_server,
     Generator::leader_outage,
     Generator::split_election,
     Generator::reconfiguration,
     Generator::repeated_failover,
-    Generator::contested_election,
+    Generator::contested_vote,
     Generator::late_messages,
     Generator::late_write,
     Generator::expiring_lease,
@@ -127,14 +128,48 @@ impl Generator {
         at + lasting
     }
 
-    /// The clock of the leader is wrong while the leader is isolated.
-    fn skewed_leader(&mut self, at: Nanos) -> Nanos {
+    /// The clock of the leader is wrong while the leader is isolated. In half of the cases, its wall clock jumps by
+    /// more than the duration of the isolation.
+    pub(crate) fn skewed_leader(&mut self, at: Nanos) -> Nanos {
         if !self.kinds.contains(&Clock) {
             return self.single_outage(at);
         }
         let end = self.overdue_step_down(at + Nanos::millis(200));
-        self.add(&[Clock], &[Target::Leader], at, end - at);
+        let mut fault = self.draw(&[Clock], &[Target::Leader], at, end - at);
+        if fault.fault == Clock && self.rng.random_bool(0.5) {
+            let sign = if self.rng.random_bool(0.5) { 1 } else { -1 };
+            fault.clock = Some(Skew {
+                clocks: SkewedClocks::Realtime,
+                offset: ClockOffset(sign * 2 * MAX_ISOLATION.0.cast_signed()),
+                ..Skew::default()
+            });
+        }
+        self.script.push(fault);
         end
+    }
+
+    /// Like `contested_election`, but always among the hosts that vote.
+    fn contested_vote(&mut self, at: Nanos) -> Nanos {
+        self.targets_servers = self.server_timers.is_some();
+        self.timers.timeout = self.server_timers.unwrap_or(self.timers).timeout;
+        self.contested_election(at)
+    }
+
+    /// All servers restart while one of them is unreachable. It returns after the next election.
+    fn restart_without_server(&mut self, at: Nanos) -> Nanos {
+        if !self.kinds.contains(&Partition) || !self.kinds.contains(&Kill) || self.replicas.len() < 3 {
+            return self.cluster_restart(at);
+        }
+        self.targets_servers = self.server_timers.is_some();
+        let cut = self.draw(&[Partition], &[Target::NonLeader], at, MAX_ABSENCE);
+        let mut cut = self.reshape(cut, Grudge::IsolateOne, Target::NonLeader);
+        cut.until = Some(Condition::Event(Trigger::Elected));
+        // Clients can keep their leader while the servers restart.
+        if self.targets_servers || !self.triggers.contains(&Trigger::Elected) {
+            (cut.until, cut.lasting) = (None, self.between(3.0, 5.0));
+        }
+        self.script.push(cut);
+        self.power_cut(at + Nanos::millis(200))
     }
 
     /// One server is down for longer than the promised failover time, and the leader fails meanwhile.
@@ -170,9 +205,9 @@ impl Generator {
         let mut kill = ScheduledFault::new(Kill, at, self.short()).with_target(Target::EventHost);
         kill.when = Some(Condition::Event(Trigger::Point));
         if let Some(selected) = &mut point.point {
-            selected.call = *[Call::Sync, Call::Rename]
-                .choose(&mut self.rng)
-                .expect("the array is not empty");
+            // Many programs never rename a file, so each run begins with a sync.
+            selected.call = [Call::Sync, Call::Rename][self.point_count % 2];
+            self.point_count += 1;
             if self.rng.random_ratio(1, 4) {
                 (selected.error, selected.after, kill.delay) = (Some(CallError::NoSpace), false, wait);
             }

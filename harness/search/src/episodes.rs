@@ -14,7 +14,7 @@ use rand::seq::IndexedRandom;
 use splitbrain_core::fault::Target;
 use splitbrain_core::impairment::WhichConnection;
 use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
-use splitbrain_core::{FaultKind, Header, Nanos, Plan};
+use splitbrain_core::{FaultKind, Header, Nanos, Plan, UnsyncedWrites};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
@@ -22,6 +22,8 @@ use std::num::NonZeroU32;
 const MAX_KNOWN_TEMPLATES: usize = 20_000;
 /// Number of patterns in a row that may be empty. A plan can forbid all faults of a pattern.
 const MAX_EMPTY_PATTERNS: usize = 4 * EPISODE_PATTERNS.len();
+/// Kinds of fault that few patterns use, and that cancel many promises.
+const RARE_KINDS: [FaultKind; 3] = [FaultKind::Point, FaultKind::Clock, FaultKind::Disk];
 
 /// The cluster of one run with episodes.
 pub struct Cluster<'a> {
@@ -29,6 +31,8 @@ pub struct Cluster<'a> {
     pub plan: &'a Plan,
     /// Header for this plan.
     pub header: &'a Header,
+    /// Kinds of fault of the plan that most other runs of the search lack.
+    pub added_kinds: Vec<FaultKind>,
     /// Events that the system can report.
     pub triggers: Vec<Trigger>,
     /// Election timeout of the servers, if the candidates are clients of separate servers.
@@ -52,14 +56,8 @@ impl Planner {
     /// Returns the plan of the cluster with a script of episodes.
     pub(crate) fn plan(&mut self, cluster: Cluster, corpus: &mut Corpus) -> Result<Plan, String> {
         let mut generator = Generator::new(cluster.header, cluster.triggers, cluster.server_timeout, &[])?;
-        // A run keeps its kinds of fault, because one fault can cancel a promise for the whole run.
-        generator.kinds = generator.kind_sets[self.runs % generator.kind_sets.len()].clone();
-        self.runs += 1;
-        // A point on its own rarely has an effect, so only its pattern uses it.
-        generator.has_points = generator.kinds.contains(&FaultKind::Point);
-        if generator.kinds.len() > 1 {
-            generator.kinds.retain(|kind| *kind != FaultKind::Point);
-        }
+        let rare = Vec::from_iter(RARE_KINDS.into_iter().filter(|kind| cluster.added_kinds.contains(kind)));
+        self.select_kinds(&mut generator, &rare);
         let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
         while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
             // Each pattern has its turn before an episode is repeated.
@@ -69,7 +67,7 @@ impl Planner {
                 1 => mutated(&mut generator, corpus),
                 _ => None,
             };
-            let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator));
+            let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator, &rare));
             let mut faults = generator.sanitize(faults);
             remove_orphans(&mut faults);
             let Some(end) = faults.iter().map(|fault| fault.at + fault.delay + fault.lasting).max() else {
@@ -81,11 +79,33 @@ impl Planner {
             (number, empty) = (number.saturating_add(1), 0);
             total += end + scale(generator.timers.timeout, 0.5);
         }
+        for mut fault in unconditional_copies(&mut generator, &script) {
+            (fault.episode, number) = (Some(number), number.saturating_add(1));
+            script.push(fault);
+        }
         Ok(Plan {
             script,
             faults: Default::default(),
             ..cluster.plan.clone()
         })
+    }
+
+    /// Selects the kinds of fault of a run, which include the `rare` ones. A run keeps its kinds, because one fault can
+    /// cancel a promise for the whole run.
+    fn select_kinds(&mut self, generator: &mut Generator, rare: &[FaultKind]) {
+        (generator.kind_sets).retain(|kinds| rare.iter().all(|kind| kinds.contains(kind)));
+        let mut kinds = generator.kind_sets[self.runs % generator.kind_sets.len()].clone();
+        self.runs += 1;
+        // A point on its own rarely has an effect, so only its pattern uses it.
+        generator.has_points = kinds.contains(&FaultKind::Point);
+        if kinds.len() > 1 {
+            kinds.retain(|kind| *kind != FaultKind::Point);
+        }
+        // With both kinds, the patterns would draw twice as many restarts, which cost the most processor time.
+        if kinds.contains(&FaultKind::Kill) && generator.rng.random_ratio(2, 3) {
+            kinds.retain(|kind| *kind != FaultKind::Terminate);
+        }
+        generator.kinds = kinds;
     }
 
     /// Remembers the episodes of a run that have caused kinds of log line that no earlier run had.
@@ -120,12 +140,14 @@ impl Planner {
         Some(script)
     }
 
-    fn new_episode(&mut self, generator: &mut Generator) -> Vec<ScheduledFault> {
+    fn new_episode(&mut self, generator: &mut Generator, rare: &[FaultKind]) -> Vec<ScheduledFault> {
         // The leader needs time to write.
         let at = generator.between(0.1, 0.5).min(Nanos::secs(2));
         // Many points are never reached, so a cluster that pays for their filter gets several of them.
         let pattern = if generator.has_points && generator.rng.random_ratio(2, 3) {
             Generator::crash_at_point
+        } else if rare.contains(&FaultKind::Clock) && generator.rng.random_ratio(1, 3) {
+            Generator::skewed_leader
         } else {
             self.new_episodes += 1;
             next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng)
@@ -143,6 +165,15 @@ impl Planner {
         generator.targets_servers = false;
         let mut script = std::mem::take(&mut generator.script);
         for fault in &mut script {
+            let is_restart = match fault.fault {
+                FaultKind::Kill => rare.contains(&FaultKind::Disk),
+                // A disk that is unhealthy for a moment rarely meets a write.
+                FaultKind::Disk => fault.unsynced.is_none() && fault.lasting < timers.timeout,
+                _ => false,
+            };
+            if is_restart {
+                cut_power(generator, fault);
+            }
             // Rejections need the same features of the kernel as connection faults.
             let may_reject = fault.fault == FaultKind::Partition && generator.kinds.contains(&FaultKind::Connection);
             fault.reject = may_reject && generator.rng.random_ratio(1, 3);
@@ -156,6 +187,37 @@ impl Planner {
         }
         script
     }
+}
+
+/// Turns a fault into a power cut, if its target has a disk.
+fn cut_power(generator: &mut Generator, fault: &mut ScheduledFault) {
+    let is_torn = generator.rng.random_ratio(1, 3);
+    let cut = ScheduledFault {
+        fault: FaultKind::Disk,
+        disk: None,
+        unsynced: Some(if is_torn {
+            UnsyncedWrites::Torn
+        } else {
+            UnsyncedWrites::Lost
+        }),
+        ..fault.clone()
+    };
+    if generator.sampler.is_fault_allowed(&cut) {
+        *fault = cut;
+    }
+}
+
+/// Returns a fault without a trigger for each kind whose faults in `script` all wait for an event. The event may never
+/// occur, and a run in which a kind has no effect gets no verdict.
+fn unconditional_copies(generator: &mut Generator, script: &[ScheduledFault]) -> Vec<ScheduledFault> {
+    let certain = script.iter().filter(|fault| fault.when.is_none());
+    let mut kinds = BTreeSet::from_iter(certain.map(|fault| fault.fault).chain([FaultKind::Point]));
+    let mut copies = Vec::new();
+    for fault in script.iter().filter(|fault| kinds.insert(fault.fault)) {
+        let copy = fault.clone().at_time(generator.short());
+        copies.push(generator.retarget(copy, &[Target::One]));
+    }
+    generator.sanitize(copies)
 }
 
 /// Returns a changed copy of an episode of the corpus, without the faults that the cluster cannot have.

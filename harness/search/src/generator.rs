@@ -37,6 +37,8 @@ pub(crate) struct Generator {
     pub(crate) kind_sets: Vec<Vec<FaultKind>>,
     /// Whether the current schedule may hold a system call, although `kinds` lacks the fault `point`.
     pub(crate) has_points: bool,
+    /// Number of points that were drawn so far.
+    pub(crate) point_count: usize,
     pub(crate) replicas: Vec<Name>,
     /// Timeouts with which the backing servers, such as etcd, elect their own leader. `None` if the system has no
     /// separate election of a server leader.
@@ -91,6 +93,7 @@ impl Generator {
             sampler: FaultSampler::new(&header.plan, header.seed, &header.hosts)?,
             kind_sets,
             has_points: false,
+            point_count: 0,
             replicas: replicas.map(|host| host.name).collect(),
             unused_kind_sets: Vec::new(),
             unused_patterns: Vec::new(),

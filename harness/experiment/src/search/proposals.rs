@@ -69,6 +69,7 @@ impl<'a> Proposals<'a> {
         let cluster = Cluster {
             plan: &plan,
             header: &header,
+            added_kinds: space.added_kinds(&plan),
             triggers: Vec::from_iter(system.triggers(&plan).into_iter().map(|(trigger, _)| trigger)),
             server_timeout: system.server_timeout(&plan),
             duration: left.map_or(duration, |left| left.min(duration)),
@@ -138,6 +139,25 @@ mod tests {
                     [false, true]
                 );
             }
+        }
+    }
+
+    #[test]
+    fn each_kind_of_a_run_has_a_fault_that_needs_no_event() {
+        for plan in plans(&Plan::new("raft", Environment::Local), &Varied::ALL, None) {
+            let certain = |kind| (plan.script.iter()).any(|fault| fault.fault == kind && fault.when.is_none());
+            let lacking = (plan.fault_kinds().into_iter()).find(|kind| *kind != FaultKind::Point && !certain(*kind));
+            assert_eq!(lacking, None, "seed {:?}", plan.seed);
+        }
+    }
+
+    #[test]
+    fn a_run_with_an_added_kind_of_fault_uses_it_often() {
+        let plans = plans(&Plan::new("etcd-election", Environment::Local), &Varied::ALL, None);
+        // Each kind is added to one of six runs, which are 33 of the 200.
+        for kind in [FaultKind::Clock, FaultKind::Disk] {
+            let runs = plans.iter().filter(|plan| plan.fault_kinds().contains(&kind)).count();
+            assert!(runs >= 20, "{kind:?}: {runs}");
         }
     }
 

@@ -21,8 +21,8 @@ const MORE_FAULTS: [(FaultKind, usize); 7] = [
     (FaultKind::Resign, 4),
     (FaultKind::Membership, 8),
 ];
-/// Rates of operations, after the default one. Each client waits for its answer, so the last rate saturates it.
-const RATES: [f64; 5] = [20.0, 50.0, 50.0, 200.0, 2000.0];
+/// Rates of operations. Each client waits for its answer, so the last rate saturates it.
+const RATES: [f64; 8] = [20.0, 20.0, 50.0, 50.0, 50.0, 200.0, 200.0, 2000.0];
 
 /// A property of the plan that a search on real hosts varies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +119,12 @@ impl Space {
         }
         fit_together(&mut plan, system);
         if is_valid(registry, &plan) { plan } else { unchanged }
+    }
+
+    /// Returns the kinds of fault that a drawn plan has in addition to the default kinds.
+    pub fn added_kinds(&self, drawn: &Plan) -> Vec<FaultKind> {
+        let kinds = drawn.faults.kinds.iter().copied();
+        Vec::from_iter(kinds.filter(|kind| !self.plan.faults.kinds.contains(kind)))
     }
 
     /// Removes what may have prevented the start of a run with the plan `refused`: one of its additional kinds of
