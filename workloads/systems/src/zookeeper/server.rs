@@ -171,6 +171,10 @@ fn argv(plan: &Plan, site: &ClusterLayout, servers: &[Name], name: Name, log: &s
         "-Xmx64m",
         "-XX:+UseSerialGC",
         "-XX:TieredStopAtLevel=1",
+        // With ten times the default thresholds, the JVM compiles less of the code that runs only during the start.
+        "-XX:Tier3InvocationThreshold=2000",
+        "-XX:Tier3MinInvocationThreshold=1000",
+        "-XX:Tier3CompileThreshold=20000",
         // With this flag, the JVM writes no performance data outside the directory of the host.
         "-XX:-UsePerfData",
         &cnx_timeout,

@@ -42,10 +42,11 @@ fn each_host_runs_a_server_and_an_observer() {
     );
     assert_eq!(
         argv[10..].join(" "),
-        "/bin/sh -Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-UsePerfData -Dzookeeper.cnxTimeout=500 \
-         -Dzookeeper.fastleader.maxNotificationInterval=6000 -Dorg.slf4j.simpleLogger.logFile=/data/n2/server-log \
-         -Dorg.slf4j.simpleLogger.showThreadName=false -cp /bin:/etc \
-         org.apache.zookeeper.server.quorum.QuorumPeerMain /data/n2/zookeeper/zoo.cfg"
+        "/bin/sh -Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:Tier3InvocationThreshold=2000 \
+         -XX:Tier3MinInvocationThreshold=1000 -XX:Tier3CompileThreshold=20000 -XX:-UsePerfData \
+         -Dzookeeper.cnxTimeout=500 -Dzookeeper.fastleader.maxNotificationInterval=6000 \
+         -Dorg.slf4j.simpleLogger.logFile=/data/n2/server-log -Dorg.slf4j.simpleLogger.showThreadName=false \
+         -cp /bin:/etc org.apache.zookeeper.server.quorum.QuorumPeerMain /data/n2/zookeeper/zoo.cfg"
     );
 }
 
