@@ -17,6 +17,8 @@ use splitbrain_core::{ClockOffset, HostRole, Nanos, Skew, SkewedClocks};
 const MAX_ISOLATION: Nanos = Nanos::secs(60);
 /// Longest absence of a server that waits for the end of the failover time, or for an election.
 const MAX_ABSENCE: Nanos = Nanos::secs(20);
+/// Time that TCP can need to repeat a packet after a short partition.
+const RECONNECTION: Nanos = Nanos::secs(2);
 
 pub(crate) const EPISODE_PATTERNS: &[Pattern] = &[
     Generator::single_outage,
@@ -122,8 +124,7 @@ impl Generator {
     /// The leader is isolated for longer than the time within which it must step down.
     fn overdue_step_down(&mut self, at: Nanos) -> Nanos {
         let lasting = (self.timers.step_down + self.between(2.0, 3.0) + Nanos::secs(1)).min(MAX_ISOLATION);
-        let fault = self.draw(&[Partition], &[Target::Leader], at, lasting);
-        let fault = self.reshape(fault, Grudge::IsolateOne, Target::Leader);
+        let fault = self.isolation(Target::Leader, at, lasting);
         self.script.push(fault);
         at + lasting
     }
@@ -161,8 +162,7 @@ impl Generator {
             return self.cluster_restart(at);
         }
         self.targets_servers = self.server_timers.is_some();
-        let cut = self.draw(&[Partition], &[Target::NonLeader], at, MAX_ABSENCE);
-        let mut cut = self.reshape(cut, Grudge::IsolateOne, Target::NonLeader);
+        let mut cut = self.isolation(Target::NonLeader, at, MAX_ABSENCE);
         cut.until = Some(Condition::Event(Trigger::Elected));
         // Clients can keep their leader while the servers restart.
         if self.targets_servers || !self.triggers.contains(&Trigger::Elected) {
@@ -193,13 +193,13 @@ impl Generator {
         // Only servers have files.
         self.targets_servers = self.server_timers.is_some();
         let (absence, wait) = (self.between(2.5, 4.0), self.between(2.0, 3.0));
-        let cut = self.draw(&[Partition], &[Target::Leader], at, absence);
-        let cut = self.reshape(cut, Grudge::IsolateOne, Target::Leader);
+        let cut = self.isolation(Target::Leader, at, absence);
         let mut point = self.sampler.sample_fault(Point);
         (point.at, point.lasting) = (at, absence);
         let mut point = self.retarget(point, &[Target::Follower]);
         if self.rng.random_ratio(2, 3) {
-            (point.when, point.lasting) = (Some(Condition::Event(end_of(&cut))), wait);
+            (point.when, point.lasting) = (Some(Condition::Event(end_of(&cut))), wait + RECONNECTION);
+            point.until = Some(Condition::Event(Trigger::Restarted));
             point = point.with_target(Target::EventHost);
         }
         let mut kill = ScheduledFault::new(Kill, at, self.short()).with_target(Target::EventHost);
@@ -214,6 +214,18 @@ impl Generator {
         }
         self.script.extend([cut, point, kill]);
         at + absence + wait
+    }
+
+    /// Returns a partition that isolates `target`, or another fault if the run has no partitions.
+    fn isolation(&mut self, target: Target, at: Nanos, lasting: Nanos) -> ScheduledFault {
+        // `draw` would also take a fault of connections, which the host can open again.
+        let kinds = self.kinds.clone();
+        if kinds.contains(&Partition) {
+            self.kinds = vec![Partition];
+        }
+        let fault = self.draw(&[Partition], &[target], at, lasting);
+        self.kinds = kinds;
+        self.reshape(fault, Grudge::IsolateOne, target)
     }
 
     /// Gives a partition another shape and target, if the plan and the cluster allow them. Other faults are unchanged.

@@ -33,6 +33,8 @@ pub struct Cluster<'a> {
     pub header: &'a Header,
     /// Kinds of fault of the plan that most other runs of the search lack.
     pub added_kinds: Vec<FaultKind>,
+    /// Whether a restart takes more processor time than a whole episode without one, as on the JVM.
+    pub has_costly_restarts: bool,
     /// Events that the system can report.
     pub triggers: Vec<Trigger>,
     /// Election timeout of the servers, if the candidates are clients of separate servers.
@@ -57,7 +59,7 @@ impl Planner {
     pub(crate) fn plan(&mut self, cluster: Cluster, corpus: &mut Corpus) -> Result<Plan, String> {
         let mut generator = Generator::new(cluster.header, cluster.triggers, cluster.server_timeout, &[])?;
         let rare = Vec::from_iter(RARE_KINDS.into_iter().filter(|kind| cluster.added_kinds.contains(kind)));
-        self.select_kinds(&mut generator, &rare);
+        self.select_kinds(&mut generator, &rare, cluster.has_costly_restarts);
         let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
         while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
             // Each pattern has its turn before an episode is repeated.
@@ -92,7 +94,7 @@ impl Planner {
 
     /// Selects the kinds of fault of a run, which include the `rare` ones. A run keeps its kinds, because one fault can
     /// cancel a promise for the whole run.
-    fn select_kinds(&mut self, generator: &mut Generator, rare: &[FaultKind]) {
+    fn select_kinds(&mut self, generator: &mut Generator, rare: &[FaultKind], has_costly_restarts: bool) {
         (generator.kind_sets).retain(|kinds| rare.iter().all(|kind| kinds.contains(kind)));
         let mut kinds = generator.kind_sets[self.runs % generator.kind_sets.len()].clone();
         self.runs += 1;
@@ -104,6 +106,12 @@ impl Planner {
         // With both kinds, the patterns would draw twice as many restarts, which cost the most processor time.
         if kinds.contains(&FaultKind::Kill) && generator.rng.random_ratio(2, 3) {
             kinds.retain(|kind| *kind != FaultKind::Terminate);
+        }
+        // The runs with restarts still get most of the processor time.
+        let needs_kills = generator.has_points || rare.contains(&FaultKind::Disk);
+        let has_outages = kinds.contains(&FaultKind::Partition) || kinds.contains(&FaultKind::Pause);
+        if has_costly_restarts && has_outages && !needs_kills && generator.rng.random_ratio(2, 3) {
+            kinds.retain(|kind| !kind.counts_as(FaultKind::Kill));
         }
         generator.kinds = kinds;
     }

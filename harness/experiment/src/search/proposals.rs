@@ -1,6 +1,7 @@
 //! Creates the plan of each run of a search on real hosts.
 use super::session::SearchStrategy;
 use super::space::{Space, Varied};
+use crate::admission::{CpuDemand, cpu_demand};
 use crate::error::Error;
 use crate::event_loop::create_history_header;
 use crate::harness::Harness;
@@ -70,6 +71,7 @@ impl<'a> Proposals<'a> {
             plan: &plan,
             header: &header,
             added_kinds: space.added_kinds(&plan),
+            has_costly_restarts: cpu_demand(&plan, system) == CpuDemand::Java,
             triggers: Vec::from_iter(system.triggers(&plan).into_iter().map(|(trigger, _)| trigger)),
             server_timeout: system.server_timeout(&plan),
             duration: left.map_or(duration, |left| left.min(duration)),
@@ -159,6 +161,19 @@ mod tests {
             let runs = plans.iter().filter(|plan| plan.fault_kinds().contains(&kind)).count();
             assert!(runs >= 20, "{kind:?}: {runs}");
         }
+    }
+
+    #[test]
+    fn many_runs_on_the_jvm_have_no_restart() {
+        let without_kills = |system| {
+            let plans = plans(&Plan::new(system, Environment::Local), &[], None);
+            (plans
+                .iter()
+                .filter(|plan| !plan.fault_kinds().contains(&FaultKind::Kill)))
+            .count()
+        };
+        assert!((100..170).contains(&without_kills("zookeeper")));
+        assert!(without_kills("etcd") < 50);
     }
 
     #[test]
