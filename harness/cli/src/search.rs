@@ -139,9 +139,7 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
             line.print_permanent_line(&format!("run {run}: {}: {}", finding.kind, finding.title));
         }
         Progress::Narrowed { dropped, why } => {
-            line.print_permanent_line(&format!(
-                "continuing without {dropped}, because a run could not start: {why}"
-            ));
+            line.print_permanent_line(&format!("continuing without {dropped}, because {why}"));
         }
         Progress::Searched { search, elapsed } => line.update(|| {
             let states = match search.corpus.reached_state_count() {

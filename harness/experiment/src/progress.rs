@@ -44,11 +44,11 @@ pub enum Progress<'a> {
         /// The anomaly.
         finding: &'a Finding,
     },
-    /// A varied run of a search could not start, so the search varies less.
+    /// A variation of a search does not work, so the search varies less.
     Narrowed {
         /// What the search no longer uses, for example `the fault disk`.
         dropped: &'a str,
-        /// Reason why the run could not start.
+        /// Reason, for example `it had no effect in 3 runs`.
         why: &'a str,
     },
     /// A search has evaluated one more run.

@@ -215,10 +215,11 @@ fn cut_power(generator: &mut Generator, fault: &mut ScheduledFault) {
     }
 }
 
-/// Returns a fault without a trigger for each kind whose faults in `script` all wait for an event. The event may never
-/// occur, and a run in which a kind has no effect gets no verdict.
+/// Returns a fault without a trigger for each kind of `script` with which no episode begins. A later fault can miss its
+/// event or its target, and a run in which a kind has no effect gets no verdict.
 fn unconditional_copies(generator: &mut Generator, script: &[ScheduledFault]) -> Vec<ScheduledFault> {
-    let certain = script.iter().filter(|fault| fault.when.is_none());
+    let episodes = script.chunk_by(|a, b| a.episode == b.episode);
+    let certain = episodes.filter_map(|faults| faults.iter().find(|fault| fault.when.is_none()));
     let mut kinds = BTreeSet::from_iter(certain.map(|fault| fault.fault).chain([FaultKind::Point]));
     let mut copies = Vec::new();
     for fault in script.iter().filter(|fault| kinds.insert(fault.fault)) {

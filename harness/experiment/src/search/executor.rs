@@ -19,8 +19,9 @@ use crate::matrix::available_cpu_count;
 use crate::registry::Registry;
 use crate::run::{RunOptions, SCHEDULE_FILE};
 use crate::{child_output, plan_file};
+use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::history::Header;
-use splitbrain_core::{Environment, Event, Plan, secrets};
+use splitbrain_core::{Environment, Event, FaultKind, Plan, secrets};
 use splitbrain_elections::Judge;
 use splitbrain_host::load::MachineUsage;
 use splitbrain_host::logs::read_timed_lines;
@@ -29,6 +30,7 @@ use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::RunOutcome;
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_search::{LogTemplates, Observation, Observer};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -46,6 +48,8 @@ const SATURATED_BELOW: f64 = 0.05;
 pub struct FinishedRun {
     pub observation: Observation,
     pub consequences: Consequences,
+    /// For each kind of fault that was injected on real hosts, whether it had an effect.
+    pub effects: BTreeMap<FaultKind, bool>,
     /// Temporary store that contains the run. A simulated run has no files.
     pub folder: Option<TempStore>,
     pub ended: Instant,
@@ -56,6 +60,7 @@ impl FinishedRun {
         FinishedRun {
             observation: Observation::for_failed_run(why),
             consequences: Consequences::default(),
+            effects: BTreeMap::new(),
             folder: None,
             ended: Instant::now(),
         }
@@ -307,8 +312,14 @@ fn analyze(harness: &Harness, run: &Path, was_overloaded: bool) -> Result<Finish
     let text = std::fs::read_to_string(run.join(SCHEDULE_FILE)).map_err(|e| e.to_string());
     let schedule = text.and_then(|text| plan_file::parse(&text));
     let failed = |e| Error::usage_error(format!("failed to read {}/{}: {e}", run.display(), SCHEDULE_FILE));
+    let script = schedule.map_err(failed)?.script;
+    let mut effects = FaultEffects::default();
+    history.events.iter().for_each(|event| effects.apply_event(event));
+    let effective = effects.effective_kinds();
+    let injected = script.iter().filter(|fault| fault.injected.is_some());
     Ok(FinishedRun {
-        observation: observer.finish(&verdicts, schedule.map_err(failed)?.script, None),
+        effects: BTreeMap::from_iter(injected.map(|fault| (fault.fault, effective.contains(&fault.fault)))),
+        observation: observer.finish(&verdicts, script, None),
         consequences: Consequences::of_run(&history.header, &verdicts),
         folder: None,
         ended: Instant::now(),
@@ -359,6 +370,7 @@ pub fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, E
         FinishedRun {
             observation,
             consequences: Consequences::of_run(&header, &verdicts),
+            effects: BTreeMap::new(),
             folder: None,
             ended: Instant::now(),
         }

@@ -66,7 +66,10 @@ pub fn run_on_hosts(
                     }
                     Err(refusal) => (runs.failure_of_refused_run(refusal))
                         .and_then(|run| budget.evaluate_run(search, runs, &plan, run.into(), on_run)),
-                    Ok(Some(run)) => budget.evaluate_run(search, runs, &plan, run, on_run),
+                    Ok(Some(confirmed)) => {
+                        proposals.note_effects(&confirmed.run.effects);
+                        budget.evaluate_run(search, runs, &plan, confirmed, on_run)
+                    }
                 }
             } else {
                 Ok(false)

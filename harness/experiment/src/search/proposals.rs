@@ -6,10 +6,10 @@ use crate::error::Error;
 use crate::event_loop::create_history_header;
 use crate::harness::Harness;
 use crate::progress::Progress;
-use splitbrain_core::{Nanos, Plan};
+use splitbrain_core::{FaultKind, Nanos, Plan};
 use splitbrain_search::{Cluster, Search};
 use splitbrain_systems::System;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for the episodes of one cluster. A longer run would report its findings later, and its later faults would
 /// hide more of the damage that only the final checks see.
@@ -18,6 +18,8 @@ const DURATION: Nanos = Nanos::secs(40);
 const DURATION_IN_TIMEOUTS: u64 = 8;
 /// Time limit that leaves room for each episode, also for a long isolation or a slow recovery.
 const SPARE_TIME: Nanos = Nanos::secs(90);
+/// Number of runs after which an added kind of fault that has never had an effect is no longer used.
+const MAX_IDLE_RUNS: u32 = 3;
 
 pub struct Proposals<'a> {
     harness: &'a Harness,
@@ -27,6 +29,10 @@ pub struct Proposals<'a> {
     chooses_time_limit: bool,
     /// Reasons for which runs could not start.
     refusals: BTreeSet<String>,
+    /// Kinds of fault that have had an effect.
+    effective_kinds: BTreeSet<FaultKind>,
+    /// For each other kind, the number of runs in which it was injected.
+    idle_runs: BTreeMap<FaultKind, u32>,
     /// Longest scheduling delay that all runs so far tolerate.
     pub max_scheduling_delay: Nanos,
 }
@@ -45,6 +51,8 @@ impl<'a> Proposals<'a> {
         Ok(Proposals {
             harness,
             refusals: BTreeSet::new(),
+            effective_kinds: BTreeSet::new(),
+            idle_runs: BTreeMap::new(),
             space: has_episodes.then(|| Space::new(&harness.registry, plan, system.as_ref(), varied)),
             chooses_time_limit: is_default && varied.contains(&Varied::TimeLimit),
             max_scheduling_delay: create_history_header(plan, 0, system.as_ref()).max_scheduling_delay(),
@@ -84,11 +92,27 @@ impl<'a> Proposals<'a> {
         let Some(dropped) = self.space.as_mut().and_then(|space| space.narrow(refused)) else {
             return false;
         };
-        let why = refusal.message();
-        if self.refusals.insert(why.to_string()) {
+        let why = &format!("a run could not start: {}", refusal.message());
+        if self.refusals.insert(why.clone()) {
             self.harness.report(Progress::Narrowed { dropped: &dropped, why });
         }
         true
+    }
+
+    /// Notes which of the injected kinds of fault had an effect in a run. A point, for example, never affects a
+    /// program that keeps its state in memory.
+    pub fn note_effects(&mut self, effects: &BTreeMap<FaultKind, bool>) {
+        (self.effective_kinds).extend(effects.keys().filter(|kind| effects[kind]));
+        for &kind in effects.keys().filter(|kind| !self.effective_kinds.contains(kind)) {
+            let runs = self.idle_runs.entry(kind).or_default();
+            *runs += 1;
+            if *runs == MAX_IDLE_RUNS && self.space.as_mut().is_some_and(|space| space.remove_kind(kind)) {
+                self.harness.report(Progress::Narrowed {
+                    dropped: &format!("the fault {}", kind.name()),
+                    why: &format!("it had no effect in {MAX_IDLE_RUNS} runs"),
+                });
+            }
+        }
     }
 }
 
@@ -97,7 +121,7 @@ mod tests {
     use super::*;
     use crate::search::executor::create_header_and_nemesis;
     use crate::search::session::{prepare_plan, start_search};
-    use splitbrain_core::{Environment, FaultKind};
+    use splitbrain_core::Environment;
 
     /// Returns the first plans of a search, after a run with the fault `refused` could not start.
     fn plans(plan: &Plan, varied: &[Varied], refused: Option<FaultKind>) -> Vec<Plan> {
@@ -145,9 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn each_kind_of_a_run_has_a_fault_that_needs_no_event() {
+    fn each_kind_of_a_run_begins_an_episode() {
         for plan in plans(&Plan::new("raft", Environment::Local), &Varied::ALL, None) {
-            let certain = |kind| (plan.script.iter()).any(|fault| fault.fault == kind && fault.when.is_none());
+            let mut timed = Vec::from_iter(plan.script.iter().filter(|fault| fault.when.is_none()));
+            timed.dedup_by_key(|fault| fault.episode);
+            let certain = |kind| timed.iter().any(|fault| fault.fault == kind);
             let lacking = (plan.fault_kinds().into_iter()).find(|kind| *kind != FaultKind::Point && !certain(*kind));
             assert_eq!(lacking, None, "seed {:?}", plan.seed);
         }
@@ -174,6 +200,30 @@ mod tests {
         };
         assert!((100..170).contains(&without_kills("zookeeper")));
         assert!(without_kills("etcd") < 50);
+    }
+
+    #[test]
+    fn an_added_kind_of_fault_that_never_has_an_effect_is_no_longer_used() {
+        let harness = Harness::new("unused");
+        let mut plan = prepare_plan(&harness.registry, &Plan::new("raft", Environment::Local), true).unwrap();
+        plan.seed = Some(1);
+        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let mut proposals = Proposals::new(&harness, &plan, SearchStrategy::Guided, &Varied::ALL).unwrap();
+        let kinds = [FaultKind::Point, FaultKind::Cpu, FaultKind::Pause];
+        for run in 0..MAX_IDLE_RUNS + 1 {
+            proposals.note_effects(&kinds.map(|kind| (kind, kind == FaultKind::Cpu && run == 1)).into());
+        }
+        let used = BTreeSet::from_iter((0..100).flat_map(|_| proposals.next(&mut search, None).unwrap().fault_kinds()));
+        assert_eq!(kinds.map(|kind| used.contains(&kind)), [false, true, true]);
+    }
+
+    #[test]
+    fn a_single_server_gets_the_faults_that_it_can_have() {
+        let mut plan = Plan::new("etcd", Environment::Local);
+        plan.nodes = 1;
+        let plans = plans(&plan, &Varied::ALL, None);
+        let used = BTreeSet::from_iter(plans.iter().flat_map(Plan::fault_kinds));
+        assert!(used.contains(&FaultKind::Kill) && !used.contains(&FaultKind::Partition));
     }
 
     #[test]

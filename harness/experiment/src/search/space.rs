@@ -127,6 +127,12 @@ impl Space {
         Vec::from_iter(kinds.filter(|kind| !self.plan.faults.kinds.contains(kind)))
     }
 
+    /// Stops to add a kind of fault. Returns `false` if the space does not add it.
+    pub fn remove_kind(&mut self, kind: FaultKind) -> bool {
+        let adds_kind = |settings: &mut Vec<Setting>| settings.contains(&Setting::Fault(kind));
+        self.dimensions.extract_if(.., adds_kind).count() > 0
+    }
+
     /// Removes what may have prevented the start of a run with the plan `refused`: one of its additional kinds of
     /// fault, or else all dimensions. Returns what was removed, or `None` if the plan has not been varied.
     pub fn narrow(&mut self, refused: &Plan) -> Option<String> {
@@ -140,8 +146,7 @@ impl Space {
         );
         let is_added = |kind: &FaultKind| kinds.contains(kind) && !self.plan.faults.kinds.contains(kind);
         if let Some(kind) = MORE_FAULTS.map(|(kind, _)| kind).into_iter().find(is_added) {
-            self.dimensions
-                .retain(|settings| !settings.contains(&Setting::Fault(kind)));
+            self.remove_kind(kind);
             return Some(format!("the fault {}", kind.name()));
         }
         let cluster = |plan: &Plan| (plan.nodes, plan.candidates, plan.workload, plan.options.clone());
