@@ -223,7 +223,8 @@ mod tests {
         plan.nodes = 1;
         let plans = plans(&plan, &Varied::ALL, None);
         let used = BTreeSet::from_iter(plans.iter().flat_map(Plan::fault_kinds));
-        assert!(used.contains(&FaultKind::Kill) && !used.contains(&FaultKind::Partition));
+        let kinds = [FaultKind::Kill, FaultKind::Partition, FaultKind::Packet];
+        assert_eq!(kinds.map(|kind| used.contains(&kind)), [true, false, false]);
     }
 
     #[test]

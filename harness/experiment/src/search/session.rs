@@ -6,7 +6,6 @@ use crate::registry::Registry;
 use crate::uploads::{self, Uploads};
 use crate::{fault_inputs, plan_file};
 use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
-use splitbrain_nemesis::FaultSampler;
 use splitbrain_search::{FindingKind, Search, Strategy};
 use std::time::{Duration, Instant};
 
@@ -44,14 +43,10 @@ pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Resu
         plan.faults.kinds = FaultKind::injected_by_environment().filter(is_default).collect();
         // Each real host can send SIGTERM. The simulated protocols do not handle it, so it would only repeat the kill.
         (plan.faults.kinds).extend((plan.environment != Environment::Sim).then_some(FaultKind::Terminate));
-        // A single host cannot be partitioned, for example.
-        let hosts = registry.system_of(&plan)?.hosts(&plan);
-        let is_possible = |kind: &FaultKind| {
-            let mut alone = plan.clone();
-            (alone.faults.kinds, alone.faults.targets) = (vec![*kind], Vec::new());
-            !plan.faults.shapes.is_empty() || FaultSampler::new(&alone, 0, &hosts).is_ok()
-        };
-        plan.faults.kinds = Vec::from_iter(plan.faults.kinds.iter().copied().filter(is_possible));
+        // A single host has no traffic.
+        if registry.system_of(&plan)?.hosts(&plan).len() == 1 {
+            (plan.faults.kinds).retain(|kind| !matches!(kind, FaultKind::Partition | FaultKind::Packet));
+        }
     }
     let system = registry.system_for_plan(&plan)?;
     if adds_faults && crate::fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
