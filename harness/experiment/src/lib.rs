@@ -62,10 +62,10 @@ pub use registry::Registry;
 pub use replay::restore_recorded_faults;
 pub use run::{Experiment, RunFolder, RunOptions, random_seed};
 pub use search::{
-    BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, Doubt, MinimalFault, MutantBaselineEntry,
-    MutantOptions, MutantSearchResults, RepeatOptions, SearchGoal, SearchOptions, SearchOutcome, SearchStrategy,
-    ShrinkOptions, ShrunkMutant, ShrunkSchedule, StoredFinding, TestedVersion, Varied, VersionChange, VersionResult,
-    abandoned_temp_dirs, read_mutant_baseline, write_mutant_baseline,
+    BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, DistinctCrash, Doubt, MinimalFault,
+    MutantBaselineEntry, MutantOptions, MutantSearchResults, RepeatOptions, SearchGoal, SearchOptions, SearchOutcome,
+    SearchStrategy, ShrinkOptions, ShrunkMutant, ShrunkSchedule, StoredFinding, TestedVersion, Varied, VersionChange,
+    VersionResult, abandoned_temp_dirs, read_mutant_baseline, write_mutant_baseline,
 };
 pub use shard::Shard;
 pub use sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};

@@ -4,7 +4,9 @@ use crate::exit::Failure;
 use crate::output::{coverage_table, format_terminal_table, print, print_json, terminal_width, wrap};
 use splitbrain_core::Severity;
 use splitbrain_experiment::plan_file::shell_quote;
-use splitbrain_experiment::{Doubt, FindingGroup, MinimalFault, SearchOutcome, ShrunkSchedule, StoredFinding};
+use splitbrain_experiment::{
+    DistinctCrash, Doubt, FindingGroup, MinimalFault, SearchOutcome, ShrunkSchedule, StoredFinding,
+};
 use splitbrain_report::text::plural;
 use splitbrain_search::statistics::ReproductionRate;
 
@@ -18,6 +20,13 @@ pub fn print_outcome(outcome: &SearchOutcome, flags: &RunArgs, verbose: bool) ->
         text += &coverage_table(&outcome.summary.coverage);
         for (margin, value) in &outcome.summary.margins {
             text += &format!("smallest margin: {}\n", margin.describe(*value));
+        }
+    }
+    if outcome.crashes.len() > 1 {
+        text += &format!("\ncrashes with {} different messages:\n", outcome.crashes.len());
+        for DistinctCrash { text: crash, run } in &outcome.crashes {
+            text += &format!("{}\n", wrap(crash, terminal_width()));
+            text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
         }
     }
     let mut findings = Vec::from_iter(outcome.findings.iter().filter(|finding| is_shown(finding)));

@@ -21,7 +21,7 @@ use crate::run::{RunOptions, SCHEDULE_FILE};
 use crate::{child_output, plan_file};
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::history::Header;
-use splitbrain_core::{Environment, Event, FaultKind, Plan, secrets};
+use splitbrain_core::{Environment, Event, FaultKind, Guarantee, Plan, secrets};
 use splitbrain_elections::Judge;
 use splitbrain_host::load::MachineUsage;
 use splitbrain_host::logs::read_timed_lines;
@@ -50,6 +50,8 @@ pub struct FinishedRun {
     pub consequences: Consequences,
     /// For each kind of fault that was injected on real hosts, whether it had an effect.
     pub effects: BTreeMap<FaultKind, bool>,
+    /// Description of the first crash of each real host, with the last lines of its log.
+    pub crashes: Vec<String>,
     /// Temporary store that contains the run. A simulated run has no files.
     pub folder: Option<TempStore>,
     pub ended: Instant,
@@ -61,6 +63,7 @@ impl FinishedRun {
             observation: Observation::for_failed_run(why),
             consequences: Consequences::default(),
             effects: BTreeMap::new(),
+            crashes: Vec::new(),
             folder: None,
             ended: Instant::now(),
         }
@@ -317,7 +320,10 @@ fn analyze(harness: &Harness, run: &Path, was_overloaded: bool) -> Result<Finish
     history.events.iter().for_each(|event| effects.apply_event(event));
     let effective = effects.effective_kinds();
     let injected = script.iter().filter(|fault| fault.injected.is_some());
+    let restarts = verdicts.iter().filter(|it| it.checker == Guarantee::Restart.name());
+    let crashes = restarts.flat_map(|verdict| &verdict.anomalies);
     Ok(FinishedRun {
+        crashes: Vec::from_iter(crashes.filter_map(|crash| crash.explanation.first().cloned())),
         effects: BTreeMap::from_iter(injected.map(|fault| (fault.fault, effective.contains(&fault.fault)))),
         observation: observer.finish(&verdicts, script, None),
         consequences: Consequences::of_run(&history.header, &verdicts),
@@ -371,6 +377,7 @@ pub fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, E
             observation,
             consequences: Consequences::of_run(&header, &verdicts),
             effects: BTreeMap::new(),
+            crashes: Vec::new(),
             folder: None,
             ended: Instant::now(),
         }

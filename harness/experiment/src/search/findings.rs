@@ -2,15 +2,18 @@
 use super::confirmation::Confirmed;
 use super::consequences::Causes;
 use super::executor::{FinishedRun, RunExecutor};
-use super::summary::{Doubt, SearchOutcome, StoredFinding};
+use super::summary::{DistinctCrash, Doubt, SearchOutcome, StoredFinding};
 use crate::error::Error;
 use crate::progress::Progress;
-use splitbrain_core::Plan;
+use splitbrain_core::{Plan, fatal_lines};
 use splitbrain_search::statistics::ReproductionRate;
 use splitbrain_search::{FindingKind, Observation, Search};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Instant;
+
+/// Maximum number of distinct crashes that a search stores. The last lines of a log can be different each time.
+const MAX_CRASHES: usize = 8;
 
 /// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
 pub struct Case {
@@ -33,6 +36,7 @@ pub struct Findings {
     examples: BTreeMap<FindingKind, Examples>,
     confirmations: BTreeMap<FindingKind, ReproductionRate>,
     causes: Causes,
+    crash_signatures: BTreeSet<String>,
 }
 
 impl Findings {
@@ -43,6 +47,7 @@ impl Findings {
             examples: BTreeMap::new(),
             confirmations: BTreeMap::new(),
             causes: Causes::default(),
+            crash_signatures: BTreeSet::new(),
         }
     }
 
@@ -81,7 +86,8 @@ impl Findings {
         Ok(new)
     }
 
-    /// Stores a run if it is needed, or if it has a `new` kind of anomaly, the first failure, or a simpler example.
+    /// Stores a run if it is needed, or if it has a `new` kind of anomaly, a new crash, the first failure, or a simpler
+    /// example.
     fn keep(
         &mut self,
         number: u64,
@@ -94,6 +100,9 @@ impl Findings {
         let observation = &run.observation;
         self.causes.add_run(observation, &run.consequences);
         let failure = (observation.failure.clone()).filter(|_| self.outcome.first_failure.is_none());
+        let mut crashes = run.crashes;
+        let known = &mut self.crash_signatures;
+        crashes.retain(|text| known.len() < MAX_CRASHES && known.insert(fatal_lines::signature(text)));
         let simpler = Vec::from_iter(self.examples.iter_mut().filter(|(kind, examples)| {
             let faults = observation.fault_count_before_finding(kind);
             faults.is_some()
@@ -102,7 +111,7 @@ impl Findings {
         }));
         // A run on hosts cannot be repeated exactly, so its history must be kept.
         let is_example = !new.is_empty() || (!simpler.is_empty() && run.folder.is_some());
-        let folder = match is_needed || is_example || failure.is_some() {
+        let folder = match is_needed || is_example || failure.is_some() || !crashes.is_empty() {
             true => runs.persist_run(plan, run.folder)?.map(|dir| dir.path),
             false => None,
         };
@@ -123,6 +132,12 @@ impl Findings {
             };
             self.examples.insert(finding.kind.clone(), examples);
         }
+        self.outcome
+            .crashes
+            .extend(crashes.into_iter().map(|text| DistinctCrash {
+                text,
+                run: folder.clone(),
+            }));
         if let Some(why) = failure {
             self.outcome.first_failure = Some((why, folder.clone()));
         }
@@ -155,5 +170,29 @@ impl Findings {
         self.outcome.seconds = self.began.elapsed().as_secs_f64();
         self.outcome.total_seconds = self.outcome.seconds;
         (self.outcome, cases)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Harness;
+    use crate::search::executor::simulate;
+
+    #[test]
+    fn the_first_run_with_each_message_of_a_crash_is_stored() {
+        let store = tempfile::tempdir().unwrap();
+        let harness = Harness::new(store.path());
+        let plan =
+            crate::plan_file::parse("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'").unwrap();
+        let (runs, mut findings) = (RunExecutor::new(&harness, &plan, None).unwrap(), Findings::new(&plan));
+        let is_stored = ["n1: epoch 3 is old", "n2: epoch 7 is old", "n1: no snapshot"].map(|text| {
+            let mut run = simulate(&harness, &plan).unwrap().unwrap();
+            run.crashes.push(text.to_string());
+            findings.keep(1, &runs, &plan, run, &[], false).unwrap().is_some()
+        });
+        assert_eq!(is_stored, [true, false, true]);
+        let listed = Vec::from_iter(findings.outcome.crashes.iter().map(|crash| crash.text.as_str()));
+        assert_eq!(listed, ["n1: epoch 3 is old", "n1: no snapshot"]);
     }
 }

@@ -27,7 +27,7 @@ pub use scratch::abandoned_temp_dirs;
 pub use session::SearchStrategy;
 pub use shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
 pub use space::Varied;
-pub use summary::{Doubt, SearchOutcome, StoredFinding};
+pub use summary::{DistinctCrash, Doubt, SearchOutcome, StoredFinding};
 
 pub(crate) use executor::{FinishedRun, RunExecutor};
 pub(crate) use files::save_json;

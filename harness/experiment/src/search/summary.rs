@@ -41,6 +41,15 @@ pub struct Doubt {
     pub run: Option<PathBuf>,
 }
 
+/// The first crash of a tested process with a certain message.
+#[derive(Debug, Serialize)]
+pub struct DistinctCrash {
+    /// Host, exit status and last lines of the log.
+    pub text: String,
+    /// Folder of the run.
+    pub run: Option<PathBuf>,
+}
+
 /// Combined result of a search or of a series of repeated runs. `--json` prints this struct.
 #[derive(Debug, Serialize)]
 pub struct SearchOutcome {
@@ -69,6 +78,9 @@ pub struct SearchOutcome {
     /// The first run of each kind of violation that stayed doubtful. Such a run has the verdict `unknown`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<Doubt>,
+    /// Crashes on real hosts whose messages differ. They are one kind of anomaly, but often several bugs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub crashes: Vec<DistinctCrash>,
     /// Error message and folder of the first failed run. A run fails if the harness or a host fails.
     pub first_failure: Option<(String, Option<PathBuf>)>,
     /// Upper bound, at 95 % confidence, on the probability that a run has an anomaly that causes exit code 1. Set only
@@ -98,6 +110,7 @@ impl SearchOutcome {
             episodes: 0,
             jobs: 0,
             doubts: Vec::new(),
+            crashes: Vec::new(),
             first_failure: None,
             failure_rate_below: None,
             exit_code: 0,
