@@ -5,21 +5,18 @@
 //! has recovered from the previous one. The corpus stores single episodes.
 use crate::corpus::Corpus;
 use crate::episode_patterns::EPISODE_PATTERNS;
-use crate::generator::{Generator, OUTAGES, Pattern, next_of_round};
+use crate::generator::{Generator, Pattern, next_of_round};
 use crate::mutation::Mutation;
-use crate::observation::Observation;
 use crate::timers::scale;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::Target;
 use splitbrain_core::impairment::WhichConnection;
-use splitbrain_core::script::{Condition, ScheduledFault, Trigger};
+use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Header, Nanos, Plan, UnsyncedWrites};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
-/// Maximum number of log templates that a search remembers.
-const MAX_KNOWN_TEMPLATES: usize = 20_000;
 /// Number of patterns in a row that may be empty. A plan can forbid all faults of a pattern.
 const MAX_EMPTY_PATTERNS: usize = 4 * EPISODE_PATTERNS.len();
 /// Kinds of fault that few patterns use, and that cancel many promises.
@@ -49,9 +46,6 @@ pub(crate) struct Planner {
     unused_patterns: Vec<Pattern>,
     runs: usize,
     new_episodes: usize,
-    known_templates: BTreeSet<String>,
-    /// Episodes that have caused new kinds of log line, each with the templates at which no fault was injected yet.
-    leads: Vec<(Vec<ScheduledFault>, Vec<String>)>,
 }
 
 impl Planner {
@@ -63,12 +57,8 @@ impl Planner {
         let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
         while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
             // Each pattern has its turn before an episode is repeated.
-            let mutated = match generator.rng.random_range(0..8) {
-                _ if self.new_episodes < EPISODE_PATTERNS.len() => None,
-                0 => self.follow_lead(&mut generator),
-                1 => mutated(&mut generator, corpus),
-                _ => None,
-            };
+            let is_repeated = generator.rng.random_ratio(1, 8) && self.new_episodes >= EPISODE_PATTERNS.len();
+            let mutated = is_repeated.then(|| mutated(&mut generator, corpus)).flatten();
             let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator, &rare));
             let mut faults = generator.sanitize(faults);
             remove_orphans(&mut faults);
@@ -114,38 +104,6 @@ impl Planner {
             kinds.retain(|kind| !kind.counts_as(FaultKind::Kill));
         }
         generator.kinds = kinds;
-    }
-
-    /// Remembers the episodes of a run that have caused kinds of log line that no earlier run had.
-    pub(crate) fn note_new_log_lines(&mut self, plan: &Plan, observation: &Observation) {
-        let mut new = BTreeMap::<u32, Vec<String>>::new();
-        for (at, template) in &observation.log_templates {
-            if let Some(number) = observation.episode_at(*at)
-                && self.known_templates.len() < MAX_KNOWN_TEMPLATES
-                && self.known_templates.insert(template.clone())
-            {
-                new.entry(number).or_default().push(template.clone());
-            }
-        }
-        let lead = |(number, templates)| (faults_of_episode(&plan.script, number), templates);
-        self.leads.extend(new.into_iter().map(lead));
-    }
-
-    /// Repeats an episode that has caused a new kind of log line, and adds an outage that starts at this line.
-    fn follow_lead(&mut self, generator: &mut Generator) -> Option<Vec<ScheduledFault>> {
-        let is_possible = |n: &usize| self.leads[*n].0.iter().all(|fault| generator.is_possible(fault));
-        let index = *Vec::from_iter((0..self.leads.len()).filter(is_possible)).choose(&mut generator.rng)?;
-        let (script, templates) = &mut self.leads[index];
-        let (mut script, template) = (
-            script.clone(),
-            templates.swap_remove(generator.rng.random_range(0..templates.len())),
-        );
-        self.leads.retain(|(_, templates)| !templates.is_empty());
-        let lasting = generator.between(0.1, 2.0);
-        let mut fault = generator.draw(OUTAGES, &[], Nanos::ZERO, lasting);
-        fault.when = Some(Condition::Log(template.replace(' ', ".*")));
-        script.push(generator.retarget(fault, &[Target::EventHost, Target::EventHost, Target::Leader]));
-        Some(script)
     }
 
     fn new_episode(&mut self, generator: &mut Generator, rare: &[FaultKind]) -> Vec<ScheduledFault> {

@@ -36,6 +36,6 @@ mod timers;
 pub use corpus::Corpus;
 pub use episodes::{Cluster, plan_of_episode};
 pub use grid::{CoverageGrid, ElectionPhase};
-pub use observation::{Finding, FindingKind, LogTemplates, Margin, Observation, Observer};
+pub use observation::{Finding, FindingKind, Margin, Observation, Observer};
 pub use search::{FindingGroup, Search, Strategy, Summary};
 pub use shrink::{Executor, ShrinkResult, ShrinkSettings, shrink};

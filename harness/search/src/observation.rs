@@ -5,9 +5,6 @@
 //! faults. The state also includes how far the host's epoch and applied index lag behind the other hosts. The cluster
 //! state is the multiset of all host states, so the names of the hosts do not matter.
 mod by_episode;
-mod log_lines;
-
-pub use log_lines::LogTemplates;
 
 use crate::grid::{CoverageGrid, ElectionPhase};
 use crate::timers::{Timers, scale};
@@ -145,8 +142,6 @@ pub struct Observation {
     /// Time from the start of the faults phase to the start of each episode, and to the end of the phase.
     pub(crate) episode_starts: BTreeMap<u32, Nanos>,
     pub(crate) faults_end: Nanos,
-    /// Templates of log lines that first occurred in the faults phase, each with its time.
-    pub(crate) log_templates: Vec<(Nanos, String)>,
     /// When each cluster state and each message sequence first occurred in the run. The keys are hashes.
     pub(crate) states: BTreeMap<u64, Moment>,
     /// When each near miss first occurred in the run. Each key is the hash of a `Margin` and its approximate value.

@@ -161,7 +161,6 @@ impl Search {
                 self.corpus
                     .add(seed, &plan.script[self.plan.script.len()..], observation);
             }
-            self.episodes.note_new_log_lines(plan, observation);
             for &number in observation.episode_starts.keys() {
                 let faults = faults_of_episode(&plan.script, number);
                 self.corpus.add(seed, &faults, &observation.coverage_of_episode(number));

@@ -24,12 +24,11 @@ use splitbrain_core::history::Header;
 use splitbrain_core::{Environment, Event, FaultKind, Guarantee, Plan, secrets};
 use splitbrain_elections::Judge;
 use splitbrain_host::load::MachineUsage;
-use splitbrain_host::logs::read_timed_lines;
 use splitbrain_host::subprocess::{StdioFiles, Subprocess};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::RunOutcome;
 use splitbrain_runner::run_store::RunDir;
-use splitbrain_search::{LogTemplates, Observation, Observer};
+use splitbrain_search::{Observation, Observer};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -305,10 +304,6 @@ fn analyze(harness: &Harness, run: &Path, was_overloaded: bool) -> Result<Finish
     let Run { history, verdicts, .. } = harness.check(run)?;
     let mut observer = Observer::new(&history.header);
     history.events.iter().for_each(|event| observer.process_event(event));
-    let (mut templates, hosts) = (LogTemplates::default(), history.header.hosts.iter());
-    let hosts = Vec::from_iter(hosts.map(|host| host.name));
-    read_timed_lines(run, &hosts, |host, _, time, line| templates.add_line(host, time, line));
-    observer.add_log_templates(templates);
     if was_overloaded {
         observer.set_overloaded();
     }

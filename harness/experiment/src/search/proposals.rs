@@ -228,40 +228,6 @@ mod tests {
     }
 
     #[test]
-    fn a_later_episode_has_a_fault_at_a_log_line_that_a_fault_has_caused() {
-        let store = tempfile::tempdir().unwrap();
-        let harness = Harness::new(store.path());
-        let script = "script = [{ episode = 1, at = '1s', lasting = '1s', fault = 'pause' }]";
-        let first = crate::plan_file::parse(&format!("system = 'raft'\nenvironment = 'sim'\nseed = 1\n{script}"));
-        let (first, mut templates) = (first.unwrap(), splitbrain_search::LogTemplates::default());
-        let history = harness.run(&first).unwrap().history;
-        let mut observer = splitbrain_search::Observer::new(&history.header);
-        history.events.iter().for_each(|event| observer.process_event(event));
-        let is_fault = |event: &&splitbrain_core::Event| matches!(event.body, splitbrain_core::Body::Fault(_));
-        let (host, paused) = (
-            history.header.hosts[0].name,
-            history.events.iter().find(is_fault).unwrap().time,
-        );
-        templates.add_line(host, paused, "10:01 sent a heartbeat");
-        templates.add_line(host, Nanos(1), "10:00 sent a heartbeat");
-        templates.add_line(host, paused, "10:01 lost the peer n2 (timeout)");
-        observer.add_log_templates(templates);
-
-        let mut plan = prepare_plan(&harness.registry, &Plan::new("raft", Environment::Local), true).unwrap();
-        plan.seed = Some(1);
-        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
-        search.record_observation(&first, &observer.finish(&[], Vec::new(), None));
-        let mut proposals = Proposals::new(&harness, &plan, SearchStrategy::Guided, &[]).unwrap();
-        let faults = (0..20).flat_map(|_| proposals.next(&mut search, None).unwrap().script);
-        let mut triggers = Vec::from_iter(faults.filter_map(|fault| Some(fault.when?.to_string())));
-        triggers.retain(|trigger| trigger.starts_with("log:"));
-        assert_eq!(
-            BTreeSet::from_iter(triggers),
-            ["log:lost.*the.*peer.*timeout".to_string()].into()
-        );
-    }
-
-    #[test]
     fn what_the_user_has_set_does_not_vary() {
         let mut plan = Plan::new("raft", Environment::Local);
         let cluster = |plan: &Plan| (plan.nodes, plan.rate as u32, plan.options.clone(), plan.time_limit);
