@@ -184,7 +184,8 @@ mod tests {
         let store = tempfile::tempdir().unwrap();
         let harness = Harness::new(store.path());
         let plan =
-            crate::plan_file::parse("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'").unwrap();
+            crate::plan_file::plan_from_text("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'")
+                .unwrap();
         let (runs, mut findings) = (RunExecutor::new(&harness, &plan, None).unwrap(), Findings::new(&plan));
         let is_stored = ["n1: epoch 3 is old", "n2: epoch 7 is old", "n1: no snapshot"].map(|text| {
             let mut run = simulate(&harness, &plan).unwrap().unwrap();
