@@ -63,6 +63,13 @@ fn bisect_without_a_good_version_has_no_result() {
 }
 
 #[test]
+fn bisect_names_the_hazards_that_it_has_not_counted() {
+    let line = format!("bisect --system toy.toml {RUN} --versions 1.0,1.1 --min-rate 99 --checker exclusion");
+    let out = run(&bench_with_versions(), &line).exits(3).out;
+    assert!(out.contains("(exclusion), which count only with --fail-on"), "{out}");
+}
+
+#[test]
 fn invalid_versions_are_refused_before_any_run() {
     let bench = bench_with_versions();
     for (line, expected) in [

@@ -27,6 +27,7 @@ use splitbrain_core::{Plan, Validity, seed};
 use splitbrain_runner::run_store::{self, BISECTIONS_FOLDER};
 use splitbrain_search::FindingKind;
 use splitbrain_search::statistics::ReproductionRate;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -75,6 +76,8 @@ pub struct Bisection {
     pub system: String,
     /// The anomaly, if a version has shown it.
     pub anomaly: Option<FindingKind>,
+    /// Checkers whose hazards did not count, only because [`BisectOptions::fail_on`] excludes hazards.
+    pub ignored_hazards: BTreeSet<String>,
     /// The versions that were tested, from the oldest to the newest.
     pub versions: Vec<TestedVersion>,
     /// The last good version before the bad ones, and the first bad version.
@@ -188,6 +191,7 @@ impl Harness {
             clean_runs,
             seed: run::random_seed(),
             anomaly: None,
+            ignored_hazards: BTreeSet::new(),
         };
         let file = format!(
             "{}-{}.json",
@@ -213,6 +217,7 @@ impl Harness {
             name: plan.name,
             system: plan.system,
             anomaly: trials.anomaly,
+            ignored_hazards: trials.ignored_hazards,
             versions: tested.into_iter().map(|(_, version)| version).collect(),
             introduced,
             fixed,
@@ -237,6 +242,7 @@ struct Trials<'a> {
     seed: u64,
     /// The first anomaly that counts. After it, other kinds do not count, because they can be other bugs.
     anomaly: Option<FindingKind>,
+    ignored_hazards: BTreeSet<String>,
 }
 
 impl Trials<'_> {
@@ -299,8 +305,13 @@ impl Trials<'_> {
             let mut inconclusive = None;
             for (plan, run) in plans.iter().zip(runs.execute(&plans)?) {
                 let seen = run.observation;
-                if let Some(finding) = seen.findings.iter().find(|finding| self.counts(&finding.kind)) {
-                    self.anomaly.get_or_insert_with(|| finding.kind.clone());
+                let kinds = seen.findings.iter().map(|finding| &finding.kind);
+                let (counted, ignored): (Vec<_>, Vec<_>) = kinds
+                    .filter(|kind| self.selects_checker(kind))
+                    .partition(|kind| kind.severity >= self.options.fail_on.min_severity());
+                (self.ignored_hazards).extend(ignored.iter().map(|kind| kind.checker.clone()));
+                if let Some(&kind) = counted.first() {
+                    self.anomaly.get_or_insert_with(|| kind.clone());
                     (tested.rate.hits, tested.rate.runs) = (tested.rate.hits + 1, tested.rate.runs + 1);
                     if tested.run.is_none() {
                         tested.run = runs.persist_run(plan, run.folder)?.map(|dir| dir.path);
@@ -326,9 +337,9 @@ impl Trials<'_> {
         Ok(())
     }
 
-    fn counts(&self, kind: &FindingKind) -> bool {
+    fn selects_checker(&self, kind: &FindingKind) -> bool {
         let checker = (self.anomaly.as_ref().map(|first| &first.checker)).or(self.options.checker.as_ref());
-        kind.severity >= self.options.fail_on.min_severity() && checker.is_none_or(|name| *name == kind.checker)
+        checker.is_none_or(|name| *name == kind.checker)
     }
 }
 
