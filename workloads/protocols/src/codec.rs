@@ -75,19 +75,20 @@ fn checksum(tag: u32, bytes: &[u8]) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if is_x86_feature_detected!("sse4.2") {
         // SAFETY: the processor supports SSE 4.2.
-        return unsafe { bytewise_checksum(tag, bytes) };
+        return unsafe { hardware_checksum(tag, bytes) };
     }
     crc32c::crc32c_append(tag, bytes)
 }
 
-/// Computes CRC32C with one CRC instruction per byte. For short messages, this is faster than the `crc32c` crate, which
-/// needs about 120 instructions for a typical message.
+/// Computes CRC32C with one CRC instruction per four bytes. For short messages, this is faster than the `crc32c` crate,
+/// which needs about 120 instructions for a typical message.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "sse4.2")]
-fn bytewise_checksum(tag: u32, bytes: &[u8]) -> u32 {
-    !bytes
-        .iter()
-        .fold(!tag, |sum, byte| std::arch::x86_64::_mm_crc32_u8(sum, *byte))
+fn hardware_checksum(tag: u32, bytes: &[u8]) -> u32 {
+    use std::arch::x86_64::{_mm_crc32_u8, _mm_crc32_u32};
+    let (words, rest) = bytes.as_chunks();
+    let sum = (words.iter()).fold(!tag, |sum, word| _mm_crc32_u32(sum, u32::from_le_bytes(*word)));
+    !rest.iter().fold(sum, |sum, byte| _mm_crc32_u8(sum, *byte))
 }
 
 /// Returns the index of the variant of an encoded enum. The bytes are not checked.
@@ -139,6 +140,9 @@ pub(crate) fn describe<T: Encoded>(bytes: &[u8]) -> Option<String> {
 mod tests {
     #[test]
     fn the_checksum_is_the_same_on_all_processors() {
-        assert_eq!(super::checksum(7, b"vote"), crc32c::crc32c_append(7, b"vote"));
+        for length in 0..=12 {
+            let bytes = &b"request vote"[..length];
+            assert_eq!(super::checksum(7, bytes), crc32c::crc32c_append(7, bytes));
+        }
     }
 }
