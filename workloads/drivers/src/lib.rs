@@ -21,6 +21,8 @@ mod recorder;
 pub mod redis;
 mod settings;
 mod sql;
+#[cfg(feature = "openssl")]
+mod tls;
 mod transport;
 mod url;
 

@@ -5,8 +5,8 @@
 use crate::connection::{Connection, Connector, Failure, Pending, Request};
 use crate::sql::{self, Sql};
 pub use crate::sql::{Row, SqlError};
-use crate::transport::{self, Ends, SocketTask};
-use crate::url::{Tls, Url};
+use crate::transport::{self, Ends, SocketTask, Stream};
+use crate::url::{Host, Tls, Url};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
@@ -18,6 +18,10 @@ const UNDEFINED_TABLE: &str = "42P01";
 const NOT_DONE: [&str; 5] = ["25006", "40001", "40P01", "42501", UNDEFINED_TABLE];
 /// The message `SSLRequest`.
 const ASK_FOR_TLS: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// Pgpool-II sends a plain `SELECT` to any server, but one with `FOR UPDATE` to the server that gets the writes. The
+/// clause locks no row here, so a standby accepts it too.
+const OWN_ADDRESS: &str = "SELECT inet_server_addr() FOR UPDATE";
+const IS_READ_ONLY: &str = "SELECT current_setting('transaction_read_only') FOR UPDATE";
 
 /// A connection that executes any statement.
 pub struct Session {
@@ -38,6 +42,15 @@ fn classify(error: tokio_postgres::Error) -> SqlError {
     }
 }
 
+async fn offers_tls(stream: &mut Stream) -> Result<bool, Failure> {
+    stream.write_all(&ASK_FOR_TLS).await?;
+    match stream.read_u8().await? {
+        b'S' => Ok(true),
+        b'N' => Ok(false),
+        _ => Err(Failure::NotDone("the server has refused the request for TLS".into())),
+    }
+}
+
 impl Session {
     /// Connects to the host of `url` that `attempt` selects.
     ///
@@ -46,14 +59,34 @@ impl Session {
     pub async fn open(url: &Url, attempt: usize) -> Result<Session, Failure> {
         let host = url.host(attempt);
         let (mut stream, ends) = transport::connect(host).await?;
-        if url.tls != Tls::Off {
-            stream.write_all(&ASK_FOR_TLS).await?;
-            match stream.read_u8().await? {
-                b'S' => stream = transport::start_tls(stream, host).await?,
-                b'N' if url.tls == Tls::Preferred => {}
-                _ => return Err(Failure::NotDone(format!("{} does not accept TLS", host.name))),
-            }
+        let mut session = match url.tls != Tls::Off && offers_tls(&mut stream).await? {
+            true => Session::log_in_with_tls(stream, ends, host, url).await?,
+            false if url.tls != Tls::Required => Session::log_in(stream, ends, url).await?,
+            false => return Err(Failure::NotDone(format!("{} does not accept TLS", host.name))),
+        };
+        if url.needs_primary && sql::select(&mut session, IS_READ_ONLY).await?.as_deref() != Some("off") {
+            return Err(Failure::NotDone(format!("{} is read-only", host.name)));
         }
+        Ok(session)
+    }
+
+    /// As in libpq, a client that only prefers TLS tries again without it. `pg_hba.conf` may have only `hostnossl`.
+    async fn log_in_with_tls(stream: Stream, ends: Ends, host: &Host, url: &Url) -> Result<Session, Failure> {
+        let first = async { Session::log_in(transport::start_tls(stream, host, url).await?, ends, url).await };
+        let failure = match first.await {
+            Err(failure) if url.tls == Tls::Preferred => failure,
+            result => return result,
+        };
+        let (stream, ends) = transport::connect(host).await?;
+        Session::log_in(stream, ends, url)
+            .await
+            .map_err(|second| match second == failure {
+                true => second,
+                false => Failure::NotDone(format!("{failure}; without TLS: {second}")),
+            })
+    }
+
+    async fn log_in(stream: Stream, ends: Ends, url: &Url) -> Result<Session, Failure> {
         let (mut config, user) = (Config::new(), url.user.as_deref().unwrap_or("postgres"));
         config
             .user(user)
@@ -67,20 +100,11 @@ impl Session {
             config.options(options);
         }
         let (client, socket) = (config.connect_raw(stream, NoTls).await).map_err(|error| classify(error).failure)?;
-        let mut session = Session {
+        Ok(Session {
             client,
             ends,
             _task: SocketTask::spawn(socket),
-        };
-        if url.needs_primary
-            && sql::select(&mut session, "SHOW transaction_read_only")
-                .await?
-                .as_deref()
-                != Some("off")
-        {
-            return Err(Failure::NotDone(format!("{} is read-only", host.name)));
-        }
-        Ok(session)
+        })
     }
 
     /// Returns `false` if the server has closed the connection.
@@ -148,7 +172,7 @@ impl Connection for Tables {
     }
 
     fn identity(&mut self) -> Pending<'_, Option<String>> {
-        Box::pin(sql::select(&mut self.0, "SELECT inet_server_addr()"))
+        Box::pin(sql::select(&mut self.0, OWN_ADDRESS))
     }
 
     fn ends(&self) -> Option<Ends> {
@@ -159,29 +183,66 @@ impl Connection for Tables {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
+
+    async fn listen(parameters: &str) -> (TcpListener, Url) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("postgres://{}?{parameters}", listener.local_addr().unwrap());
+        (listener, Url::parse(&url).unwrap())
+    }
+
+    async fn receive(stream: &mut TcpStream) -> String {
+        let mut body = vec![0; stream.read_u32().await.unwrap() as usize - 4];
+        stream.read_exact(&mut body).await.unwrap();
+        String::from_utf8_lossy(&body).into()
+    }
+
+    async fn accept_login(listener: &TcpListener) -> TcpStream {
+        let mut stream = listener.accept().await.unwrap().0;
+        receive(&mut stream).await;
+        stream.write_all(b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I").await.unwrap();
+        stream
+    }
+
+    /// Answers one query with `response`, and returns the query.
+    async fn serve(listener: &TcpListener, response: &[u8]) -> String {
+        let mut stream = accept_login(listener).await;
+        stream.read_u8().await.unwrap();
+        let query = receive(&mut stream).await;
+        stream.write_all(response).await.unwrap();
+        query
+    }
 
     /// Returns the result of a query that a server answers with `response`.
     async fn answered_with(response: &[u8]) -> Result<Vec<Row>, SqlError> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = Url::parse(&format!(
-            "postgres://{}?sslmode=disable",
-            listener.local_addr().unwrap()
-        ))
-        .unwrap();
-        let server = async {
-            let mut stream = listener.accept().await.unwrap().0;
-            for (header, reply) in [(0, &b"R\0\0\0\x08\0\0\0\0Z\0\0\0\x05I"[..]), (1, response)] {
-                stream.read_exact(&mut vec![0; header]).await.unwrap();
-                let length = stream.read_u32().await.unwrap() as usize;
-                stream.read_exact(&mut vec![0; length - 4]).await.unwrap();
-                stream.write_all(reply).await.unwrap();
-            }
-        };
-        tokio::join!(server, async {
-            Session::open(&url, 0).await.unwrap().query("INSERT").await
-        })
-        .1
+        let (listener, url) = listen("sslmode=disable").await;
+        let client = async { Session::open(&url, 0).await.unwrap().query("INSERT").await };
+        tokio::join!(serve(&listener, response), client).1
+    }
+
+    #[tokio::test]
+    async fn only_a_client_that_prefers_tls_continues_without_it() {
+        for (mode, is_open) in [("sslmode=prefer", true), ("sslmode=require", false)] {
+            let (listener, url) = listen(mode).await;
+            let _server = SocketTask::spawn(async move {
+                let mut first = listener.accept().await.unwrap().0;
+                receive(&mut first).await;
+                first.write_all(b"S").await.unwrap();
+                drop(first);
+                accept_login(&listener).await
+            });
+            assert_eq!(Session::open(&url, 0).await.is_ok(), is_open, "{mode}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pool_sends_the_questions_about_the_server_where_it_sends_the_writes() {
+        for parameters in ["sslmode=disable", "sslmode=disable&target_session_attrs=read-write"] {
+            let (listener, url) = listen(parameters).await;
+            let client = async { Tables(Session::open(&url, 0).await?, String::new()).identity().await };
+            let (query, _) = tokio::join!(serve(&listener, b""), client);
+            assert!(query.ends_with(" FOR UPDATE\0"), "{query}");
+        }
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@ use crate::connection::Connector;
 use crate::http::{Http, Templates};
 use crate::postgres::Postgres;
 use crate::redis::Redis;
-use crate::url::{InvalidClient, Scheme, Url};
+use crate::url::{InvalidClient, Scheme, Url, is_reference};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::added::Client;
 use splitbrain_core::{Name, Nanos};
@@ -97,6 +97,11 @@ pub fn check(client: &Client, url: &str, uses_register: bool) -> Result<(), Inva
             "url",
             "with {name} or {ip} stands for one server: remove the placeholder, or use one plain host",
         );
+    } else if url.sentinel_password.as_deref().is_some_and(|text| !is_reference(text)) {
+        return invalid(
+            "url",
+            "would store the password of the sentinels: write sentinel_password=${NAME}, with a variable of the hosts",
+        );
     } else if client.connections.is_some_and(|count| count.get() > MAX_CONNECTIONS) {
         return invalid("connections", "must be from 1 to 64");
     } else if !(Nanos::millis(10)..=Nanos::secs(5)).contains(&client.operation_timeout()) {
@@ -127,4 +132,19 @@ pub fn check(client: &Client, url: &str, uses_register: bool) -> Result<(), Inva
         }
     }
     Templates::new(client, "run").map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_has_only_a_reference_to_the_password_of_the_sentinels() {
+        let check = |value| {
+            let url = format!("redis+sentinel://a/shop?sentinel_password={value}");
+            check(&Client::default(), &url, false).map_err(|error| error.to_string())
+        };
+        assert_eq!(check("${WATCH_PASSWORD}"), Ok(()));
+        assert!(check("hunter2").is_err_and(|error| error.contains("${NAME}") && !error.contains("hunter2")));
+    }
 }

@@ -27,6 +27,11 @@ pub(crate) trait Sql {
     const UPSERT: &str;
 
     async fn run(&mut self, sql: &str) -> Result<Vec<Row>, SqlError>;
+
+    /// Creates what must exist before a table.
+    async fn create_database(&mut self) -> Result<(), SqlError> {
+        Ok(())
+    }
 }
 
 /// Executes `request` on the tables of the run `data`. The first write creates its table.
@@ -45,6 +50,7 @@ pub(crate) async fn execute<S: Sql>(session: &mut S, data: &str, request: Reques
             Request::Add(_) => format!("{data} (value bigint PRIMARY KEY)"),
             _ => format!("{data}_register (id int PRIMARY KEY, value bigint NOT NULL)"),
         };
+        session.create_database().await.map_err(|error| error.failure)?;
         session
             .run(&format!("CREATE TABLE IF NOT EXISTS {table}"))
             .await

@@ -1,6 +1,4 @@
-//! TCP and TLS.
-//!
-//! TLS accepts any certificate, because test clusters sign their own, and are reached under other names.
+//! TCP connections, and the tasks that drive them.
 use crate::connection::Failure;
 use crate::url::Host;
 use futures::StreamExt;
@@ -45,27 +43,12 @@ pub(crate) async fn connect(host: &Host) -> Result<(Stream, Ends), Failure> {
     Ok((Box::new(stream), ends))
 }
 
-#[cfg(not(feature = "openssl"))]
-pub(crate) async fn start_tls(_: Stream, _: &Host) -> Result<Stream, Failure> {
-    Err(Failure::NotDone(crate::InvalidClient::WithoutOpenSsl.to_string()))
-}
-
 #[cfg(feature = "openssl")]
-pub(crate) async fn start_tls(stream: Stream, host: &Host) -> Result<Stream, Failure> {
-    use openssl::ssl::{Ssl, SslContext, SslMethod};
-    use std::pin::Pin;
-    use tokio_openssl::SslStream;
-    let prepare = || {
-        let mut ssl = Ssl::new(&SslContext::builder(SslMethod::tls_client())?.build())?;
-        if host.name.parse::<IpAddr>().is_err() {
-            ssl.set_hostname(&host.name)?;
-        }
-        SslStream::new(ssl, stream)
-    };
-    let failed = |error: &dyn std::fmt::Display| Failure::NotDone(format!("TLS with {} failed: {error}", host.name));
-    let mut stream = prepare().map_err(|error| failed(&error))?;
-    Pin::new(&mut stream).connect().await.map_err(|error| failed(&error))?;
-    Ok(Box::new(stream))
+pub(crate) use crate::tls::start as start_tls;
+
+#[cfg(not(feature = "openssl"))]
+pub(crate) async fn start_tls(_: Stream, _: &Host, _: &crate::Url) -> Result<Stream, Failure> {
+    Err(Failure::NotDone(crate::InvalidClient::WithoutOpenSsl.to_string()))
 }
 
 /// The task that drives the socket of a driver. Dropping it closes the socket, even if a reply is outstanding.

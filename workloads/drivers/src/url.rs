@@ -60,6 +60,14 @@ pub(crate) enum Tls {
     Required,
 }
 
+/// What the certificate of a server must prove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verify {
+    Nothing,
+    Authority,
+    AuthorityAndName,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
     pub name: String,
@@ -87,8 +95,13 @@ impl Host {
 pub struct Url {
     pub(crate) scheme: Scheme,
     pub(crate) tls: Tls,
+    pub(crate) verify: Verify,
+    /// Certificates of the trusted authorities, as the path of a file or as PEM text.
+    pub(crate) authorities: Option<String>,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
+    pub(crate) sentinel_user: Option<String>,
+    pub(crate) sentinel_password: Option<String>,
     pub(crate) hosts: Vec<Host>,
     /// The path without slashes at its ends.
     pub(crate) path: String,
@@ -133,6 +146,11 @@ pub fn references(url: &str) -> impl Iterator<Item = &str> {
     names.filter(is_name)
 }
 
+/// Returns `true` if `text` consists of one reference.
+pub(crate) fn is_reference(text: &str) -> bool {
+    references(text).any(|name| text == format!("${{{name}}}"))
+}
+
 /// Replaces the references of `url` with the values of the variables.
 ///
 /// # Errors
@@ -153,7 +171,7 @@ pub fn take_password(url: &mut String) -> Option<String> {
         rest,
     } = split(url)?;
     let (user, password) = account?.split_once(':')?;
-    if references(password).any(|name| password == format!("${{{name}}}")) {
+    if is_reference(password) {
         return None;
     }
     let password = decoded(password);
@@ -192,8 +210,12 @@ impl Url {
         let mut url = Url {
             scheme,
             tls,
+            verify: Verify::Nothing,
+            authorities: None,
             user,
             password,
+            sentinel_user: None,
+            sentinel_password: None,
             // An `@` after the hosts shows that a password contains one of the characters that end them.
             hosts: hosts
                 .filter(|_| !parts.rest.contains(['@', '#']))
@@ -212,8 +234,17 @@ impl Url {
                 remedy,
             })?;
         }
+        if (url.verify == Verify::Nothing) == url.authorities.is_some() {
+            return Err(InvalidClient::Key {
+                key: "url",
+                problem: match scheme {
+                    Scheme::MySql => "needs both ssl-ca=FILE and ssl-mode=VERIFY_CA or VERIFY_IDENTITY, or neither",
+                    _ => "needs both sslrootcert=FILE and sslmode=verify-ca or verify-full, or neither",
+                }
+                .into(),
+            });
+        }
         match (scheme, url.path.as_str()) {
-            (Scheme::MySql, "") => Err(InvalidClient::Path("/DATABASE, and this database must exist")),
             (Scheme::Sentinel, "") => Err(InvalidClient::Path("/NAME, the name of the master")),
             (Scheme::Redis | Scheme::Cluster, number) if !number.chars().all(|c| c.is_ascii_digit()) => {
                 Err(InvalidClient::Path("the port, or with the number of a database"))
@@ -225,13 +256,21 @@ impl Url {
     fn set(&mut self, name: &str, value: &str) -> Result<(), &'static str> {
         match (self.scheme, name) {
             (Scheme::Postgres, "sslmode") | (Scheme::MySql, "ssl-mode") => {
-                self.tls = match value.to_ascii_lowercase().as_str() {
-                    "disable" | "disabled" => Tls::Off,
-                    "allow" | "prefer" | "preferred" => Tls::Preferred,
-                    "require" | "required" => Tls::Required,
-                    _ => return Err("the clients accept any certificate, so use disable, prefer or require"),
+                (self.tls, self.verify) = match value.to_ascii_lowercase().replace('_', "-").as_str() {
+                    "disable" | "disabled" => (Tls::Off, Verify::Nothing),
+                    "allow" | "prefer" | "preferred" => (Tls::Preferred, Verify::Nothing),
+                    "require" | "required" => (Tls::Required, Verify::Nothing),
+                    "verify-ca" => (Tls::Required, Verify::Authority),
+                    "verify-full" | "verify-identity" => (Tls::Required, Verify::AuthorityAndName),
+                    _ => return Err("use disable, prefer, require, verify-ca or verify-full"),
                 }
             }
+            (Scheme::Postgres, "sslrootcert") if value == "system" => {
+                return Err("name the file, for example /etc/ssl/certs/ca-certificates.crt");
+            }
+            (Scheme::Postgres, "sslrootcert") | (Scheme::MySql, "ssl-ca") => self.authorities = Some(value.into()),
+            (Scheme::Sentinel, "sentinel_username") => self.sentinel_user = Some(value.into()),
+            (Scheme::Sentinel, "sentinel_password") => self.sentinel_password = Some(value.into()),
             (Scheme::Postgres, "target_session_attrs") => {
                 self.needs_primary = match value {
                     "read-write" | "primary" => true,
@@ -242,8 +281,9 @@ impl Url {
             (Scheme::Postgres, "options") => self.options = Some(value.to_string()),
             (_, "user" | "password") => return Err("write USER:PASSWORD@ before the host"),
             (_, "connect_timeout") => return Err("use the key timeout"),
-            (Scheme::Postgres, _) => return Err("expected sslmode, target_session_attrs or options"),
-            (Scheme::MySql, _) => return Err("expected ssl-mode"),
+            (Scheme::Postgres, _) => return Err("expected sslmode, sslrootcert, target_session_attrs or options"),
+            (Scheme::MySql, _) => return Err("expected ssl-mode or ssl-ca"),
+            (Scheme::Sentinel, _) => return Err("expected sentinel_username or sentinel_password"),
             _ => return Err("remove it"),
         }
         Ok(())
@@ -319,8 +359,9 @@ mod tests {
             ("postgres://u:12/hunter2@a/b", "%2F"),
             ("postgres://u:hunter2?x@a/b", "%3F"),
             ("postgres://a/b?password=hunter2", "USER:PASSWORD@"),
-            ("postgres://a/b?sslmode=verify-full", "any certificate"),
-            ("mysql://u:hunter2@a", "/DATABASE"),
+            ("postgres://a/b?sslmode=verify-full", "sslrootcert=FILE"),
+            ("mysql://u:hunter2@a?ssl-ca=ca.pem", "VERIFY_IDENTITY"),
+            ("redis+sentinel://a/b?sentinelPassword=hunter2", "sentinel_password"),
             ("redis://u:hunter2@a/shop", "number of a database"),
             ("mongodb://u:hunter2@a", "postgres://"),
             ("redis://a:0", "HOST[:PORT]"),

@@ -1,11 +1,16 @@
 //! MySQL and MariaDB.
 mod session;
+#[cfg(test)]
+mod tests;
 
 use crate::connection::{Connection, Connector, Failure, Pending, Request};
-use crate::sql;
+use crate::sql::{self, Row, Sql, SqlError};
 use crate::transport::Ends;
 use crate::url::Url;
 pub(crate) use session::Session;
+
+/// Databases that cannot take the tables of a run. Many servers do not replicate `mysql`, so its rows would seem lost.
+const UNUSABLE: [&str; 2] = ["", "mysql"];
 
 pub(crate) struct MySql {
     pub url: Url,
@@ -19,11 +24,15 @@ impl Connector for MySql {
     fn connect(&self, attempt: usize) -> Pending<'_, Box<dyn Connection>> {
         Box::pin(async move {
             let mut session = Session::open(&self.url, attempt).await?;
+            turn_off_retries(&mut session).await;
             sql::select(&mut session, "SET autocommit = 1").await?;
+            let has_own_database = UNUSABLE.contains(&self.url.path.as_str());
             Ok(Box::new(Tables {
                 session,
                 data: self.data.clone(),
                 checks_read_only: self.chooses_server,
+                has_own_database,
+                is_in_database: !has_own_database,
             }) as _)
         })
     }
@@ -33,10 +42,44 @@ impl Connector for MySql {
     }
 }
 
+/// Galera repeats a statement after a conflict, and returns only the last error, although the first attempt may have
+/// committed. Other servers lack the variable, so errors are ignored.
+async fn turn_off_retries(session: &mut Session) {
+    // ProxySQL answers this query itself. After a `SET` that it does not know, it refuses reads from replicas.
+    let product = sql::select(session, "select @@version_comment limit 1").await;
+    if !product.ok().flatten().is_some_and(|name| name.contains("ProxySQL")) {
+        let _ = session.run("SET wsrep_retry_autocommit = 0").await;
+    }
+}
+
 struct Tables {
     session: Session,
     data: String,
     checks_read_only: bool,
+    /// Whether the run creates a database with the name `data` for its tables.
+    has_own_database: bool,
+    /// Whether the database of the tables is the default one, by which the filters of replication judge a statement.
+    is_in_database: bool,
+}
+
+impl Sql for Tables {
+    const UPSERT: &str = Session::UPSERT;
+
+    async fn run(&mut self, sql: &str) -> Result<Vec<Row>, SqlError> {
+        if !self.is_in_database {
+            self.session.run(&format!("USE {}", self.data)).await?;
+            self.is_in_database = true;
+        }
+        self.session.run(sql).await
+    }
+
+    async fn create_database(&mut self) -> Result<(), SqlError> {
+        if self.has_own_database {
+            let create = format!("CREATE DATABASE IF NOT EXISTS {}", self.data);
+            self.session.run(&create).await?;
+        }
+        Ok(())
+    }
 }
 
 impl Connection for Tables {
@@ -48,7 +91,12 @@ impl Connection for Tables {
                     return Err(Failure::NotDone("the server is read-only".into()));
                 }
             }
-            sql::execute(&mut self.session, &self.data, request).await
+            let data = self.data.clone();
+            if self.has_own_database && request == Request::Remove {
+                sql::select(&mut self.session, &format!("DROP DATABASE IF EXISTS {data}")).await?;
+                return Ok(Vec::new());
+            }
+            sql::execute(self, &data, request).await
         })
     }
 

@@ -5,16 +5,18 @@
 use crate::connection::Failure;
 use crate::sql::{Row, Sql, SqlError};
 use crate::transport::{self, Ends, Stream};
-use crate::url::{Tls, Url};
+use crate::url::{Host, Tls, Url};
 use openssl::rsa::{Padding, Rsa};
 use openssl::sha::{sha1, sha256};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 
+const NO_SUCH_DATABASE: u16 = 1049;
 const NO_SUCH_TABLE: u16 = 1146;
 /// Errors that arise before a statement is executed: a Galera node outside the primary component (1047), a missing
-/// privilege (1142) or table, and a read-only server or transaction (1290, 1792, 1836). A deadlock (1213) is not among
-/// them, because Galera also reports it for a commit whose fate it does not know.
-const NOT_DONE: [u16; 6] = [1047, 1142, NO_SUCH_TABLE, 1290, 1792, 1836];
+/// privilege (1142), database or table, and a read-only server or transaction (1290, 1792, 1836). A deadlock (1213) is
+/// not among them, because Galera also reports it for a commit whose fate it does not know.
+const NOT_DONE: [u16; 7] = [1047, 1142, NO_SUCH_DATABASE, NO_SUCH_TABLE, 1290, 1792, 1836];
 
 /// `LONG_PASSWORD`, `CONNECT_WITH_DB`, `PROTOCOL_41`, `TRANSACTIONS`, `SECURE_CONNECTION` and `PLUGIN_AUTH`.
 const CAPABILITIES: u32 = 0x1 | 0x8 | 0x200 | 0x2000 | 0x8000 | 0x8_0000;
@@ -24,6 +26,8 @@ const UTF8: u8 = 45;
 const QUERY: u8 = 3;
 const NATIVE: &[u8] = b"mysql_native_password";
 const SHA2: &[u8] = b"caching_sha2_password";
+/// Time for which a login continues that nobody waits for. It outlasts a pause of the server.
+const LOGIN_PATIENCE: Duration = Duration::from_secs(600);
 
 pub(crate) struct Session {
     stream: BufReader<Stream>,
@@ -85,13 +89,19 @@ fn parse_row(packet: &[u8]) -> Option<Row> {
 }
 
 impl Session {
+    /// A server blocks a host after 100 handshakes in a row that were not completed (`max_connect_errors`), until an
+    /// administrator acts. The login therefore goes on after the caller's timeout.
     pub async fn open(url: &Url, attempt: usize) -> Result<Session, Failure> {
-        Session::log_in(url, attempt).await.map_err(|error| error.failure)
+        let (stream, ends) = transport::connect(url.host(attempt)).await?;
+        let url = url.clone();
+        let login = async move { Session::log_in(stream, ends, url.host(attempt), &url).await };
+        match tokio::spawn(tokio::time::timeout(LOGIN_PATIENCE, login)).await {
+            Ok(Ok(result)) => result.map_err(|error| error.failure),
+            _ => Err(Failure::NotDone("the login has not ended".into())),
+        }
     }
 
-    async fn log_in(url: &Url, attempt: usize) -> Result<Session, SqlError> {
-        let host = url.host(attempt);
-        let (stream, ends) = transport::connect(host).await?;
+    async fn log_in(stream: Stream, ends: Ends, host: &Host, url: &Url) -> Result<Session, SqlError> {
         let mut session = Session {
             stream: BufReader::new(stream),
             sequence: 0,
@@ -113,7 +123,7 @@ impl Session {
         .concat();
         if has_tls {
             session.send(&head).await?;
-            session.stream = BufReader::new(transport::start_tls(session.stream.into_inner(), host).await?);
+            session.stream = BufReader::new(transport::start_tls(session.stream.into_inner(), host, url).await?);
         }
         let password = url.password.as_deref().unwrap_or_default().as_bytes();
         let method = if method == SHA2 { SHA2 } else { NATIVE };
@@ -183,7 +193,7 @@ impl Session {
         let text = String::from_utf8_lossy(text.strip_prefix(b"#").and_then(|text| text.get(5..)).unwrap_or(text));
         Err(SqlError {
             failure: Failure::of_reply(is_next && NOT_DONE.contains(&code), format!("{code} {text}")),
-            lacks_table: is_next && code == NO_SUCH_TABLE,
+            lacks_table: is_next && [NO_SUCH_DATABASE, NO_SUCH_TABLE].contains(&code),
         })
     }
 

@@ -1,12 +1,16 @@
 //! Redis and Valkey: one server, the master that Sentinel names, or the master of one slot in a cluster.
 //!
 //! The plain connection of the crate `redis` neither reconnects nor repeats a command.
+mod cluster;
+#[cfg(test)]
+mod tests;
+
 use crate::connection::{Connection, Connector, Failure, Pending, Request, number};
-use crate::transport::{self, Ends, SocketTask};
+use crate::transport::{self, Ends, SocketTask, Stream};
 use crate::url::{Host, Scheme, Tls, Url};
+use cluster::{Cluster, Route};
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, Cmd, RedisConnectionInfo, Value, cmd};
-use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -40,14 +44,25 @@ impl Session {
     /// # Errors
     /// Returns an error if the server does not reply.
     pub async fn open(address: SocketAddr) -> Result<Session, Failure> {
-        Session::connect(&address.into(), Tls::Off).await
+        let (stream, ends) = transport::connect(&address.into()).await?;
+        Session::over(stream, ends).await
     }
 
-    async fn connect(host: &Host, tls: Tls) -> Result<Session, Failure> {
+    async fn connect(host: &Host, url: &Url) -> Result<Session, Failure> {
         let (mut stream, ends) = transport::connect(host).await?;
-        if tls == Tls::Required {
-            stream = transport::start_tls(stream, host).await?;
+        if url.tls == Tls::Required {
+            stream = transport::start_tls(stream, host, url).await?;
         }
+        Session::over(stream, ends).await
+    }
+
+    async fn logged_in(host: &Host, url: &Url) -> Result<Session, Failure> {
+        let session = Session::connect(host, url).await?;
+        session.log_in(&url.user, &url.password).await?;
+        Ok(session)
+    }
+
+    async fn over(stream: Stream, ends: Ends) -> Result<Session, Failure> {
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
@@ -81,15 +96,14 @@ impl Session {
 
     /// Logs in, and returns the reply to `command`, whose words spaces separate.
     pub(crate) async fn ask(url: &Url, command: &str) -> Result<String, Failure> {
-        let session = Session::connect(url.host(0), url.tls).await?;
-        session.log_in(url).await?;
+        let session = Session::logged_in(url.host(0), url).await?;
         let words = Vec::from_iter(command.split_whitespace());
         Ok(session.request(Cmd::new().arg(words)).await?.join(" "))
     }
 
-    async fn log_in(&self, url: &Url) -> Result<(), Failure> {
-        match &url.password {
-            Some(password) => self.request(cmd("AUTH").arg(&url.user).arg(password)).await.map(drop),
+    async fn log_in(&self, user: &Option<String>, password: &Option<String>) -> Result<(), Failure> {
+        match password {
+            Some(password) => self.request(cmd("AUTH").arg(user).arg(password)).await.map(drop),
             None => Ok(()),
         }
     }
@@ -114,23 +128,25 @@ fn texts(reply: Value) -> Result<Vec<String>, Failure> {
 pub(crate) struct Redis {
     url: Url,
     data: String,
-    /// Server to which a cluster has redirected this client.
-    redirection: Rc<Cell<Option<Host>>>,
+    cluster: Option<Rc<Cluster>>,
 }
 
 impl Redis {
     pub fn new(url: Url, data: String) -> Redis {
         Redis {
+            cluster: (url.scheme == Scheme::Cluster).then(|| Rc::new(Cluster::new(url.clone()))),
             url,
             data,
-            redirection: Rc::default(),
         }
     }
 
     async fn ask_sentinel(&self, sentinel: &Host) -> Result<Host, Failure> {
-        let session = Session::connect(sentinel, self.url.tls).await?;
-        // Sentinels often have no password, although their servers have one.
-        let _ = session.log_in(&self.url).await;
+        let (url, session) = (&self.url, Session::connect(sentinel, &self.url).await?);
+        match &url.sentinel_password {
+            own @ Some(_) => session.log_in(&url.sentinel_user, own).await?,
+            // Sentinels often have no password, although their servers have one.
+            None => drop(session.log_in(&url.user, &url.password).await),
+        }
         let reply = session
             .request(cmd("SENTINEL").arg("get-master-addr-by-name").arg(&self.url.path))
             .await?;
@@ -142,10 +158,9 @@ impl Redis {
         let (url, listed) = (&self.url, self.url.host(attempt));
         let host = match url.scheme {
             Scheme::Sentinel => self.ask_sentinel(listed).await?,
-            _ => self.redirection.take().unwrap_or_else(|| listed.clone()),
+            _ => listed.clone(),
         };
-        let session = Session::connect(&host, url.tls).await?;
-        session.log_in(url).await?;
+        let session = Session::logged_in(&host, url).await?;
         if url.scheme == Scheme::Sentinel {
             if session
                 .request(&cmd("ROLE"))
@@ -165,19 +180,22 @@ impl Redis {
 impl Connector for Redis {
     fn connect(&self, attempt: usize) -> Pending<'_, Box<dyn Connection>> {
         Box::pin(async move {
+            let (session, route) = match &self.cluster {
+                Some(cluster) => cluster.open().await.map(|(session, route)| (session, Some(route)))?,
+                None => (self.open(attempt).await?, None),
+            };
             Ok(Box::new(Keys {
-                session: self.open(attempt).await?,
+                session,
+                route,
                 // The braces put both keys into one slot of a cluster.
                 set: format!("{{{}}}:set", self.data),
                 register: format!("{{{}}}:register", self.data),
-                redirection: (self.url.scheme == Scheme::Cluster).then(|| self.redirection.clone()),
-                is_redirected: false,
             }) as _)
         })
     }
 
     fn choices(&self) -> usize {
-        self.url.hosts.len() + usize::from(self.url.scheme == Scheme::Cluster)
+        self.cluster.as_deref().map_or(self.url.hosts.len(), Cluster::choices)
     }
 }
 
@@ -185,8 +203,7 @@ struct Keys {
     session: Session,
     set: String,
     register: String,
-    redirection: Option<Rc<Cell<Option<Host>>>>,
-    is_redirected: bool,
+    route: Option<Route>,
 }
 
 impl Connection for Keys {
@@ -201,13 +218,10 @@ impl Connection for Keys {
             Request::Remove => command.arg("DEL").arg(&self.set).arg(&self.register),
         };
         Box::pin(async move {
-            let reply = self.session.request(&command).await;
-            if let (Err(Failure::NotDone(error)), Some(redirection)) = (&reply, &self.redirection)
-                && let ["MOVED", _, address] = error.split(' ').collect::<Vec<_>>()[..]
-            {
-                redirection.set(Host::parse(address, 6379));
-                self.is_redirected = true;
-            }
+            let reply = match (self.session.request(&command).await, &mut self.route) {
+                (Err(Failure::NotDone(refusal)), Some(route)) => route.follow(refusal, &command).await,
+                (reply, _) => reply,
+            };
             match request {
                 Request::ReadAll | Request::Get => reply?.iter().map(|text| number(text)).collect(),
                 _ => reply.map(|_| Vec::new()),
@@ -216,7 +230,7 @@ impl Connection for Keys {
     }
 
     fn is_open(&self) -> bool {
-        self.session.task.is_running() && !self.is_redirected
+        self.session.task.is_running()
     }
 
     fn identity(&mut self) -> Pending<'_, Option<String>> {
@@ -234,22 +248,5 @@ impl Connection for Keys {
 
     fn ends(&self) -> Option<Ends> {
         Some(self.session.ends)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_listed_errors_prove_that_a_command_had_no_effect() {
-        for (error, is_certain) in [
-            ("READONLY x", true),
-            ("MOVED 1 a:1", true),
-            ("ERR upstream timed out", false),
-        ] {
-            let reply = redis::parse_redis_value(format!("-{error}\r\n").as_bytes()).unwrap();
-            assert_eq!(texts(reply), Err(Failure::of_reply(is_certain, error.to_string())));
-        }
     }
 }

@@ -1,0 +1,100 @@
+//! The TLS of all drivers.
+//!
+//! By default, it accepts any certificate, because test clusters sign their own, and are reached under other names.
+use crate::connection::Failure;
+use crate::transport::Stream;
+use crate::url::{Host, Url, Verify};
+use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode};
+use openssl::x509::{X509, X509VerifyResult};
+use std::error::Error;
+use std::pin::Pin;
+use tokio_openssl::SslStream;
+
+pub(crate) async fn start(stream: Stream, host: &Host, url: &Url) -> Result<Stream, Failure> {
+    let failed = |why: String| Failure::NotDone(format!("TLS with {} failed: {why}", host.name));
+    let mut stream = prepare(stream, host, url).map_err(|error| failed(error.to_string()))?;
+    let Err(error) = Pin::new(&mut stream).connect().await else {
+        return Ok(Box::new(stream));
+    };
+    Err(failed(match stream.ssl().verify_result() {
+        result if result == X509VerifyResult::OK || url.verify == Verify::Nothing => error.to_string(),
+        result => format!("the certificate is not valid ({result}): correct the host or the authority in the url"),
+    }))
+}
+
+fn prepare(stream: Stream, host: &Host, url: &Url) -> Result<SslStream<Stream>, Box<dyn Error>> {
+    let mut context = SslContext::builder(SslMethod::tls_client())?;
+    if let Some(authorities) = &url.authorities {
+        context.set_verify(SslVerifyMode::PEER);
+        for certificate in certificates(authorities)? {
+            context.cert_store_mut().add_cert(certificate)?;
+        }
+    }
+    let (mut ssl, ip) = (Ssl::new(&context.build())?, host.name.parse().ok());
+    if ip.is_none() {
+        ssl.set_hostname(&host.name)?;
+    }
+    match (url.verify, ip) {
+        (Verify::AuthorityAndName, Some(ip)) => ssl.param_mut().set_ip(ip)?,
+        (Verify::AuthorityAndName, None) => ssl.param_mut().set_host(&host.name)?,
+        _ => {}
+    }
+    Ok(SslStream::new(ssl, stream)?)
+}
+
+/// A client in a sidecar cannot open the files of its container, so a variable can supply the text.
+fn certificates(authorities: &str) -> Result<Vec<X509>, Box<dyn Error>> {
+    let text = match authorities.contains("-----BEGIN ") {
+        true => authorities.into(),
+        false => std::fs::read(authorities).map_err(|error| format!("failed to read {authorities}: {error}"))?,
+    };
+    Ok(X509::stack_from_pem(&text)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use openssl::pkey::{PKey, Private};
+    use openssl::{asn1::Asn1Time, hash::MessageDigest, x509::X509Name};
+
+    /// Returns a certificate for the host `db` that signs itself, and its key.
+    fn identity() -> (X509, PKey<Private>) {
+        let (key, mut name) = (PKey::generate_ed25519().unwrap(), X509Name::builder().unwrap());
+        name.append_entry_by_text("CN", "db").unwrap();
+        let (name, mut made) = (name.build(), X509::builder().unwrap());
+        made.set_subject_name(&name).unwrap();
+        made.set_issuer_name(&name).unwrap();
+        made.set_not_before(&Asn1Time::from_unix(0).unwrap()).unwrap();
+        made.set_not_after(&Asn1Time::days_from_now(2).unwrap()).unwrap();
+        made.set_pubkey(&key).unwrap();
+        made.sign(&key, MessageDigest::null()).unwrap();
+        (made.build(), key)
+    }
+
+    #[tokio::test]
+    async fn each_mode_verifies_what_it_names() {
+        let ((own, key), other) = (identity(), identity().0);
+        let mut context = SslContext::builder(SslMethod::tls_server()).unwrap();
+        context.set_certificate(&own).unwrap();
+        context.set_private_key(&key).unwrap();
+        let context = context.build();
+        for (text, authority, is_accepted) in [
+            ("postgres://other?sslmode=require", &other, true),
+            ("postgres://other?sslmode=verify-ca&sslrootcert=${CA}", &own, true),
+            ("postgres://db?sslmode=verify-ca&sslrootcert=${CA}", &other, false),
+            ("postgres://db?sslmode=verify-full&sslrootcert=${CA}", &own, true),
+            ("postgres://other?sslmode=verify-full&sslrootcert=${CA}", &own, false),
+            ("mysql://127.0.0.1?ssl-mode=VERIFY_IDENTITY&ssl-ca=${CA}", &own, false),
+        ] {
+            let pem = |_: &str| String::from_utf8(authority.to_pem().unwrap()).ok();
+            let url = Url::parse(&crate::with_variables(text, pem).unwrap()).unwrap();
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let mut server = SslStream::new(Ssl::new(&context).unwrap(), far).unwrap();
+            let (started, _) = tokio::join!(start(Box::new(near), url.host(0), &url), Pin::new(&mut server).accept());
+            let refusal = started
+                .err()
+                .map(|it| it.to_string().contains("certificate is not valid"));
+            assert_eq!(refusal, (!is_accepted).then_some(true), "{text}");
+        }
+    }
+}
