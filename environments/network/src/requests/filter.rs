@@ -13,18 +13,21 @@ pub struct Output {
     pub last_answer: Option<Vec<u8>>,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum State {
-    Parsing,
+/// The protocol whose replies must be changed.
+enum Replies {
     Unchanged,
-    ReadOnlySession,
+    Redis,
+    Postgres(postgres::Session),
 }
 
 pub struct Filter<'a> {
     wanted: &'a FailingRequests,
     failed: &'a AtomicU64,
-    state: State,
+    is_parsing: bool,
     pending: Vec<u8>,
+    replies: Replies,
+    /// Start of a reply that is not complete.
+    pending_reply: Vec<u8>,
 }
 
 impl<'a> Filter<'a> {
@@ -32,8 +35,10 @@ impl<'a> Filter<'a> {
         Filter {
             wanted,
             failed,
-            state: State::Parsing,
+            is_parsing: true,
             pending: Vec::new(),
+            replies: Replies::Unchanged,
+            pending_reply: Vec::new(),
         }
     }
 
@@ -41,19 +46,20 @@ impl<'a> Filter<'a> {
     pub fn pass_request(&mut self, data: &[u8]) -> Output {
         let mut output = Output::default();
         self.pending.extend_from_slice(data);
-        while self.state == State::Parsing && !self.pending.is_empty() {
+        while self.is_parsing && !self.pending.is_empty() {
             match self.next_step() {
                 Step::Incomplete if self.pending.len() < MAX_REQUEST_BYTES => return output,
-                Step::Incomplete | Step::Foreign => self.state = State::Unchanged,
+                Step::Incomplete | Step::Foreign => self.is_parsing = false,
                 Step::Pass(length) => output.to_server.extend(self.pending.drain(..length)),
                 Step::Replace(length, request) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
+                    self.replies = Replies::Redis;
                     self.pending.drain(..length);
                     output.to_server.extend(request);
                 }
-                Step::OpenReadOnly(length, request) => {
-                    self.pending.splice(..length, request);
-                    self.state = State::ReadOnlySession;
+                Step::Restrict(length, request) => {
+                    self.pending.drain(..length);
+                    output.to_server.extend(request);
                 }
                 Step::Answer(answer) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
@@ -66,18 +72,30 @@ impl<'a> Filter<'a> {
         output
     }
 
-    fn next_step(&self) -> Step {
-        match self.wanted.answer.http_status() {
-            Some(status) => http::step(&self.pending, self.wanted, status),
-            None if self.pending[0] == 0 => postgres::step(&self.pending),
-            None => redis::step(&self.pending),
+    fn next_step(&mut self) -> Step {
+        match (self.wanted.answer.http_status(), &mut self.replies) {
+            (Some(status), _) => http::step(&self.pending, self.wanted, status),
+            (None, Replies::Postgres(session)) => session.step(&self.pending),
+            (None, _) if self.pending[0] == 0 => {
+                let (step, session) = postgres::start(&self.pending);
+                self.replies = session.map_or(Replies::Unchanged, Replies::Postgres);
+                step
+            }
+            (None, _) => redis::step(&self.pending),
         }
     }
 
-    /// Sees the next data of the server.
-    pub fn note_reply(&self, data: &[u8]) {
-        if self.state == State::ReadOnlySession {
-            self.failed.fetch_add(postgres::refusals(data), Ordering::Relaxed);
+    /// Takes the next data of the server, and returns what the client gets.
+    pub fn pass_reply(&mut self, data: &[u8]) -> Vec<u8> {
+        self.pending_reply.extend_from_slice(data);
+        match &mut self.replies {
+            Replies::Unchanged => std::mem::take(&mut self.pending_reply),
+            Replies::Redis => redis::take_replies(&mut self.pending_reply),
+            Replies::Postgres(session) => {
+                let (replies, refusals) = session.take_replies(&mut self.pending_reply);
+                self.failed.fetch_add(refusals, Ordering::Relaxed);
+                replies
+            }
         }
     }
 }
@@ -133,18 +151,103 @@ mod tests {
                 .strip_prefix(get)
                 .and_then(|rest| rest.strip_suffix(get))
                 .unwrap();
-            assert!(middle.contains("READONLY") && failed == 1, "{size}: {middle}");
+            assert!(!middle.contains("set") && failed == 1, "{size}: {middle}");
         }
         let (server, _, failed) = filter(r#"{"answer":"read-only"}"#, &[b"PING\r\nDEL k\r\n"]);
-        assert!(server.starts_with("PING\r\n*3") && failed == 1, "{server}");
+        assert!(server.starts_with("PING\r\n*1") && failed == 1, "{server}");
+    }
+
+    /// Sends `request` and then `reply` through the read-only fault, in parts of each size. Returns what the server and
+    /// the client get, and the number of failed requests.
+    fn exchange(request: &[u8], reply: &[u8]) -> (Vec<u8>, Vec<u8>, u64) {
+        let fault: ConnectionFault = serde_json::from_str(r#"{"answer":"read-only"}"#).unwrap();
+        let with_parts_of = |size: usize| {
+            let failed = AtomicU64::new(0);
+            let mut filter = Filter::new(fault.failing_requests().unwrap(), &failed);
+            // The first 8 bytes show whether the protocol is that of PostgreSQL.
+            let parts = [&request[..8]].into_iter().chain(request[8..].chunks(size));
+            let server = Vec::from_iter(parts.flat_map(|part| filter.pass_request(part).to_server));
+            let client = Vec::from_iter(reply.chunks(size).flat_map(|part| filter.pass_reply(part)));
+            (server, client, failed.into_inner())
+        };
+        let whole = with_parts_of(usize::MAX);
+        (1..request.len().max(reply.len())).for_each(|size| assert_eq!(with_parts_of(size), whole, "{size}"));
+        whole
     }
 
     #[test]
-    fn a_session_of_postgresql_starts_read_only() {
-        let (tls, start) = (b"\0\0\0\x08\x04\xd2\x16\x2f", b"\0\0\0\x10\0\x03\0\0user\0a\0\0");
-        let (server, ..) = filter(r#"{"answer":"read-only"}"#, &[tls, &start[..9], &start[9..], b"Q"]);
-        let expected = "\0\0\0\x31\0\x03\0\0user\0a\0default_transaction_read_only\0on\0\0Q";
-        assert!(server.ends_with(expected), "{server:?}");
+    fn a_write_to_redis_spoils_its_transaction_without_a_script() {
+        let unknown = "-ERR unknown command 'splitbrain-read-only', with args beginning with: ";
+        let replies = |second: &str| format!("+OK\r\n{second}\r\n-EXECABORT x\r\n").into_bytes();
+        let transaction =
+            |command: &str| format!("*1\r\n$5\r\nMULTI\r\n{command}\r\n*1\r\n$4\r\nEXEC\r\n").into_bytes();
+        let (server, client, _) = exchange(&transaction("*2\r\n$3\r\nDEL\r\n$1\r\nk"), &replies(unknown));
+        assert_eq!(server, transaction("*1\r\n$20\r\nsplitbrain-read-only"));
+        assert_eq!(
+            client,
+            replies("-READONLY You can't write against a read only replica.")
+        );
+    }
+
+    const STARTUP: &[u8] = b"\0\0\0\x10\0\x03\0\0user\0a\0\0";
+
+    /// Encodes messages of PostgreSQL. Each text has the type, and then the body.
+    fn messages(texts: &[&str]) -> Vec<u8> {
+        let encode = |text: &&str| postgres::message(text.as_bytes()[0], &text.as_bytes()[1..]);
+        texts.iter().flat_map(encode).collect()
+    }
+
+    #[test]
+    fn postgresql_gets_no_setting_that_a_pool_refuses_or_keeps() {
+        let (before, after) = (
+            "Sdefault_transaction_read_only\0off\0",
+            "Sdefault_transaction_read_only\0on\0",
+        );
+        let (guard, refusal) = ("CSET\0", "ESERROR\0C25006\0\0");
+        let (server, client, failed) = exchange(
+            &[STARTUP, &messages(&["QSELECT ';';DELETE FROM t\0", "QROLLBACK\0"])].concat(),
+            &messages(&[
+                before,
+                "ZI",
+                guard,
+                "CSELECT 1\0",
+                guard,
+                refusal,
+                "ZE",
+                "CROLLBACK\0",
+                "ZI",
+            ]),
+        );
+        let query = "QSET transaction_read_only = on;SELECT ';';SET transaction_read_only = on;DELETE FROM t\0";
+        assert_eq!(server, [STARTUP, &messages(&[query, "QROLLBACK\0"])].concat());
+        let expected = [after, "ZI", "CSELECT 1\0", refusal, "ZE", "CROLLBACK\0", "ZI"];
+        assert_eq!((client, failed), (messages(&expected), 1));
+    }
+
+    #[test]
+    fn a_prepared_statement_of_postgresql_is_read_only() {
+        let (server, client, _) = exchange(
+            &[STARTUP, &messages(&["Pa\0SELECT 1\0\0\0", "B\0a\0", "E\0", "S"])].concat(),
+            &messages(&["ZI", "1", "1", "2", "CSET\0", "3", "3", "2", "CSELECT 1\0", "ZI"]),
+        );
+        assert!(String::from_utf8_lossy(&server).contains("transaction_read_only"));
+        assert_eq!(client, messages(&["ZI", "1", "2", "CSELECT 1\0", "ZI"]));
+    }
+
+    #[test]
+    fn postgresql_refuses_a_transaction_that_asks_to_write() {
+        for request in ["QBEGIN READ WRITE\0", "P\0start transaction read write\0\0\0"] {
+            let (server, ..) = exchange(&[STARTUP, &messages(&[request])].concat(), b"");
+            let server = String::from_utf8_lossy(&server).to_uppercase();
+            assert!(server.contains("0A000") && !server.contains("READ WRITE"), "{server}");
+        }
+    }
+
+    #[test]
+    fn a_replica_of_postgresql_keeps_its_stream() {
+        let startup = b"\0\0\0\x21\0\x03\0\0user\0a\0replication\0true\0\0";
+        let request = [&startup[..], &messages(&["QIDENTIFY_SYSTEM\0"])].concat();
+        assert_eq!(exchange(&request, b"x"), (request, b"x".to_vec(), 0));
     }
 
     #[test]

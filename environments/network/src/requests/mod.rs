@@ -10,6 +10,7 @@ mod filter;
 mod http;
 mod postgres;
 mod redis;
+mod sql;
 mod step;
 mod tls;
 
@@ -139,8 +140,7 @@ fn serve(client: TcpStream, shared: &Shared) -> io::Result<()> {
             if data.is_empty() {
                 return Ok(());
             }
-            filter.note_reply(data);
-            to_client.write_all(data)?;
+            to_client.write_all(&filter.pass_reply(data))?;
         }
         if from_client
             && !client_has_ended

@@ -1,15 +1,20 @@
-//! Finds the writes among the commands of Redis. A script that returns the error of a replica replaces each write, so
-//! the server itself answers, in the order of a pipeline.
+//! Finds the writes among the commands of Redis.
+//!
+//! An unknown command replaces each write, and the error of a replica replaces the answer to it. The server thus keeps
+//! the order of a pipeline, and discards a transaction with `EXECABORT` as a replica does. The account needs no right.
 use super::step::Step;
 
-const REFUSAL: &str = "return redis.error_reply(\"READONLY You can't write against a read only replica.\")";
-/// Commands that change data. Scripts count as writes, because those of locks are.
-const WRITES: &str = "APPEND BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZPOPMAX BZPOPMIN COPY DECR DECRBY DEL EVAL EVALSHA \
-    EXPIRE EXPIREAT FCALL FLUSHALL FLUSHDB GETDEL GETEX GETSET HDEL HINCRBY HINCRBYFLOAT HMSET HSET HSETNX INCR \
-    INCRBY INCRBYFLOAT LINSERT LMOVE LMPOP LPOP LPUSH LPUSHX LREM LSET LTRIM MSET MSETNX PERSIST PEXPIRE PEXPIREAT \
-    PSETEX RENAME RENAMENX RPOP RPOPLPUSH RPUSH RPUSHX SADD SET SETBIT SETEX SETNX SETRANGE SMOVE SPOP SREM UNLINK \
-    XACK XADD XAUTOCLAIM XCLAIM XDEL XREADGROUP XTRIM ZADD ZINCRBY ZPOPMAX ZPOPMIN ZREM ZREMRANGEBYRANK \
-    ZREMRANGEBYSCORE";
+const UNKNOWN: &str = "splitbrain-read-only";
+const REFUSAL: &[u8] = b"-READONLY You can't write against a read only replica.\r\n";
+/// Commands that change data, after `ACL CAT write` of Redis 7. Scripts count as writes, because those of locks are.
+const WRITES: &str = "APPEND BITFIELD BITOP BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN COPY DECR \
+    DECRBY DEL EVAL EVALSHA EXPIRE EXPIREAT FCALL FLUSHALL FLUSHDB GEOADD GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE \
+    GETDEL GETEX GETSET HDEL HINCRBY HINCRBYFLOAT HMSET HSET HSETNX INCR INCRBY INCRBYFLOAT LINSERT LMOVE LMPOP LPOP \
+    LPUSH LPUSHX LREM LSET LTRIM MOVE MSET MSETNX PERSIST PEXPIRE PEXPIREAT PFADD PFMERGE PSETEX RENAME RENAMENX \
+    RESTORE RPOP RPOPLPUSH RPUSH RPUSHX SADD SDIFFSTORE SET SETBIT SETEX SETNX SETRANGE SINTERSTORE SMOVE SORT SPOP \
+    SREM SUNIONSTORE SWAPDB UNLINK XACK XADD XAUTOCLAIM XCLAIM XDEL XGROUP XREADGROUP XSETID XTRIM ZADD ZDIFFSTORE \
+    ZINCRBY ZINTERSTORE ZMPOP ZPOPMAX ZPOPMIN ZRANGESTORE ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE \
+    ZUNIONSTORE";
 
 pub fn step(data: &[u8]) -> Step {
     let parsed = if data[0] == b'*' { array(data) } else { inline(data) };
@@ -19,12 +24,27 @@ pub fn step(data: &[u8]) -> Step {
                 .split(' ')
                 .any(|write| write.as_bytes().eq_ignore_ascii_case(name)) =>
         {
-            let script = format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{REFUSAL}\r\n$1\r\n0\r\n", REFUSAL.len());
-            Step::Replace(length, script.into_bytes())
+            Step::Replace(
+                length,
+                format!("*1\r\n${}\r\n{UNKNOWN}\r\n", UNKNOWN.len()).into_bytes(),
+            )
         }
         Ok((_, length)) => Step::Pass(length),
         Err(step) => step,
     }
+}
+
+/// Removes the complete lines from data of the server, and returns them as the client gets them. No reply is left
+/// waiting, because each one ends a line.
+pub fn take_replies(data: &mut Vec<u8>) -> Vec<u8> {
+    let complete = data.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+    let mut replies = Vec::with_capacity(complete);
+    for line in data[..complete].split_inclusive(|byte| *byte == b'\n') {
+        let is_refusal = line[0] == b'-' && String::from_utf8_lossy(line).contains(UNKNOWN);
+        replies.extend_from_slice(if is_refusal { REFUSAL } else { line });
+    }
+    data.drain(..complete);
+    replies
 }
 
 /// Returns the name and the length of a command in one line. Many protocols begin with a letter, so the line must be

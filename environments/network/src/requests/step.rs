@@ -7,10 +7,10 @@ pub enum Step {
     Foreign,
     /// The request has this length, and works.
     Pass(usize),
-    /// The server gets other bytes for the request of this length, so that it answers with the error.
+    /// The server gets other bytes for the request of this length, and its answer becomes the error.
     Replace(usize, Vec<u8>),
-    /// The server gets other bytes for the request of this length, and refuses later writes by itself.
-    OpenReadOnly(usize, Vec<u8>),
+    /// The server gets other bytes for the request of this length, and decides by itself whether it fails.
+    Restrict(usize, Vec<u8>),
     /// The client gets this answer, and the connection ends.
     Answer(Vec<u8>),
 }

@@ -54,14 +54,17 @@ fn an_https_server_refuses_a_path_for_a_client_that_accepts_any_certificate() {
 
 #[test]
 fn redis_refuses_writes_and_serves_reads() {
-    let ask = r"printf 'set k v\nget k\n' | redis-cli -h s1 | sed s/^OK/WORKS/";
-    let failure = "READONLY You can't write against a read only replica. v";
+    let ask = r"printf 'multi\nset k v\nexec\nget k\n' | redis-cli -h s1 | sed s/^QUEUED/WORKS/";
+    let failure = "OK READONLY You can't write against a read only replica. \
+                   EXECABORT Transaction discarded because of previous errors. v";
     assert_fails_for_a_time(&answers("servers = 'redis'", "answer = 'read-only'", ask), failure);
 }
 
 #[test]
 fn postgresql_refuses_writes_and_serves_reads() {
-    let ask = r#"psql -h s1 -U postgres -Atq -c 'select 7' -c "create temp table t (a int); select 'WORKS'""#;
-    let failure = "7 ERROR: cannot execute CREATE TABLE in a read-only transaction";
+    let ask = r#"psql -h s1 -U postgres -Atq -c 'select 7' -c 'begin read write' \
+        -c "create temp table t (a int); select 'WORKS'" 2>&1 | grep -v ^CONTEXT"#;
+    let failure = "7 ERROR: cannot set transaction read-write mode during recovery \
+                   ERROR: cannot execute CREATE TABLE in a read-only transaction";
     assert_fails_for_a_time(&answers("servers = 'postgres'", "answer = 'read-only'", ask), failure);
 }
