@@ -149,6 +149,44 @@ impl Probe {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::signal::{Page, PageRule};
+
+    /// The answers are those of Redis 7.0 and MongoDB 8.3.
+    #[test]
+    fn the_first_probe_that_fits_an_answer_is_that_of_its_server() {
+        let (probes, refusal) = (with_built_in(None).unwrap(), "-NOAUTH Authentication required.\r\n");
+        let unknown = "-ERR unknown command 'GET', with args beginning with: 'splitbrain' \r\n";
+        for (name, answer) in [
+            ("Redis Sentinel", format!("{refusal}{unknown}")),
+            ("Redis", format!("{refusal}{refusal}")),
+            ("MongoDB", "\x08ismaster\0\x01\n\x10maxWireVersion\0".into()),
+        ] {
+            let first = probes.iter().find(|probe| probe.is_answer(&answer));
+            assert_eq!(first.map(|probe| probe.name.as_str()), Some(name));
+        }
+        let is_sentinel = |probe: &Probe| probe.ports == [26379] && probe.is_answer(refusal);
+        assert!(probes.iter().any(is_sentinel), "Valkey 9 gives only this answer");
+    }
+
+    #[test]
+    fn patroni_leads_only_while_postgresql_runs() {
+        let probes = with_built_in(None).unwrap();
+        let patroni = probes.iter().find(|probe| probe.name == "Patroni").unwrap();
+        let rule = PageRule::new(&patroni.observe, str::to_string).unwrap();
+        for (fields, leads) in [
+            (r#""running", "postmaster_start_time": "12:00", "role": "master""#, true),
+            (r#""running", "role": "replica", "tags": {"role": "primary"}"#, false),
+            (r#""unknown", "role": "master""#, false),
+            (r#""stopped", "role": "primary""#, false),
+        ] {
+            let page = Page {
+                is_success: true,
+                body: format!(r#"{{"state": {fields}}}"#),
+                ..Page::default()
+            };
+            assert_eq!(rule.read(&page).unwrap().leads, leads, "{fields}");
+        }
+    }
 
     #[test]
     fn a_probe_of_the_user_replaces_a_built_in_one_and_is_checked() {

@@ -148,6 +148,8 @@ impl<'a> PortSurvey<'a> {
         let url = loop {
             match self.log_in(probe, query, &variables, (address, port)).await {
                 Ok(url) => break url,
+                // MySQL counts each greeting as an abandoned handshake, and blocks the host after 100 of them.
+                Err(why) if self.facts.borrow().get(&probe.url(Fact::Refusal)) == Some(&why) => {}
                 Err(why) if probe.is_answer(&self.greet(probe, address, port).await?) => {
                     self.report(probe, Fact::Refusal, why)
                 }
