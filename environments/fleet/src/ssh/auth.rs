@@ -4,7 +4,8 @@
 //! ([`DEFAULT_KEYS`]). A key file with a passphrase is skipped, because this module does not prompt for passphrases.
 //! The user can add a key with a passphrase to the ssh-agent.
 //!
-//! If the server rejects the key file `KEY`, the certificate `KEY-cert.pub` is tried with it, as OpenSSH does.
+//! If the server rejects the key file `KEY`, the certificate `KEY-cert.pub` and those of `CertificateFile` are tried
+//! with it. libssh2 cannot combine a certificate file with a key of the agent.
 use super::connection::{Connection, is_disconnect};
 use super::target::Target;
 use anyhow::{Context, Result, bail};
@@ -13,7 +14,6 @@ use base64::engine::general_purpose::STANDARD;
 use ssh2::Session;
 use std::env;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// Key files in `~/.ssh` that are tried by default.
@@ -25,7 +25,31 @@ const CERTIFICATE_SUFFIX: &str = "-cert.pub";
 pub(super) struct Auth {
     /// Private key files that are tried first.
     pub identities: Vec<PathBuf>,
+    /// Certificates that are tried with each key file.
+    pub certificates: Vec<PathBuf>,
+    pub agent: Option<Agent>,
     pub fallback: FallbackKeys,
+}
+
+/// An ssh-agent.
+#[derive(Clone, Debug)]
+pub(super) struct Agent {
+    pub socket: PathBuf,
+    /// How the user has named the socket.
+    pub source: String,
+}
+
+impl Agent {
+    pub fn of_session() -> Option<Agent> {
+        Agent::of_variable("SSH_AUTH_SOCK")
+    }
+
+    pub fn of_variable(name: &str) -> Option<Agent> {
+        Some(Agent {
+            socket: env::var_os(name).filter(|path| !path.is_empty())?.into(),
+            source: name.into(),
+        })
+    }
 }
 
 /// Keys that are tried if the server accepts no key file from the plan.
@@ -81,19 +105,19 @@ impl Auth {
         if self
             .identities
             .iter()
-            .any(|path| try_file(session, user, path, rejected))
+            .any(|path| try_file(session, user, path, &self.certificates, rejected))
         {
             return true;
         }
         if self.fallback == FallbackKeys::None {
             return false;
         }
-        try_agent(session, user, rejected)
+        self.agent.iter().any(|agent| try_agent(session, user, agent, rejected))
             || DEFAULT_KEYS
                 .iter()
                 .filter_map(|name| ssh_dir_file(name).ok())
                 .filter(|path| path.exists() && !self.identities.contains(path))
-                .any(|path| try_file(session, user, &path, rejected))
+                .any(|path| try_file(session, user, &path, &self.certificates, rejected))
     }
 }
 
@@ -112,7 +136,7 @@ pub(super) fn expand_home(path: &str) -> Result<PathBuf> {
         .join(rest))
 }
 
-fn try_file(session: &Session, user: &str, path: &Path, rejected: &mut Vec<String>) -> bool {
+fn try_file(session: &Session, user: &str, path: &Path, certificates: &[PathBuf], rejected: &mut Vec<String>) -> bool {
     let shown = path.display();
     let key = match fs::read(path) {
         Ok(key) => String::from_utf8_lossy(&key).into_owned(),
@@ -141,15 +165,16 @@ fn try_file(session: &Session, user: &str, path: &Path, rejected: &mut Vec<Strin
         Ok(()) => return session.authenticated(),
         Err(error) => rejected.push(format!("{shown} ({})", reject_reason(&error))),
     }
-    try_certificate(session, user, path, &key, rejected)
+    let mut beside = path.as_os_str().to_owned();
+    beside.push(CERTIFICATE_SUFFIX);
+    let beside = Some(PathBuf::from(beside)).filter(|path| path.exists() && !certificates.contains(path));
+    (beside.iter().chain(certificates)).any(|certificate| try_certificate(session, user, certificate, &key, rejected))
 }
 
-/// Tries the certificate next to the key file `key_path`, if there is one. `key` is the content of the key file.
-fn try_certificate(session: &Session, user: &str, key_path: &Path, key: &str, rejected: &mut Vec<String>) -> bool {
-    let mut path = key_path.as_os_str().to_owned();
-    path.push(CERTIFICATE_SUFFIX);
+/// `key` is the content of the key file.
+fn try_certificate(session: &Session, user: &str, path: &Path, key: &str, rejected: &mut Vec<String>) -> bool {
     let shown = path.display();
-    match fs::read_to_string(&path) {
+    match fs::read_to_string(path) {
         Ok(certificate) => match session.userauth_pubkey_memory(user, Some(certificate.trim()), key, None) {
             Ok(()) => return session.authenticated(),
             Err(error) => rejected.push(format!(
@@ -158,17 +183,14 @@ fn try_certificate(session: &Session, user: &str, key_path: &Path, key: &str, re
                 reason = reject_reason(&error)
             )),
         },
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => rejected.push(format!("the certificate {shown} (failed to read it: {error})")),
     }
     false
 }
 
-fn try_agent(session: &Session, user: &str, rejected: &mut Vec<String>) -> bool {
-    if env::var_os("SSH_AUTH_SOCK").is_none_or(|path| path.is_empty()) {
-        return false;
-    }
+fn try_agent(session: &Session, user: &str, Agent { socket, source }: &Agent, rejected: &mut Vec<String>) -> bool {
     let listed = session.agent().and_then(|mut agent| {
+        agent.set_identity_path(socket)?;
         agent.connect()?;
         agent.list_identities()?;
         let identities = agent.identities()?;
@@ -177,15 +199,12 @@ fn try_agent(session: &Session, user: &str, rejected: &mut Vec<String>) -> bool 
     let (agent, identities) = match listed {
         Ok(listed) => listed,
         Err(error) => {
-            rejected.push(format!(
-                "the ssh-agent at SSH_AUTH_SOCK ({error})",
-                error = error.message()
-            ));
+            rejected.push(format!("the ssh-agent at {source} ({error})", error = error.message()));
             return false;
         }
     };
     if identities.is_empty() {
-        rejected.push("the ssh-agent at SSH_AUTH_SOCK (it has no keys: run `ssh-add`)".to_string());
+        rejected.push(format!("the ssh-agent at {source} (it has no keys: run `ssh-add`)"));
     }
     for identity in &identities {
         match agent.userauth(user, identity) {

@@ -1,10 +1,12 @@
-//! Finds the way to a host in the settings of the plan and in `~/.ssh/config`. `ssh -G` evaluates that file, so
-//! `Include`, `Match` and patterns work as in OpenSSH. The plan has priority.
-use super::auth::{Auth, DEFAULT_KEYS, FallbackKeys, expand_home, ssh_dir_file};
+//! Finds the way to a host in the settings of the plan and in the files `ssh_config` of the user and of the system.
+//! `ssh -G` evaluates them, so `Include`, `Match` and patterns work as in OpenSSH. The plan has priority.
+use super::auth::{Agent, Auth, DEFAULT_KEYS, FallbackKeys, expand_home, ssh_dir_file};
 use super::connect::{Proxy, Route};
 use super::known_hosts::{KnownHosts, UnknownKey};
 use super::target::{Destination, Target};
+use super::tokens::Tokens;
 use anyhow::{Context, Result, ensure};
+use nix::unistd::{Uid, User};
 use splitbrain_core::environment::{HostKeyPolicy, Ssh};
 use std::fs::File;
 use std::path::PathBuf;
@@ -12,6 +14,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 const MAX_JUMPS: usize = 8;
+/// Default keys of OpenSSH that libssh2 cannot use.
+const UNUSABLE_KEYS: [&str; 4] = ["id_ecdsa_sk", "id_ed25519_sk", "id_xmss", "id_dsa"];
 
 /// The lines of `ssh -G` or of `vagrant ssh-config`, each a keyword in lower case with its value.
 #[derive(Default)]
@@ -31,14 +35,22 @@ impl Options {
         })))
     }
 
-    /// Returns `None` if the user has no configuration, or no `ssh` that could use one. `arguments` are for `ssh`.
+    /// Returns `None` if there is no `ssh`, or if it cannot run for this user. `arguments` are for `ssh`.
     fn read(destination: &Destination, arguments: &[String]) -> Result<Option<Options>> {
-        let file = ssh_dir_file("config").ok().filter(|file| file.is_file());
-        if file.is_none() && arguments.is_empty() {
+        let account = User::from_uid(Uid::current()).ok().flatten();
+        // `ssh` looks in the home of the account, and not in `$HOME`. With `-F`, it skips the file of the system.
+        let is_elsewhere = |file: &PathBuf| account.as_ref().is_none_or(|it| *file != it.dir.join(".ssh/config"));
+        let file = ssh_dir_file("config")
+            .ok()
+            .filter(|file| file.is_file() && is_elsewhere(file));
+        if account.is_none() && file.is_none() && arguments.is_empty() {
             return Ok(None);
         }
         let mut ssh = Command::new("ssh");
-        ssh.args(["-G", "-F"]).arg(file.unwrap_or("/dev/null".into()));
+        ssh.arg("-G");
+        if let Some(file) = file {
+            ssh.arg("-F").arg(file);
+        }
         ssh.args(destination.user.iter().map(|user| format!("-l{user}")));
         ssh.args(destination.port.map(|port| format!("-p{port}")));
         let output = match ssh
@@ -105,6 +117,11 @@ fn route_over(
         .as_ref()
         .map_or_else(|| destination.with_defaults(), Options::target)?;
     let options = options.unwrap_or_default();
+    let tokens = Tokens {
+        target: &target,
+        name: &destination.host,
+        key_alias: options.first("hostkeyalias"),
+    };
     let proxy = match jumps.or(options.first("proxyjump")) {
         Some(jumps) => {
             let (earlier, last) = jumps
@@ -119,10 +136,12 @@ fn route_over(
                 depth + 1,
             )?)))
         }
-        None => (options.first("proxycommand")).map(|command| Proxy::Command(target.expand(command))),
+        None => (options.first("proxycommand")).map(|command| Proxy::Command(tokens.expand(command))),
     };
     let auth = Auth {
-        identities: identities(settings, &options, &target)?,
+        identities: identities(settings, &options, &tokens)?,
+        certificates: (options.all("certificatefile").map(|file| tokens.path(file))).collect::<Result<_>>()?,
+        agent: agent(&options, &tokens)?,
         fallback: FallbackKeys::Default,
     };
     Ok(Route {
@@ -133,7 +152,7 @@ fn route_over(
     })
 }
 
-fn identities(settings: &Ssh, options: &Options, target: &Target) -> Result<Vec<PathBuf>> {
+fn identities(settings: &Ssh, options: &Options, tokens: &Tokens) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     if let Some(identity) = &settings.identity {
         let path = expand_home(identity)?;
@@ -143,13 +162,25 @@ fn identities(settings: &Ssh, options: &Options, target: &Target) -> Result<Vec<
     // `ssh -G` lists the default keys too. They come after those of the agent.
     let is_default = |file: &&str| {
         file.strip_prefix("~/.ssh/")
-            .is_some_and(|name| DEFAULT_KEYS.contains(&name))
+            .is_some_and(|name| DEFAULT_KEYS.contains(&name) || UNUSABLE_KEYS.contains(&name))
     };
     for file in options.all("identityfile").filter(|file| !is_default(file)) {
-        let path = expand_home(&target.expand(&file.replace("%d/", "~/")))?;
+        let path = tokens.path(file)?;
         files.extend(path.exists().then_some(path));
     }
     Ok(files)
+}
+
+fn agent(options: &Options, tokens: &Tokens) -> Result<Option<Agent>> {
+    Ok(match options.all("identityagent").next() {
+        Some("none") => None,
+        None | Some("SSH_AUTH_SOCK") => Agent::of_session(),
+        Some(text) if text.starts_with('$') && !text.starts_with("${") => Agent::of_variable(&text[1..]),
+        Some(text) => Some(Agent {
+            socket: tokens.path(text)?,
+            source: text.into(),
+        }),
+    })
 }
 
 fn known_hosts(settings: &Ssh, options: &Options) -> Result<KnownHosts> {
@@ -159,20 +190,29 @@ fn known_hosts(settings: &Ssh, options: &Options) -> Result<KnownHosts> {
     };
     // `ssh -G` has replaced `~` in its default files with the home of the account, which can differ from `$HOME`.
     let is_default = |files: &&str| files.ends_with("/.ssh/known_hosts2");
-    let files = match (
+    let of_system = options
+        .first("globalknownhostsfile")
+        .unwrap_or("/etc/ssh/ssh_known_hosts");
+    let of_system = of_system
+        .split_whitespace()
+        .map(PathBuf::from)
+        .filter(|file| file.exists());
+    let mut files = match (
         &settings.known_hosts,
         options.first("userknownhostsfile").filter(|it| !is_default(it)),
     ) {
         (Some(file), _) => vec![expand_home(file)?],
         (None, Some(files)) => files.split_whitespace().map(expand_home).collect::<Result<_>>()?,
-        (None, None) => vec![ssh_dir_file("known_hosts")?, PathBuf::from("/etc/ssh/ssh_known_hosts")],
+        (None, None) => vec![ssh_dir_file("known_hosts")?],
     };
+    files.extend(of_system.filter(|_| settings.known_hosts.is_none()));
     if let (Some(_), UnknownKey::Reject) = (&settings.known_hosts, unknown) {
         File::open(&files[0])
             .with_context(|| format!("failed to read the known hosts in {file}", file = files[0].display()))?;
     }
     Ok(KnownHosts {
         files,
+        alias: options.first("hostkeyalias").map(String::from),
         unknown_key_policy: unknown,
     })
 }

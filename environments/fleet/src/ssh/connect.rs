@@ -2,7 +2,7 @@
 //! authenticate.
 use super::auth::Auth;
 use super::connection::Connection;
-use super::known_hosts::{HostKey, KeyStatus, KnownHosts, UnknownKey, known_name};
+use super::known_hosts::{HostKey, KeyStatus, KnownHosts, UnknownKey};
 use super::pump::ChannelForwarder;
 use super::shutdown_handle::ShutdownHandle;
 use super::target::Target;
@@ -144,7 +144,14 @@ fn check_host_key(connection: &Connection, route: &Route) -> Result<()> {
                      {ssh_args} 'cat /etc/ssh/ssh_host_*_key.pub'`). Add them to {file}, each after the word `{name}`",
                     ssh_args = target.ssh_args(),
                     file = files[0],
-                    name = known_name(target),
+                    name = known.name(target),
+                );
+            }
+            if let Some(alias) = &known.alias {
+                bail!(
+                    "unknown host key: {shown} is not in {files} under the HostKeyAlias {alias}. Connect once with \
+                     `ssh`, or accept new host keys with --accept-new-host-keys",
+                    files = files.join(" or "),
                 );
             }
             bail!(

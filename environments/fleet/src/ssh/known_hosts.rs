@@ -34,6 +34,8 @@ pub(super) struct KnownHosts {
     /// Paths of the `known_hosts` files, in the order in which they are read. A missing file counts as empty. New keys
     /// are appended to the first file.
     pub files: Vec<PathBuf>,
+    /// Name under which the files list the host, whatever its address and port (`HostKeyAlias`).
+    pub alias: Option<String>,
     /// Policy for hosts without a known key.
     pub unknown_key_policy: UnknownKey,
 }
@@ -98,13 +100,28 @@ struct Entry {
 }
 
 impl KnownHosts {
+    /// Returns the name of a server in the files: its alias, `HOST` for port 22, and `[HOST]:PORT` for any other port.
+    pub fn name(&self, target: &Target) -> String {
+        match (&self.alias, target.port) {
+            (None, port) if port != 22 => format!("[{}]:{port}", target.host),
+            _ => self.name_without_port(target).into(),
+        }
+    }
+
+    fn name_without_port<'a>(&'a self, target: &'a Target) -> &'a str {
+        self.alias.as_ref().unwrap_or(&target.host)
+    }
+
     /// Compares `key` with the known keys of `target`.
     pub fn check_key(&self, target: &Target, key: &HostKey) -> Result<KeyStatus> {
         let entries = self.entries()?;
-        let name = known_name(target);
+        let name = self.name(target);
         let key = STANDARD.encode(&key.0);
         let exact: Vec<&Entry> = entries.iter().filter(|entry| entry.matches(&name)).collect();
-        let without_port: Vec<&Entry> = entries.iter().filter(|entry| entry.matches(&target.host)).collect();
+        let without_port: Vec<&Entry> = entries
+            .iter()
+            .filter(|entry| entry.matches(self.name_without_port(target)))
+            .collect();
         if let Some(entry) = exact
             .iter()
             .chain(&without_port)
@@ -128,9 +145,9 @@ impl KnownHosts {
             let valid = entries.iter().filter(|entry| !entry.revoked);
             valid.filter(|entry| entry.matches(name)).collect()
         };
-        let mut known = matching(&known_name(target));
+        let mut known = matching(&self.name(target));
         if known.is_empty() {
-            known = matching(&target.host);
+            known = matching(self.name_without_port(target));
         }
         let usable = |algorithm: &&&str| !algorithm.contains("-cert-") && **algorithm != "ssh-dss";
         let (first, rest): (Vec<&str>, Vec<&str>) = supported
@@ -149,14 +166,15 @@ impl KnownHosts {
             return Ok(());
         }
         let path = self.files.first().context("no known_hosts file is configured")?;
-        let line = format!("{} {} {}\n", known_name(target), key.kind(), STANDARD.encode(&key.0));
+        let line = format!("{} {} {}\n", self.name(target), key.kind(), STANDARD.encode(&key.0));
         append(path, &line).with_context(|| format!("failed to write the host key to {file}", file = path.display()))
     }
 
     /// Returns the position of the first `@cert-authority` line for `target`, as `FILE:LINE`.
     pub fn certificate_authority(&self, target: &Target) -> Result<Option<String>> {
         let mut authorities = self.lines()?.into_iter().filter(|entry| entry.is_authority);
-        let found = authorities.find(|entry| entry.matches(&known_name(target)) || entry.matches(&target.host));
+        let found = authorities
+            .find(|entry| entry.matches(&self.name(target)) || entry.matches(self.name_without_port(target)));
         Ok(found.map(|entry| entry.at))
     }
 
@@ -261,14 +279,6 @@ fn hashed_name_matches(hashed: &str, name: &str) -> bool {
             .is_ok()
             && matches!(known.check(name, b"x"), CheckResult::Match | CheckResult::Mismatch)
     })
-}
-
-/// Returns the name of this server in `known_hosts` files: `HOST` for port 22, and `[HOST]:PORT` for any other port.
-pub(super) fn known_name(target: &Target) -> String {
-    match target.port {
-        22 => target.host.clone(),
-        port => format!("[{}]:{port}", target.host),
-    }
 }
 
 /// Returns the key type that an algorithm uses.

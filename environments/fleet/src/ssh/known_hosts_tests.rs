@@ -14,6 +14,7 @@ fn known_hosts(text: &str) -> (tempfile::TempDir, KnownHosts) {
     fs::write(&file, text).unwrap();
     let known = KnownHosts {
         files: vec![file, dir.path().join("absent")],
+        alias: None,
         unknown_key_policy: UnknownKey::Reject,
     };
     (dir, known)

@@ -16,7 +16,7 @@
 //! **Remaining files.** After [`Remote::clean_up`], only the copy of the binary remains on the host, and the next run
 //! uses this copy.
 //!
-//! **Names.** A host can be an alias of `~/.ssh/config` (`config`), or a host or a group of an Ansible inventory
+//! **Names.** A host can be an alias of `ssh_config` (`config`), or a host or a group of an Ansible inventory
 //! (`inventory`). A run can also [`attach`] to the services of the hosts.
 //!
 //! Caveat: password authentication is not supported.
@@ -34,6 +34,7 @@ mod listing;
 mod pump;
 mod shutdown_handle;
 mod target;
+mod tokens;
 mod vagrant;
 
 pub use vagrant::vagrant_hosts;

@@ -86,17 +86,6 @@ impl Target {
         self.host.parse().ok()
     }
 
-    /// Replaces the tokens `%h`, `%p`, `%r` and `%%` of `ssh_config(5)`.
-    pub fn expand(&self, text: &str) -> String {
-        let port = self.port.to_string();
-        let expand = |part: &str| {
-            part.replace("%h", &self.host)
-                .replace("%p", &port)
-                .replace("%r", &self.user)
-        };
-        Vec::from_iter(text.split("%%").map(expand)).join("%")
-    }
-
     /// Returns the arguments for OpenSSH's `ssh` command, for example `-p 2222 root@10.0.0.1`.
     pub fn ssh_args(&self) -> String {
         match self.port {
@@ -115,7 +104,7 @@ impl fmt::Display for Target {
     }
 }
 
-fn current_user() -> Result<String> {
+pub(super) fn current_user() -> Result<String> {
     match User::from_uid(Uid::current())? {
         Some(user) => Ok(user.name),
         None => bail!(

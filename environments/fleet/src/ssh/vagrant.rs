@@ -2,12 +2,13 @@
 //!
 //! `vagrant ssh-config` prints the SSH settings of all machines. It fails if one of them is not running. Then
 //! `vagrant status --machine-readable` lists the states, and `vagrant ssh-config NAME...` prints the running ones.
-use super::auth::{Auth, FallbackKeys, expand_home, ssh_dir_file};
+use super::auth::{Agent, Auth, FallbackKeys, expand_home, ssh_dir_file};
 use super::config::Options;
 use super::connect::{Proxy, Route};
 use super::host::{Shared, SshHost};
 use super::known_hosts::{KnownHosts, UnknownKey};
 use super::listing::{ListedMachine, into_remotes};
+use super::tokens::Tokens;
 use anyhow::{Context, Result, bail, ensure};
 use splitbrain_core::environment::Vagrant;
 use splitbrain_host::remote::Remote;
@@ -150,12 +151,24 @@ fn parse_ssh_config(config: &str) -> Result<Route> {
     } else {
         FallbackKeys::Default
     };
+    let auth = Auth {
+        identities,
+        certificates: Vec::new(),
+        agent: Agent::of_session(),
+        fallback,
+    };
+    let tokens = Tokens {
+        target: &target,
+        name: config.lines().next().unwrap_or_default(),
+        key_alias: None,
+    };
     Ok(Route {
-        proxy: get("proxycommand").map(|command| Proxy::Command(target.expand(command))),
+        proxy: get("proxycommand").map(|command| Proxy::Command(tokens.expand(command))),
         target,
-        auth: Arc::new(Auth { identities, fallback }),
+        auth: Arc::new(auth),
         known_hosts: Arc::new(KnownHosts {
             files,
+            alias: None,
             unknown_key_policy: unknown,
         }),
     })

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 
 /// Starts a host that accepts only certificates of the authority `ca`.
-fn host_with_authority() -> TestHost {
+pub fn host_with_authority() -> TestHost {
     let host = TestHost::new();
     generate_key(&host.path("ca"), "ed25519", "");
     let authority = fs::read_to_string(host.path("ca.pub")).unwrap();
@@ -14,7 +14,7 @@ fn host_with_authority() -> TestHost {
     host
 }
 
-fn sign(host: &TestHost, key: &str, options: &[&str]) {
+pub fn sign(host: &TestHost, key: &str, options: &[&str]) {
     let mut keygen = Command::new("ssh-keygen");
     keygen.args(["-q", "-I", "test", "-s"]).arg(host.path("ca"));
     keygen.args(options).arg(host.path(&format!("{key}.pub")));

@@ -3,5 +3,6 @@ mod agents;
 mod certificates;
 #[path = "../common/mod.rs"]
 mod common;
+mod configuration;
 mod connections;
 mod rig;

@@ -1,0 +1,83 @@
+//! Replaces the tokens of `ssh_config(5)`, which `ssh -G` leaves in commands and in the names of key files.
+//!
+//! Caveat: `%C` and `%j` stay as they are.
+use super::auth::expand_home;
+use super::target::{Target, current_user};
+use anyhow::Result;
+use std::path::PathBuf;
+
+pub(super) struct Tokens<'a> {
+    pub target: &'a Target,
+    /// The host as the user has named it.
+    pub name: &'a str,
+    /// Value of `HostKeyAlias`.
+    pub key_alias: Option<&'a str>,
+}
+
+impl Tokens<'_> {
+    fn value(&self, token: char) -> Option<String> {
+        let local_host = || {
+            Some(
+                std::fs::read_to_string("/proc/sys/kernel/hostname")
+                    .ok()?
+                    .trim()
+                    .to_string(),
+            )
+        };
+        Some(match token {
+            '%' => "%".into(),
+            'd' => std::env::home_dir()?.display().to_string(),
+            'h' => self.target.host.clone(),
+            'i' => nix::unistd::getuid().to_string(),
+            'k' => self.key_alias.unwrap_or(self.name).into(),
+            'L' => local_host()?.split('.').next()?.into(),
+            'l' => local_host()?,
+            'n' => self.name.into(),
+            'p' => self.target.port.to_string(),
+            'r' => self.target.user.clone(),
+            'u' => current_user().ok()?,
+            _ => return None,
+        })
+    }
+
+    pub fn expand(&self, text: &str) -> String {
+        let (mut expanded, mut rest) = (String::new(), text);
+        while let Some((before, after)) = rest.split_once('%') {
+            let value = after.chars().next().and_then(|token| self.value(token));
+            rest = &after[usize::from(value.is_some())..];
+            expanded.extend([before, value.as_deref().unwrap_or("%")]);
+        }
+        expanded + rest
+    }
+
+    /// The name of a file can also have `~/` and `${VARIABLE}`.
+    pub fn path(&self, text: &str) -> Result<PathBuf> {
+        let mut path = self.expand(text);
+        for (name, _) in text.split("${").skip(1).filter_map(|rest| rest.split_once('}')) {
+            if let Ok(value) = std::env::var(name) {
+                path = path.replace(&format!("${{{name}}}"), &value);
+            }
+        }
+        expand_home(&path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_token_is_replaced_once() {
+        let tokens = Tokens {
+            target: &Target::parse("%h@10.0.0.1:2200").unwrap(),
+            name: "db1",
+            key_alias: None,
+        };
+        assert_eq!(
+            tokens.expand("%r %h:%p %n %k %%n %é %"),
+            "%h 10.0.0.1:2200 db1 db1 %n %é %"
+        );
+        let expected = format!("/{}/db1", std::env::var("PATH").unwrap());
+        assert_eq!(tokens.path("/${PATH}/%n").unwrap(), PathBuf::from(expected));
+    }
+}
