@@ -266,3 +266,31 @@ fn a_running_project_keeps_its_files_and_its_names() {
     assert!(had_objects);
     assert_eq!([during, state()], [before.as_str(); 2]);
 }
+
+/// `pre_stop` creates a file, unless the signal ends the container first. The program waits until `post_start` has
+/// renamed it. The hooks need their user, folder and variable.
+#[test]
+fn a_termination_runs_pre_stop_and_the_next_start_runs_post_start() {
+    let (_one, bench) = (one_docker_run(), Bench::new());
+    let project = r#"
+name: hooks
+services:
+  app:
+    image: IMAGE
+    user: nobody
+    command: [bash, -c, 'trap exit TERM; while [ -e /etc/drained ]; do sleep 0.1; done;
+      echo leader $$(find /etc/returned); while sleep 0.1; do :; done']
+    pre_stop:
+      - { command: [sh, -c, 'sleep 0.5; touch $$NAME'], user: root, working_dir: /etc, environment: [NAME=drained] }
+    post_start: [{ command: [sh, -c, 'mv /etc/drained /etc/returned; true'], user: root }]
+x-splitbrain:
+  time-limit: 2s
+  compose: { candidates: app }
+  deploy: { candidate: { observe: { elected: "^leader" } } }
+  script: [{ at: 0s, lasting: 1s, grace: 1s, fault: terminate, target: leader }]
+"#;
+    write(&bench, &[("compose.yaml", project)]);
+    run(&bench);
+    let log = log(&bench, "hooks", "app-candidate");
+    assert!(log.contains("leader /etc/returned"), "{log}");
+}

@@ -101,7 +101,6 @@ impl UserContainers for ComposeHosts {
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {
         let (mut host, log) = self.host(launch.host)?;
         let (output, container) = (host.start(&log)?, host.container.clone());
-        let proof = vec![Proof::new(launch.host, format!("the container {container} started"))];
         let key = (launch.host, launch.process.clone(), launch.incarnation);
         let (run, codes) = (self.run.clone(), self.exit_codes.clone());
         output.copy_to_new_process(&self.fleet, launch, move || {
@@ -109,6 +108,7 @@ impl UserContainers for ComposeHosts {
                 codes.lock().expect("the mutex is not poisoned").insert(key, code);
             }
         })?;
+        let proof = vec![Proof::new(launch.host, host.finish_start())];
         Ok(LaunchResult { proof, pipes: None })
     }
 

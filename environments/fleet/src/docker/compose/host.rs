@@ -2,6 +2,7 @@
 //!
 //! The program is pid 1, so no process of its namespace can kill or stop it. The engine does this. Its pause freezes
 //! the control group, in which no health check and no `docker exec` can start.
+use super::hooks::Hooks;
 use super::quota::Quota;
 use super::visitor::{Clocks, Visitor};
 use crate::docker::container_run::ContainerRun;
@@ -25,6 +26,9 @@ pub(super) struct Host {
     pub container: String,
     /// Other containers in the network or in the pid namespace of this host.
     companions: Vec<String>,
+    hooks: Hooks,
+    /// Whether a termination has preceded the next start. A restart after a crash runs no hook.
+    is_terminated: bool,
     pub visitor: Visitor,
     /// Output of the containers that Compose has started.
     first_output: Option<Output>,
@@ -44,6 +48,7 @@ impl Host {
         run: Arc<ContainerRun>,
         name: Name,
         (container, companions): (String, Vec<String>),
+        hooks: Hooks,
         visitor: Visitor,
         output: Output,
         bypass: Option<FaultBypass>,
@@ -53,6 +58,8 @@ impl Host {
             name,
             container,
             companions,
+            hooks,
+            is_terminated: false,
             visitor,
             bypass,
             first_output: Some(output),
@@ -97,8 +104,14 @@ impl Host {
         outputs.remove(0).merged_with(outputs)
     }
 
-    /// Sends a signal to all containers. A companion that has ended with 0 before is a job, and never starts again.
-    fn signal(&mut self, signal: Option<&str>) -> Result<String> {
+    /// Runs `post_start` after a termination, because it may undo `pre_stop`. Returns the proof of the start.
+    pub fn finish_start(&mut self) -> String {
+        let hooks = std::mem::take(&mut self.is_terminated).then(|| self.hooks.run_post_start(&self.run.engine));
+        format!("{}the container {} started", hooks.unwrap_or_default(), self.container)
+    }
+
+    /// A companion that has ended with 0 before the first fault is a job, and never starts again.
+    fn forget_jobs(&mut self) {
         let engine = &self.run.engine;
         let is_done = |it: &String| {
             engine
@@ -108,6 +121,12 @@ impl Host {
         if !std::mem::replace(&mut self.is_signalled, true) {
             self.companions.retain(|companion| !is_done(companion));
         }
+    }
+
+    /// Sends a signal to all containers.
+    fn signal(&mut self, signal: Option<&str>) -> Result<String> {
+        self.forget_jobs();
+        let engine = &self.run.engine;
         self.companions
             .iter()
             .try_for_each(|companion| engine.signal(companion, signal).map(drop))?;
@@ -119,7 +138,9 @@ impl Host {
             self.injects(FaultKind::Terminate),
             "the engine has not confirmed the signal"
         );
-        self.signal(None)
+        self.is_terminated = true;
+        self.forget_jobs();
+        Ok(self.hooks.run_pre_stop(&self.run.engine) + &self.signal(None)?)
     }
 
     pub fn kill(&mut self) -> Result<String> {

@@ -32,7 +32,11 @@ pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the path in a value. Compose escapes each `$` of its output.
+/// Returns the text of a value as a program gets it. Compose escapes each `$` of its output.
+pub(super) fn literal(value: &Value) -> String {
+    text(value).replace("$$", "$")
+}
+
 pub(super) fn path(value: &Value) -> PathBuf {
-    text(value).replace("$$", "$").into()
+    literal(value).into()
 }

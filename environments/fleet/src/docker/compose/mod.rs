@@ -19,6 +19,7 @@
 mod backend;
 mod command;
 mod files;
+mod hooks;
 mod host;
 mod json;
 mod model;

@@ -1,6 +1,7 @@
 //! Starts the copy of a project, and then the agents of its hosts.
 use super::backend::ComposeHosts;
 use super::command::ComposeCommand;
+use super::hooks::Hooks;
 use super::host::Host;
 use super::model::{Blueprint, container_of, project_name, sidecar_of, sidecars_with_fixed_address};
 use super::project::Project;
@@ -31,6 +32,7 @@ use std::time::Duration;
 /// A copy of a project whose containers run. Dropping this value removes it.
 pub struct RunningProject {
     run: Arc<ContainerRun>,
+    project: Project,
     /// Network that all sidecars share.
     network: String,
     /// The containers that have not ended.
@@ -107,6 +109,7 @@ impl RunningProject {
         outputs.retain(|name, _| containers.iter().any(|container| container.name == *name));
         Ok(RunningProject {
             run,
+            project,
             network,
             containers,
             outputs: Mutex::new(outputs),
@@ -146,6 +149,10 @@ impl RunningProject {
     fn host(&self, name: Name, config: &HostBackendConfig) -> Result<Host> {
         let (run, container) = (&self.run, container_of(&project_name(&self.run.id), name));
         let parts = self.containers.iter().filter(|part| part.host == Some(name));
+        let mut hooks = Hooks::default();
+        for part in parts.clone() {
+            hooks.add(&part.name, self.project.service(&part.service));
+        }
         let (own, companions): (Vec<_>, Vec<_>) = parts.map(|part| part.name.clone()).partition(|it| *it == container);
         ensure!(
             !own.is_empty(),
@@ -172,6 +179,7 @@ impl RunningProject {
             run.clone(),
             name,
             (container, companions),
+            hooks,
             visitor,
             output,
             config.fault_bypass,

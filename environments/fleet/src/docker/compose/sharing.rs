@@ -18,6 +18,8 @@ const HARMLESS: [&str; 6] = [
     "/dev/fuse",
     "/dev/net/tun",
 ];
+/// Capabilities with which a process changes the kernel, the mounts or the clock of the machine.
+const OVER_MACHINE: [&str; 4] = ["ALL", "SYS_ADMIN", "SYS_MODULE", "SYS_TIME"];
 /// Network that stands for the default bridge of the engine.
 const BRIDGE: &str = "default-bridge";
 
@@ -93,6 +95,21 @@ fn access_to_machine(service: &Value, settings: &Compose) -> Vec<String> {
     found
 }
 
+/// Returns the settings that give a service rights on the machine. Many images need them, so they are not refused.
+fn rights_on_machine(service: &Value) -> Vec<String> {
+    let mut commands = items(&service["post_start"])
+        .chain(items(&service["pre_stop"]))
+        .chain([service]);
+    let is_privileged = commands.any(|it| it["privileged"] == true);
+    let mut found = Vec::from_iter(is_privileged.then(|| "`privileged`".to_string()));
+    let namespaces = ["uts", "cgroup"].into_iter().filter(|key| service[key] == "host");
+    found.extend(namespaces.map(|key| format!("`{key}: host`")));
+    let is_wide = |name: &&str| OVER_MACHINE.contains(&name.to_uppercase().trim_start_matches("CAP_"));
+    let capabilities = items(&service["cap_add"]).map(text).filter(is_wide);
+    found.extend(capabilities.map(|name| format!("`cap_add: {name}`")));
+    found
+}
+
 /// Returns an error that names each service that reaches beyond the project without the consent of the plan.
 pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
     let share = settings.options().share;
@@ -119,12 +136,20 @@ pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the external networks and volumes of a project. Returns a note for each thing that is replaced or shared.
+/// Replaces the external networks and volumes of a project. Returns a note for each thing that is replaced or shared,
+/// and for each service with rights on the machine.
 pub(super) fn make_private(model: &mut Value, settings: &Compose) -> Vec<String> {
     let share = settings.options().share;
     let mut notes = Vec::from_iter(share.paths.iter().map(|path| format!("sharing the path {path}")));
     let mut has_bridge = false;
     for (key, service) in entries_mut(model, "services") {
+        let rights = rights_on_machine(service);
+        if !rights.is_empty() && service["scale"] != 0 {
+            notes.push(format!(
+                "warning: {key} has {}, so its copy can reach this machine: remove this, or test in a virtual machine",
+                rights.join(" and ")
+            ));
+        }
         if share.services.contains(key) {
             let access = access_to_machine(service, settings).into_iter();
             notes.extend(access.map(|access| format!("sharing {access} with the service {key}")));

@@ -392,3 +392,21 @@ fn a_subnet_in_use_moves_with_its_addresses() {
     );
     assert_eq!(moved("10.0.0.0/8", &["10.0.0.0/8"], ""), None);
 }
+
+#[test]
+fn rights_on_the_machine_get_a_warning() {
+    let mut model = json!({"services": {
+        "a": {"privileged": true, "uts": "host", "cgroup": "host"},
+        "b": {"cap_add": ["NET_ADMIN", "CAP_SYS_TIME"], "pre_stop": [{"privileged": true}]},
+        "left-out": {"privileged": true, "scale": 0},
+        "plain": {"privileged": false, "cgroup": "private"},
+    }});
+    let notes = sharing::make_private(&mut model, &settings(json!({})));
+    assert_eq!(
+        Vec::from_iter(notes.iter().filter_map(|note| note.split(',').next())),
+        [
+            "warning: a has `privileged` and `uts: host` and `cgroup: host`",
+            "warning: b has `privileged` and `cap_add: CAP_SYS_TIME`"
+        ]
+    );
+}
