@@ -56,6 +56,7 @@ impl Entries {
         let mut child = Command::new("journalctl")
             .args(["--boot", "--quiet", "--all", "--no-pager", "--output=json"])
             .arg("--output-fields=MESSAGE,_SYSTEMD_UNIT,_SYSTEMD_INVOCATION_ID")
+            .args(has_namespaces().then_some("--namespace=*"))
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -63,6 +64,13 @@ impl Entries {
         let lines = BufReader::new(child.stdout.take().expect("the stream is piped")).split(b'\n');
         Ok(Entries { child, lines })
     }
+}
+
+/// Returns `true` if a unit with `LogNamespace=` has a journal of its own. Before systemd 245, `journalctl` lacks the
+/// option for them.
+fn has_namespaces() -> bool {
+    let mut entries = std::fs::read_dir("/run/systemd").into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name().to_string_lossy().starts_with("journal."))
 }
 
 impl Iterator for Entries {

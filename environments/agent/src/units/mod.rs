@@ -6,6 +6,7 @@
 //!
 //! **Cleanup.** The ledger names the units from the start of the agent. [`restore`] undoes each possible change,
 //! whether it was made or not.
+mod companions;
 mod cpu;
 pub(crate) mod follower;
 mod journal;
@@ -63,7 +64,7 @@ fn start(state: &StateDir, verb: &str, units: &[Unit]) -> Result<(), String> {
     DropIn::remove(&[DropIn::Down], units)?;
     // The command fails for a unit that systemd has unloaded.
     let _ = systemctl(&["reset-failed"], units);
-    systemctl(&[verb, "--no-block"], units)?;
+    companions::start_with(state, units, || systemctl(&[verb, "--no-block"], units).map(drop))?;
     units
         .iter()
         .for_each(|unit| drop(fs::remove_file(hit_marker(state, unit))));
@@ -126,6 +127,7 @@ impl Units {
         let mut on_own_processes = || executor.execute(&[host], command);
         let observed = match command {
             Kill(_) => {
+                companions::remember(&self.state, &units)?;
                 self.keep_down(&units)?;
                 on_own_processes()?;
                 self.kill(&units, self.injects(FaultKind::Kill))?
@@ -136,7 +138,8 @@ impl Units {
                 on_own_processes().map(|_| observed)?
             }
             Signal(process, signal) => self.signal(&self.select(units, *process), *process, *signal)?,
-            Prepare(FaultKind::Cpu) => cpu::check_support()?,
+            Prepare(FaultKind::Pause) => check_control_groups(&units)?,
+            Prepare(FaultKind::Cpu) => check_control_groups(&units).and_then(|_| cpu::check_support())?,
             Impair(fault, ..) if self.impairments[fault].is_some() => {
                 cpu::limit(&units, self.impairments[fault].filter(|_| self.injects(FaultKind::Cpu)))?;
                 cpu::verify(&units, self.impairments[fault], self.timeout)?
@@ -187,6 +190,7 @@ impl Units {
             ProcessSignal::Kill => {
                 self.mark_as_hit(units)?;
                 if !self.are_restarted_by_systemd {
+                    companions::remember(&self.state, units)?;
                     self.keep_down(units)?;
                 }
                 self.kill(units, self.injects(FaultKind::Kill))
@@ -213,9 +217,18 @@ impl Units {
         if units.iter().all(Unit::has_ended) {
             return Ok(());
         }
-        for unit in units {
+        // A unit that is held down already shows `Restart=no`, and no longer its own setting.
+        for unit in units.iter().filter(|unit| !DropIn::Down.path(unit).exists()) {
             let path = DropIn::Down.path(unit).display().to_string().replace('%', "%%");
-            let text = format!("[Unit]\nConditionPathExists=!{path}\n[Service]\nRestart=no\nRestartForceExitStatus=\n");
+            // The end of the unit must not reboot the machine.
+            let mut text = format!(
+                "[Unit]\nConditionPathExists=!{path}\nFailureAction=none\nSuccessAction=none\n\
+                 [Service]\nRestart=no\nRestartForceExitStatus=\n"
+            );
+            // A drop-in cannot remove `OnFailure=`, so the kill must not count as a failure.
+            if unit.hides_crashes {
+                text += "SuccessExitStatus=SIGKILL\n";
+            }
             DropIn::Down.write(unit, &text)?;
         }
         systemd::reload()
@@ -251,6 +264,7 @@ impl Units {
         if units.iter().all(Unit::has_ended) {
             return Ok(Proof::PROCESS_ALREADY_DEAD.into());
         } else if self.injects(FaultKind::Terminate) {
+            companions::remember(&self.state, units)?;
             systemctl(&["stop", "--no-block"], units)?;
         }
         let now = Unit::read(&Vec::from_iter(units.iter().map(|unit| unit.id.clone())))?;
@@ -308,6 +322,17 @@ fn await_until(timeout: Duration, is_done: impl Fn() -> bool) -> bool {
         std::thread::sleep(Duration::from_millis(2));
     }
     true
+}
+
+/// Returns an error if a fault of the control group would miss the program of a unit.
+fn check_control_groups(units: &[Unit]) -> Result<String, String> {
+    match units.iter().find(|unit| unit.runs_container()) {
+        Some(unit) => Err(format!(
+            "{} only starts a container, which this fault would miss: remove the fault, or use --attach",
+            unit.id
+        )),
+        None => Ok("supported".into()),
+    }
 }
 
 fn describe(units: &[Unit]) -> String {

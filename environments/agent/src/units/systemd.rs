@@ -8,7 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const UNIT_FOLDER: &str = "/run/systemd/system";
-const PROPERTIES: &str = "--property=Id,ActiveState,Job,MainPID,InvocationID,ControlGroup,Result,ExecMainStatus";
+const PROPERTIES: &str = "--property=Id,ActiveState,Job,MainPID,InvocationID,ControlGroup,Result,ExecMainStatus,\
+    RequiredBy,BoundBy,ConsistsOf,TriggeredBy,Restart,OnFailure,OnSuccess";
+/// Names of the processes that only ask another program to run a container, or wait for it.
+const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "nerdctl", "podman", "conmon"];
+const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
 
 /// Runs `systemctl`, and returns its output.
 pub(super) fn systemctl<'a>(words: &[&str], units: impl IntoIterator<Item = &'a Unit>) -> Result<String, String> {
@@ -49,6 +53,11 @@ pub(super) struct Unit {
     pub group: Option<PathBuf>,
     /// How the last start has ended, for example `exit-code` and 1.
     pub result: (String, u8),
+    /// Units that end with this one, and its sockets.
+    pub companions: Vec<String>,
+    /// Whether the unit has `OnFailure=`, which a crash does not trigger because `Restart=` applies. A unit that also
+    /// has `OnSuccess=` does not count, because each end without a restart triggers one of them.
+    pub hides_crashes: bool,
 }
 
 impl Unit {
@@ -68,7 +77,16 @@ impl Unit {
         let value = |key: &str| values.get(key).copied().unwrap_or_default();
         let main = (value("MainPID").parse().ok()).and_then(|pid| ProcStat::from_pid(pid).ok());
         let group = value("ControlGroup").strip_prefix('/');
+        let sockets = value("TriggeredBy")
+            .split_whitespace()
+            .filter(|name| name.ends_with(".socket"));
+        let dependents = ["RequiredBy", "BoundBy", "ConsistsOf"]
+            .into_iter()
+            .flat_map(|key| value(key).split_whitespace());
+        let restarts = matches!(value("Restart"), "always" | "on-failure" | "on-abnormal" | "on-abort");
         Unit {
+            companions: dependents.chain(sockets).map(unquoted).collect(),
+            hides_crashes: restarts && !value("OnFailure").is_empty() && value("OnSuccess").is_empty(),
             id: value("Id").into(),
             state: value("ActiveState").into(),
             has_job: !matches!(value("Job"), "" | "0"),
@@ -86,6 +104,12 @@ impl Unit {
 
     pub fn processes(&self) -> Vec<Process> {
         (self.group.iter().flat_map(|group| control_groups::processes(group))).collect()
+    }
+
+    /// Returns `true` if the unit only waits for a container, whose processes are in another control group.
+    pub fn runs_container(&self) -> bool {
+        let name = |process: &Process| fs::read_to_string(format!("/proc/{}/comm", process.pid)).ok();
+        are_container_clients(&Vec::from_iter(self.processes().iter().filter_map(name)))
     }
 
     /// Returns the content of a file of the control group, or an empty text.
@@ -108,6 +132,20 @@ impl Unit {
     pub fn is_frozen(&self) -> bool {
         self.group_file("cgroup.events").lines().any(|line| line == "frozen 1")
     }
+}
+
+/// `systemctl show` quotes a name in a list that has an escape such as `\x2d`.
+fn unquoted(name: &str) -> String {
+    name.trim_matches('"').replace(r"\\", r"\")
+}
+
+fn are_container_clients(names: &[String]) -> bool {
+    let mut programs = names
+        .iter()
+        .map(|name| name.trim())
+        .filter(|name| !SHELLS.contains(name))
+        .peekable();
+    programs.peek().is_some() && programs.all(|name| CONTAINER_CLIENTS.contains(&name))
 }
 
 /// A file with settings that override those of a unit. A change needs [`reload`].
@@ -165,5 +203,18 @@ mod tests {
         assert!(has_ended("ActiveState=failed\nJob=\nMainPID=0") && has_ended("ActiveState=inactive"));
         assert!(!has_ended("ActiveState=inactive\nJob=71") && !has_ended("ActiveState=activating\nJob="));
         assert_eq!(Unit::parse("MainPID=0\nControlGroup=").processes(), []);
+    }
+
+    #[test]
+    fn a_unit_with_only_clients_of_an_engine_runs_a_container() {
+        let runs_container = |names: &str| are_container_clients(&Vec::from_iter(names.split(' ').map(String::from)));
+        assert!(runs_container("docker\n") && runs_container("sh docker docker-compose"));
+        assert!(!runs_container("bash") && !runs_container("patroni docker") && !runs_container("conmon etcd"));
+    }
+
+    #[test]
+    fn a_timer_is_no_companion() {
+        let unit = Unit::parse("TriggeredBy=a.timer a.socket\nBoundBy=\"b\\\\x2dc.service\"\nRequiredBy=");
+        assert_eq!(unit.companions, [r"b\x2dc.service", "a.socket"]);
     }
 }

@@ -22,7 +22,7 @@ impl Fleet {
                 hosts().filter_map(|host| self.missing(host, "fuse")).collect()
             }
             FaultKind::Connection | FaultKind::Dns | FaultKind::Point => prepare(),
-            FaultKind::Cpu if self.attachment.is_some() => prepare(),
+            FaultKind::Cpu | FaultKind::Pause if self.attachment.is_some() => prepare(),
             _ => Vec::new(),
         };
         if problems.is_empty() && matches!(kind, FaultKind::Partition | FaultKind::Packet) {

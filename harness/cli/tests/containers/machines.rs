@@ -25,6 +25,19 @@ const ETCD: &str = r#"
     deploy.promises = { step-down = "never", progress = "never" }
 "#;
 
+/// Installs the unit `shop`, which has a socket and a journal of its own, and the units around it. `bound` connects to
+/// the socket when a kill has ended `shop`.
+const SHOP: &str = r#"cd /etc/systemd/system
+    echo 'open S, "+<&=3"; syswrite STDOUT, "leads\n"; close C while accept C, S' >/opt/shop
+    printf '[Socket]\nListenStream=127.0.0.1:7000\n' >shop.socket
+    printf '[Unit]\nOnFailure=alarm.service\nFailureAction=exit-force\n[Service]\nExecStart=perl /opt/shop
+        Restart=always\nLogNamespace=shop\n' >shop.service
+    printf '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=true\n' >alarm.service
+    printf '[Unit]\nRequires=bound.service\n[Service]\nExecStart=sleep infinity\n' >needy.service
+    printf '[Unit]\nBindsTo=shop.service\nAfter=shop.service\n[Service]\nExecStart=sleep infinity
+        ExecStop=bash -c "echo >/dev/tcp/127.0.0.1/7000"\n' >bound.service
+    systemctl daemon-reload && systemctl start shop.socket && systemctl start needy"#;
+
 struct Cluster {
     bench: Bench,
 }
@@ -155,6 +168,7 @@ fn runs_attach_to_a_vagrant_cluster() {
     the_example_loses_writes_and_proves_each_fault(&cluster);
     cluster.await_state(&before);
     an_ssh_machine_must_opt_in(&cluster);
+    the_units_around_a_killed_one_end_up_as_before(&cluster);
     let before = cluster.state();
     a_fault_hits_one_unit(&cluster);
     systemd_may_restart_a_killed_unit(&cluster);
@@ -212,6 +226,21 @@ fn an_ssh_machine_must_opt_in(cluster: &Cluster) {
         .exits(2)
         .err;
     assert!(unknown.contains("expected one of etcd, patroni"), "{unknown}");
+}
+
+fn the_units_around_a_killed_one_end_up_as_before(cluster: &Cluster) {
+    cluster.on("db1", SHOP);
+    let plan = "environment = 'vagrant'\ntime-limit = '4s'
+        script = [{ at = '0s', lasting = '2s', fault = 'kill', target = 'leader' }]
+        deploy.server = { machines = 'db1', units = ['shop'], observe.elected = '^leads' }";
+    cluster.write("shop.toml", plan);
+    cluster.bench.run("run shop.toml --name shop").exits(0);
+    eventually("the units are as before", PATIENCE, || {
+        let states = cluster.on("db1", "echo $(systemctl is-active shop shop.socket bound needy alarm)");
+        (states.trim() == "active active active active inactive")
+            .then_some(())
+            .ok_or(states)
+    });
 }
 
 fn a_fault_hits_one_unit(cluster: &Cluster) {
