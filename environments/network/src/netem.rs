@@ -217,13 +217,13 @@ fn preference(slot: u16, v6: bool) -> u16 {
 pub fn shape_to_args(shape: &TrafficShape) -> Result<String, String> {
     if shape.delay > MAX_DELAY {
         return Err(format!(
-            "netem supports a delay of at most {MAX_DELAY}, not {delay}",
+            "netem supports a delay of at most {MAX_DELAY:#}, not {delay:#}",
             delay = shape.delay
         ));
     }
     if shape.jitter > MAX_JITTER {
         return Err(format!(
-            "netem supports a jitter of at most {MAX_JITTER}, not {jitter}",
+            "netem supports a jitter of at most {MAX_JITTER:#}, not {jitter:#}",
             jitter = shape.jitter
         ));
     }

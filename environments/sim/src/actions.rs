@@ -264,7 +264,7 @@ impl SimWorld {
                 PacketOutcome::Blocked => return Err("a probe was dropped".to_string()),
                 // The proof is not listed, so it needs no text.
                 PacketOutcome::Delivered(..) if self.listed_links == 0 => return Ok(String::new()),
-                PacketOutcome::Delivered(first, _) => return Ok(format!("probe carried in {}", first.at - self.now)),
+                PacketOutcome::Delivered(first, _) => return Ok(format!("probe carried in {:#}", first.at - self.now)),
                 PacketOutcome::Lost => {}
             }
         }

@@ -39,10 +39,10 @@ pub(crate) fn verify(disk: &Disk, expected: &Disk, mut rng: Rng) -> Result<Strin
         (WriteStart::NoRoom, false) => return Err("a write failed with ENOSPC".to_string()),
         (WriteStart::CompletesAfter(_), true) => return Err("a write succeeded".to_string()),
         (WriteStart::CompletesAfter(took), false) if took < expected.sync_delay => {
-            return Err(format!("a sync took {took}, and not {}", expected.sync_delay));
+            return Err(format!("a sync took {took:#}, and not {:#}", expected.sync_delay));
         }
         (WriteStart::CompletesAfter(took), false) if expected.sync_delay > Nanos::ZERO => {
-            saw.push(format!("a sync took {took}"));
+            saw.push(format!("a sync took {took:#}"));
         }
         (WriteStart::CompletesAfter(_), false) => {}
     }

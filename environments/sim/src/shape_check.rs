@@ -50,7 +50,7 @@ pub(crate) fn verify(net: &mut Net, link: Link, now: Nanos) -> Result<String, St
     counts.check_excluded(&shape)?;
     let mean = Nanos(counts.sum.0 / u64::from(counts.carried.max(1)));
     let mut saw = format!(
-        "shape read back, {} of {probes} probes lost, the others took {mean}",
+        "shape read back, {} of {probes} probes lost, the others took {mean:#}",
         counts.lost
     );
     for (count, what) in [(counts.duplicated, "sent twice"), (counts.corrupted, "corrupted")] {
@@ -161,7 +161,7 @@ fn rate(net: &mut Net, link: Link, shape: &TrafficShape, now: Nanos) -> Result<S
         if at - now < takes + least {
             let rate = shape.max_bytes_per_second;
             return Err(format!(
-                "{sent} bytes took {}, and at {rate} B/s they take {takes}",
+                "{sent} bytes took {:#}, and at {rate} B/s they take {takes:#}",
                 at - now
             ));
         }
@@ -172,7 +172,7 @@ fn rate(net: &mut Net, link: Link, shape: &TrafficShape, now: Nanos) -> Result<S
             ", too rare to show in {RATE_PROBES} probes: held up by the rate"
         ));
     }
-    Ok(format!(", {sent} bytes took {last}"))
+    Ok(format!(", {sent} bytes took {last:#}"))
 }
 
 impl Counts {

@@ -1,7 +1,7 @@
 //! Recognises the log lines of panics, failed assertions, sanitizers and fatal errors.
 
 /// Texts that only such lines contain. `FATAL` alone is missing, because PostgreSQL logs it when it ends a session.
-const SIGNS: [&str; 22] = [
+const SIGNS: [&str; 16] = [
     // Go, Rust and PostgreSQL
     "panic: ",
     "fatal error: ",
@@ -19,12 +19,15 @@ const SIGNS: [&str; 22] = [
     "Sanitizer: ",
     ": runtime error: ",
     "WARNING: DATA RACE",
-    // Structured logs, including that of MongoDB
-    r#""level":"fatal""#,
+    // Structured logs
     r#""level":"panic""#,
+    "level=panic",
+];
+/// The level fatal in structured logs, including that of MongoDB.
+const FATAL_LEVELS: [&str; 6] = [
+    r#""level":"fatal""#,
     r#""s":"F""#,
     "level=fatal",
-    "level=panic",
     "[FATAL]",
     "[FTL]",
     " FATAL ",
@@ -34,7 +37,13 @@ const MAX_SIGNATURE_WORDS: usize = 16;
 /// Returns `true` if `line` reports a fatal error. A controller that exits after the loss of its lease has none.
 pub fn is_fatal(line: &str) -> bool {
     let is_sign = |sign: &&str| line.contains(*sign) && (*sign != "' failed." || line.contains("Assertion `"));
-    SIGNS.iter().any(is_sign) && !line.contains("election lost")
+    (SIGNS.iter().any(is_sign) || has_fatal_level(line)) && !line.contains("election lost")
+}
+
+/// Returns `true` if a program has logged `line` with the level fatal, which it also uses for a planned exit.
+#[doc(hidden)]
+pub fn has_fatal_level(line: &str) -> bool {
+    FATAL_LEVELS.iter().any(|level| line.contains(level))
 }
 
 /// Returns the first words of a line that contain no digit. Lines of the same error have the same signature, whatever

@@ -115,6 +115,15 @@ impl FaultLog {
         &self.faults
     }
 
+    /// Returns the one injected fault that is charged with the lack of service from `from` to `to`: the last one that
+    /// was active at its start, or else the last one before. `from` is the last success, so the start is up to `lead`
+    /// later.
+    pub fn fault_of_gap(&self, from: Nanos, to: Nanos, lead: Nanos) -> Option<&LoggedFault> {
+        let has_begun = |fault: &&LoggedFault| fault.id.is_some() && fault.from < to.min(from + lead);
+        let mut earlier = self.faults.iter().filter(has_begun);
+        earlier.clone().rfind(|fault| fault.to >= from).or(earlier.next_back())
+    }
+
     /// Returns the time of the first restart of `host` at or after `time`.
     pub fn next_restart(&self, host: Name, time: Nanos) -> Option<Nanos> {
         let mut restarts = self.restarts.iter();

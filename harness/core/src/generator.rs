@@ -136,3 +136,12 @@ pub trait Generator {
         Nanos::ZERO
     }
 }
+
+/// Follows the events of a run, and tells the runner when a phase would end too early for a verdict.
+#[doc(hidden)]
+pub trait Lookout {
+    /// Informs the lookout about a new event of the history.
+    fn notify(&mut self, event: &Event);
+    /// Returns `true` if the setup phase or the recovery phase must go on. The lookout must limit this time.
+    fn prolongs_phase(&mut self, now: Nanos) -> bool;
+}

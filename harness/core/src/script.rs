@@ -48,8 +48,8 @@ pub struct ScheduledFault {
     /// Event that starts the fault, for example `elected` or `log:REGEX`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<Condition>,
-    /// With `when`: hosts whose events count: `leader`, `non-leader`, `old-leader`, `role:ROLE` or `host:NAME`.
-    /// Default: all hosts.
+    /// With `when`: hosts whose events count: `leader`, `leader:KEY`, `non-leader`, `old-leader`, `role:ROLE` or
+    /// `host:NAME`. Default: all hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Target>,
     /// With `when`: number of events after which the fault starts. Default: `1`.

@@ -82,13 +82,25 @@ impl From<Nanos> for Duration {
     }
 }
 
-/// Formats the time with three decimals and a suitable unit: `12.346s`, `250.000ms`.
+/// Formats the time with at most three digits and a suitable unit: `12.3s`, `250ms`. The alternate form `{:#}` has
+/// three decimals, as in `12.346s`. It suits the time of an event, and texts that become part of a history.
 impl fmt::Display for Nanos {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            n if n >= 1_000_000_000 => write!(f, "{}.{:03}s", n / 1_000_000_000, n / 1_000_000 % 1_000),
-            n if n >= 1_000_000 => write!(f, "{}.{:03}ms", n / 1_000_000, n / 1_000 % 1_000),
-            n => write!(f, "{}.{:03}us", n / 1_000, n % 1_000),
+        let mut nanos = self.0;
+        if !f.alternate() {
+            let step = 10_u64.pow(nanos.max(1).ilog10().saturating_sub(2).min(9));
+            nanos = nanos.saturating_add(step / 2) / step * step;
+        }
+        let (scale, unit) = match nanos {
+            0 if !f.alternate() => (1_000_000_000, "s"),
+            1_000_000_000.. => (1_000_000_000, "s"),
+            1_000_000.. => (1_000_000, "ms"),
+            _ => (1_000, "us"),
+        };
+        let number = format!("{}.{:03}", nanos / scale, nanos / (scale / 1_000) % 1_000);
+        match f.alternate() {
+            true => write!(f, "{number}{unit}"),
+            false => write!(f, "{}{unit}", number.trim_end_matches('0').trim_end_matches('.')),
         }
     }
 }
@@ -199,8 +211,18 @@ mod tests {
 
     #[test]
     fn displays_a_suitable_unit() {
-        assert_eq!(Nanos::millis(12_346).to_string(), "12.346s");
-        assert_eq!(Nanos::micros(250).to_string(), "250.000us");
+        for (micros, short, long) in [
+            (12_346_000, "12.3s", "12.346s"),
+            (939_676, "940ms", "939.676ms"),
+            (999_700, "1s", "999.700ms"),
+            (2_059_000, "2.06s", "2.059s"),
+            (3_600_400_000, "3600s", "3600.400s"),
+            (250, "250us", "250.000us"),
+            (0, "0s", "0.000us"),
+        ] {
+            let time = Nanos::micros(micros);
+            assert_eq!([format!("{time}"), format!("{time:#}")], [short, long]);
+        }
     }
 
     #[test]

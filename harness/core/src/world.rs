@@ -213,6 +213,13 @@ pub enum WorldEvent {
     EnvironmentFailed(String),
 }
 
+/// Factor by which a first start that advances may exceed its time limit.
+#[doc(hidden)]
+pub const START_PATIENCE: u32 = 5;
+/// Start of the log line in which a helper says what the first start of its host waits for.
+#[doc(hidden)]
+pub const START_OBSTACLE_LINE: &str = "splitbrain: the start is late: ";
+
 /// Interface to the hosts and candidates of a run. The hosts can be real or simulated.
 pub trait World {
     /// Current time since the start of the run. The time never decreases.
@@ -232,6 +239,17 @@ pub trait World {
     /// tested system is not responsible for this time. The delay must be bounded. This method must not block.
     fn is_start_delayed(&self) -> bool {
         false
+    }
+    /// Returns `true` if the first start of the system may only be slow: a log has got a new kind of line within
+    /// `period`, or the machine has too many runnable processes.
+    #[doc(hidden)]
+    fn is_start_advancing(&self, _period: Nanos) -> bool {
+        false
+    }
+    /// Returns what the first start of each host waits for, as far as the host has said it.
+    #[doc(hidden)]
+    fn start_obstacles(&self) -> Vec<(Name, String)> {
+        Vec::new()
     }
     /// Checks on the hosts whether the names and ports that their programs use work. Returns each problem. The runner
     /// calls this method once, if no first leader has appeared.

@@ -114,7 +114,7 @@ fn verification_detects_faults_without_effect() {
     let wants = [
         (FULL, "a test write of 64 bytes to the full disk succeeded"),
         (failing(1_000_000), "none of 512 test syncs failed"),
-        (slow(10_000), "although the fault adds a delay of 10.000s"),
+        (slow(10_000), "although the fault adds a delay of 10s"),
     ];
     let disks: Vec<Disk> = wants.iter().map(|(disk, _)| *disk).collect();
     for (saw, (disk, want)) in saw(true, &disks).into_iter().zip(wants) {

@@ -48,9 +48,9 @@ impl std::fmt::Display for NanosRange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let [min, max] = [self.min, self.max].map(|n| Nanos(u64::try_from(n).unwrap_or(0)));
         if min == max {
-            write!(f, "{min}")
+            write!(f, "{min:#}")
         } else {
-            write!(f, "{min} to {max}")
+            write!(f, "{min:#} to {max:#}")
         }
     }
 }

@@ -219,7 +219,7 @@ impl ShapeTest {
         {
             let min_delay = Nanos(min_delay.unsigned_abs());
             return Some(format!(
-                "a probe arrived after {time}, but the delay must be at least {min_delay}"
+                "a probe arrived after {time}, but the delay must be at least {min_delay:#}"
             ));
         }
         if self.shape.max_bytes_per_second > 0

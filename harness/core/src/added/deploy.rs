@@ -3,8 +3,9 @@ use super::client::{Client, WorkloadKeys};
 use super::keys::{self, with_added_keys};
 use super::machines::Machine;
 use super::shapes::{Column, KeyList, KeySelector};
-use crate::deploy::{Deploy, DeployedProgram};
+use crate::deploy::{Deploy, DeployedProgram, SYSTEM_NAME};
 use crate::name::Name;
+use crate::plan::Plan;
 use crate::script::Trigger;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,6 +17,9 @@ use std::num::NonZeroU32;
 #[serde(rename_all = "kebab-case", default)]
 #[non_exhaustive]
 pub struct DeployKeys {
+    /// What reports call the system, unless the plan has a `name`. Default: the name of the plan file, or of its folder
+    /// if the file has a general name such as `plan.toml`.
+    pub title: Option<String>,
     /// Number of replicas that [may lead at once](keys.md#holders), for each key. Default: `1`.
     pub holders: Option<NonZeroU32>,
     /// [Keys](keys.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had one.
@@ -139,6 +143,34 @@ impl Deploy {
     /// Replaces the keys that [`Deploy::added`] returns. A new value of the field `candidate` removes them.
     pub fn set_added(&mut self, added: &DeployKeys) {
         keys::store(&mut self.candidate.server_list_variables, added);
+    }
+}
+
+impl Plan {
+    /// Like [`Plan::subject`], but a user's system without a name has its title, or the name of its program.
+    #[doc(hidden)]
+    pub fn title(&self) -> String {
+        if self.subject() != SYSTEM_NAME {
+            return self.subject().to_string();
+        }
+        let mut programs = std::iter::once(&self.deploy.candidate).chain(&self.deploy.server);
+        let program = programs.find_map(|program| {
+            let words = program.command.split_whitespace();
+            let words = words.filter(|word| !word.contains('=') && !word.starts_with('-'));
+            let mut names = words.filter_map(|word| word.rsplit('/').next());
+            // A script or an archive says more than its interpreter.
+            let first = names.clone().next();
+            names.nth(1).filter(|name| name.contains('.')).or(first)
+        });
+        (self.deploy.added().title).unwrap_or_else(|| program.unwrap_or("your system").to_string())
+    }
+
+    /// Replaces the title, which changes no run.
+    #[doc(hidden)]
+    pub fn with_title(mut self, title: Option<String>) -> Plan {
+        let added = self.deploy.added();
+        self.deploy.set_added(&DeployKeys { title, ..added });
+        self
     }
 }
 

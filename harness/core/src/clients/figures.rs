@@ -1,7 +1,7 @@
 //! The figures that operators use: for each fault, the time without service (RTO) and the lost writes (RPO).
 //!
-//! An outage is the time between two successes of any client. It belongs to each fault that it overlaps, and to the
-//! last fault before its start. A loss belongs to the last fault that began before the last lost write, or directly
+//! An outage is the time between two successes of any client. It belongs to one fault
+//! ([`FaultLog::fault_of_gap`]). A loss belongs to the last fault that began before the last lost write, or directly
 //! after it.
 //!
 //! Caveat: the closest fault need not be the cause.
@@ -11,7 +11,7 @@ use super::operation::{Operation, OperationKind};
 use crate::fault_log::{FaultLog, LoggedFault};
 use crate::{Event, Guarantee, Header, Kind, Name, Nanos};
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest time from the last lost write to the start of a fault that has ended these writes.
 const LOSS_LEAD: Nanos = Nanos::millis(500);
@@ -183,30 +183,30 @@ impl ClientLog {
         let has_reads = self.operations.iter().any(|it| !it.kind.is_write());
         let reads = has_reads.then(|| self.gaps(|it| !it.kind.is_write()));
         let faults = Vec::from_iter(fault_log.faults().iter().filter(|fault| fault.id.is_some()));
-        let figures = |(n, fault): (usize, Option<&LoggedFault>)| {
-            let next = faults.get(n).map_or(Nanos::MAX, |next| next.from);
-            let (from, to) = fault.map_or((Nanos::ZERO, Nanos::ZERO), |fault| (fault.from, fault.to));
-            let longest = |gaps: &[Gap]| {
-                let is_own = |gap: &&Gap| {
-                    let end = gap.from + gap.duration;
-                    // The last success before a fault begins the gap of this fault, and not of the previous one.
-                    end > from && (gap.from < to || end <= next || gap.from + LOSS_LEAD < next)
-                };
-                gaps.iter()
-                    .filter(is_own)
-                    .max_by_key(|gap| gap.duration)
-                    .copied()
-                    .unwrap_or_default()
-            };
-            let id = fault.and_then(|fault| fault.id);
+        // At a low rate, a fault can begin long after the last success.
+        let lead = LOSS_LEAD + Nanos((2e9 / header.plan.rate) as u64);
+        let longest_by_fault = |gaps: &[Gap]| {
+            let mut longest = BTreeMap::<Option<u32>, Gap>::new();
+            for gap in gaps {
+                let fault = fault_log.fault_of_gap(gap.from, gap.from + gap.duration, lead);
+                let known = longest.entry(fault.and_then(|fault| fault.id)).or_default();
+                *known = std::cmp::max_by_key(*known, *gap, |gap| gap.duration);
+            }
+            longest
+        };
+        let durable = longest_by_fault(if lost.is_empty() { &writes } else { &durable });
+        let (writes, reads) = (longest_by_fault(&writes), reads.as_deref().map(longest_by_fault));
+        let figures = |fault: Option<&LoggedFault>| {
+            let (id, from) = fault.map_or((None, Nanos::ZERO), |fault| (fault.id, fault.from));
+            let longest = |gaps: &BTreeMap<Option<u32>, Gap>| gaps.get(&id).copied().unwrap_or_default();
             let own = Vec::from_iter(losses.iter().flatten().filter(|loss| loss.fault(fault_log) == id));
             FaultFigures {
                 fault: id,
                 description: fault.map_or("no fault".into(), |fault| fault.description.clone()),
                 from: from.max(self.judged_from.unwrap_or_default()),
                 write_outage: longest(&writes),
-                durable_write_outage: longest(if lost.is_empty() { &writes } else { &durable }),
-                read_outage: reads.as_deref().map(longest),
+                durable_write_outage: longest(&durable),
+                read_outage: reads.as_ref().map(longest),
                 lost_writes: losses
                     .as_ref()
                     .map(|_| own.iter().map(|loss| loss.writes.len() as u64).sum()),
@@ -214,7 +214,7 @@ impl ClientLog {
             }
         };
         let periods = std::iter::once(None).chain(faults.iter().copied().map(Some));
-        periods.enumerate().map(figures).collect()
+        periods.map(figures).collect()
     }
 
     /// Returns the part of `gap` in which a client tried to write. Each attempt also covers the `pause` after it, and

@@ -27,7 +27,8 @@ pub struct Holders {
     keys: BTreeMap<String, Key>,
     has_too_many_keys: bool,
     last_fault: Option<Position>,
-    last_job: Option<Nanos>,
+    /// Start of the last job of each host.
+    last_jobs: BTreeMap<Name, Position>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -78,7 +79,7 @@ impl Holders {
             keys: BTreeMap::new(),
             has_too_many_keys: false,
             last_fault: None,
-            last_job: None,
+            last_jobs: BTreeMap::new(),
         }
     }
 
@@ -98,7 +99,7 @@ impl Holders {
     fn apply_change(&mut self, event: &Event) {
         let at = event.position();
         match event.body.added() {
-            Some((_, AddedEvent::Job { .. })) => self.last_job = Some(at.time),
+            Some((host, AddedEvent::Job { .. })) => _ = self.last_jobs.insert(host, at),
             Some((host, added)) => {
                 if let Some((key, body)) = added.without_key(host) {
                     self.apply_to_key(&key, &body, at);
@@ -154,6 +155,12 @@ impl Holders {
     pub fn of(&self, key: &str) -> impl Iterator<Item = (Name, Claim)> {
         let holders = self.keys.get(key).into_iter().flat_map(|key| &key.holders);
         holders.map(|(host, claim, _)| (*host, *claim))
+    }
+
+    /// Returns the one of `hosts` that has started a job last.
+    pub fn last_worker(&self, hosts: impl Iterator<Item = Name>) -> Option<Name> {
+        let jobs = hosts.filter_map(|host| Some((self.last_jobs.get(&host)?, host)));
+        jobs.max().map(|(_, host)| host)
     }
 
     /// Returns `true` if most reigns of `key` have ended with a release.
@@ -230,7 +237,7 @@ impl Holders {
         };
         now >= since + self.min_recovery
             && hosts.all(|host| answers.iter().any(|belief| belief.host == host))
-            && (!shape.has_job_lines || self.last_job >= Some(since))
+            && (!shape.has_job_lines || self.last_jobs.values().any(|job| job.time >= since))
             && (!shape.has_leaders || is_agreed || are_keys_settled())
     }
 }

@@ -1,22 +1,32 @@
 //! Measures the gaps between jobs: the times without any job, and the ticks of a schedule for which no job ran.
 use crate::Nanos;
-use crate::fault_log::LoggedFault;
+use crate::clients::Gap;
+use crate::fault_log::{FaultLog, LoggedFault};
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
 /// Fewest jobs that show the step of a schedule.
 const MIN_TICKS: usize = 4;
 
-/// Returns the longest time without the start of a job that overlaps `fault`. `starts` are the times of all jobs in
-/// ascending order, and `end` is the end of the run.
-pub fn longest_gap(starts: &[Nanos], fault: &LoggedFault, end: Nanos) -> Nanos {
-    let first = starts.partition_point(|start| *start <= fault.from).saturating_sub(1);
-    let later = starts.iter().skip(first + 1).chain([&end]);
-    let gaps = starts[first..]
-        .iter()
-        .zip(later)
-        .take_while(|(from, _)| **from <= fault.to);
-    gaps.map(|(from, to)| *to - *from).max().unwrap_or_default()
+/// Returns each injected fault with the longest time without the start of a job that is charged to it. `starts` are the
+/// times of all jobs in ascending order, and `end` is the end of the run.
+pub fn gaps_by_fault<'a>(starts: &[Nanos], faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
+    let lead = (usual_gap(starts).unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
+    let ends = starts.iter().skip(1).map(|to| (*to, true)).chain([(end, false)]);
+    let mut longest = BTreeMap::<Option<u32>, Gap>::new();
+    for (&from, (to, ended)) in starts.iter().zip(ends) {
+        let (fault, duration) = (faults.fault_of_gap(from, to, lead), to - from);
+        let known = longest.entry(fault.and_then(|fault| fault.id)).or_default();
+        // A run always ends at some time after its last job.
+        let ended = ended || duration <= lead;
+        *known = std::cmp::max_by_key(*known, Gap { duration, from, ended }, |gap| gap.duration);
+    }
+    let none = Gap {
+        ended: true,
+        ..Gap::default()
+    };
+    let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
+    Vec::from_iter(injected.map(|fault| (fault, longest.get(&fault.id).copied().unwrap_or(none))))
 }
 
 /// Returns the median time between two different elements of `starts`.
