@@ -40,6 +40,8 @@ pub(crate) struct Episodes {
     armed_until: Nanos,
     pub(crate) failure_timeout: Nanos,
     pub(crate) recovery_timeout: Nanos,
+    /// Time for which the last fault of an episode waits for its event.
+    pub(crate) trigger_timeout: Nanos,
 }
 
 impl Episodes {
@@ -66,6 +68,7 @@ impl Episodes {
             armed_until: Nanos::ZERO,
             failure_timeout: Nanos::secs(1),
             recovery_timeout: Nanos::secs(15),
+            trigger_timeout: Nanos::secs(1),
         }))
     }
 
@@ -109,7 +112,7 @@ impl Episodes {
             Some((number, faults)) => {
                 let triggered = faults.iter().filter(|planned| planned.entry.when.is_some());
                 let last = triggered.map(|planned| planned.entry.at).max().unwrap_or_default();
-                (self.state, self.armed_until) = (State::Faulty, now + last + self.failure_timeout);
+                (self.state, self.armed_until) = (State::Faulty, now + last + self.trigger_timeout);
                 Step::Begin(number, faults)
             }
             // Some effects of a fault show only when a timer of the system expires.

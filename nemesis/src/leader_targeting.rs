@@ -1,7 +1,8 @@
 //! Selects the leader as the target of a fault.
 //!
 //! The nemesis asks each host whether it leads. If several hosts report that they lead, the target is the host with the
-//! highest epoch, because the other hosts may be old leaders.
+//! highest epoch, because the other hosts may be old leaders. The leader of a pool of workers is the host that has run
+//! the last job.
 //!
 //! The module also records whether the target was still the leader when the fault took effect. The result is *hit* if
 //! the target still led, and *moved* if the target had lost its leadership.
@@ -46,6 +47,8 @@ pub(crate) struct LeaderTargeting {
     answers: SmallMap<Name, (&'static str, Epoch)>,
     watched: Vec<Watched>,
     expected_exits: ExpectedExits,
+    /// Whether all hosts can lead at once: they share keys, permits or jobs, or each one accepts writes.
+    can_all_lead: bool,
     pub(crate) holders: Holders,
 }
 
@@ -62,6 +65,7 @@ impl LeaderTargeting {
                  elected = 'acquired (?P<key>\\S+)'"
             )),
             None => Ok(LeaderTargeting {
+                can_all_lead: !holders.shape().is_single() || plan.deploy.leads_by_writes(),
                 holders,
                 ..LeaderTargeting::default()
             }),
@@ -85,12 +89,38 @@ impl LeaderTargeting {
         };
         if let Some(key) = key {
             return of_key(key);
+        } else if self.is_pool() && self.holders.shape().has_job_lines {
+            return self.last_worker(among);
         }
         let claims = self.claims.iter().filter(|(host, _)| among.contains(host));
         // If the epochs are equal, `rev` selects the first host in alphabetical order.
         let best = claims.rev().max_by_key(|(_, claim)| claim.epoch);
         // A candidate of the protocol can report only the reigns of its keys, which the plan lists.
         (best.map(|(host, claim)| (*host, *claim))).or_else(|| self.holders.declared_keys().find_map(of_key))
+    }
+
+    fn is_pool(&self) -> bool {
+        !self.holders.shape().has_leaders
+    }
+
+    /// Returns the host that has run the last job. If the log shows when jobs end, the host must still be busy.
+    fn last_worker(&self, among: &[Name]) -> Option<(Name, Claim)> {
+        let is_fit = |host: &Name| !self.holders.shape().has_job_ends || self.claims.get(host).is_some();
+        let host = self.holders.last_worker(among.iter().copied().filter(is_fit))?;
+        let (epoch, reign) = (Epoch::NONE, Reign(0));
+        Some((host, self.claims.get(&host).copied().unwrap_or(Claim { epoch, reign })))
+    }
+
+    /// Returns those of `hosts` that do not lead. If all hosts can lead and do, each one except the target `leader`
+    /// stands by for what that host leads.
+    pub(crate) fn standbys(&self, hosts: &[Name]) -> Vec<Name> {
+        let leader = self.leader(hosts, None).map(|(host, _)| host);
+        let others = hosts.iter().copied().filter(|host| Some(*host) != leader);
+        let idle = Vec::from_iter(others.clone().filter(|host| !self.leads(*host)));
+        match idle.is_empty() && self.can_all_lead {
+            true => others.collect(),
+            false => idle,
+        }
     }
 
     pub(crate) fn leads(&self, host: Name) -> bool {
@@ -280,6 +310,9 @@ impl LeaderTargeting {
         let watched = self.watched.remove(at);
         let host = watched.host;
         let (hit, found) = match (watched.moved, watched.claim) {
+            (_, Some(_)) if self.is_pool() && self.holders.shape().has_job_lines => {
+                (TargetMatch::Hit, format!("{host} had started the last job"))
+            }
             (Some(moved), _) => (TargetMatch::Moved, format!("{moved} before the fault took effect")),
             (None, Some(Claim { epoch, .. })) => {
                 let epoch = of_epoch(epoch);

@@ -102,6 +102,8 @@ pub struct Nemesis {
     notes: VecDeque<Body>,
     /// The nemesis has nothing to do until this time, unless a relevant event arrives.
     idle_until: Nanos,
+    /// Maximum time that a fault waits for a leader.
+    leader_timeout: Nanos,
 }
 
 impl Nemesis {
@@ -128,14 +130,19 @@ impl Nemesis {
             offset: Nanos::ZERO,
             notes: VecDeque::new(),
             idle_until: Nanos::ZERO,
+            leader_timeout: LEADER_TIMEOUT,
         })
     }
 
     /// Sets the times for which episodes wait. The arguments are the system's election timeout or lease time (default:
     /// 1 s), and the time within which it recovers (default: 15 s).
     pub fn set_timers_of_episodes(&mut self, failure_timeout: Nanos, recovery_timeout: Nanos) {
+        // The checkers can judge jobs that start at least twice in the recovery time.
+        let next_job = Nanos(recovery_timeout.0 / 2 * u64::from(self.leaders.holders.shape().has_job_lines));
+        self.leader_timeout = LEADER_TIMEOUT.max(next_job);
         if let Some(episodes) = &mut self.episodes {
             (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);
+            episodes.trigger_timeout = failure_timeout.max(next_job);
         }
     }
 
@@ -301,7 +308,7 @@ impl Nemesis {
         let choice = *planned.entry.seed.get_or_insert(record as u32 + 1);
         self.recorded.push((planned.entry.clone(), planned.position));
         let rng = fault_rng(self.seed, choice);
-        let deadline = (now + LEADER_TIMEOUT).min(view.phase_start + self.offset + self.schedule.last());
+        let deadline = (now + self.leader_timeout).min(view.phase_start + self.offset + self.schedule.last());
         let mut pending = PendingFault::new(planned, record, rng, deadline);
         if pending.needs_queries() {
             let mut hosts = self.topology.observable(&pending.scope().candidates(&self.topology));

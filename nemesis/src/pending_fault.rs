@@ -230,8 +230,8 @@ impl PendingFault {
         let (uses, mut stand_ins) = (StandIns::of(&self.planned.entry, topology), StandIns::default());
         stand_ins.leader = uses.leader.then_some(targets[0]);
         if uses.standby {
-            let mut others = topology.observable(&topology.peers());
-            others.retain(|&host| !leaders.leads(host) && Some(host) != stand_ins.leader);
+            let mut others = leaders.standbys(&topology.observable(&topology.peers()));
+            others.retain(|&host| Some(host) != stand_ins.leader);
             let second = || others.choose(&mut self.rng).copied();
             stand_ins.standby = Some((!uses.leader).then_some(targets[0]).or_else(second)?);
         }
@@ -296,17 +296,17 @@ impl PendingFault {
                 return Choice::Targets(vec![leader], Some((leader, Some(claim))));
             }
             Target::NonLeader => {
-                let mut others: Vec<Name> = available.into_iter().filter(|&host| !leaders.leads(host)).collect();
-                if self.standby.is_some() {
-                    others = topology.observable(&others);
-                }
+                let others = match self.standby {
+                    Some(_) => leaders.standbys(&topology.observable(&available)),
+                    None => available.into_iter().filter(|&host| !leaders.leads(host)).collect(),
+                };
                 if self.standby == Some(Target::standbys()) && !others.is_empty() {
                     return Choice::Targets(others, None);
                 }
                 let Some(&one) = others.choose(rng) else {
                     return Choice::NoMatchingHost;
                 };
-                return Choice::Targets(vec![one], Some((one, None)));
+                return Choice::Targets(vec![one], (!leaders.leads(one)).then_some((one, None)));
             }
             target @ (Target::OldLeader
             | Target::Voter

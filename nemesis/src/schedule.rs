@@ -154,6 +154,11 @@ impl Schedule {
                 retries: 0,
             };
             random.advance_time(plan.faults.kinds.len());
+            // A run that is shorter than the time between its faults would otherwise test nothing. The simulator says
+            // so at once, and its seeds keep their histories.
+            if random.next_at > last && script.is_empty() && plan.environment != splitbrain_core::Environment::Sim {
+                random.next_at = Nanos(last.0 / 4);
+            }
             random
         });
         let schedule = Schedule {

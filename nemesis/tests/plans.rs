@@ -128,7 +128,7 @@ fn scripted_faults_after_the_end_or_with_foreign_keys_are_refused() {
     plan.script = vec![scripted(30, FaultKind::Pause, None, None)];
     assert_eq!(
         error(&plan, &members(3)),
-        "script fault 1: at = 30.000s is not before the time limit 30.000s"
+        "script fault 1: at = 30s is not before the time limit 30s"
     );
     plan.script[0].at = Nanos::secs(1);
     plan.script[0].packets = Some(TrafficShape::default());

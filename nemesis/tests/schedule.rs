@@ -420,3 +420,16 @@ fn each_kind_is_injected_and_the_first_fault_targets_the_leader() {
         );
     }
 }
+
+#[test]
+fn a_run_on_hosts_that_is_shorter_than_the_time_between_its_faults_has_one() {
+    let mut plan = plan(&[FaultKind::Kill]);
+    (plan.time_limit, plan.faults.every) = (Nanos::secs(60), Nanos::secs(156));
+    let times = |plan: &_| {
+        let nemesis = Rig::new(plan, 1, &members(5), Behaviour::default()).nemesis;
+        Vec::from_iter(nemesis.into_planned_faults().map(|fault| fault.at))
+    };
+    assert_eq!(times(&plan), []);
+    plan.environment = splitbrain_core::Environment::Local;
+    assert_eq!(times(&plan), [Nanos::millis(13_500)]);
+}

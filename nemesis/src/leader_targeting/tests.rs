@@ -259,3 +259,39 @@ fn the_claim_with_the_highest_epoch_wins() {
     leaders.reset();
     assert_eq!(leaders.leader(&all, None), None);
 }
+
+fn of_program(elected: Option<&str>, job: Option<&str>) -> LeaderTargeting {
+    let mut plan = Plan::new("candidate", splitbrain_core::Environment::Local);
+    plan.deploy.candidate.observe.get_or_insert_default().elected = elected.map(String::from);
+    let mut added = plan.deploy.added();
+    added.candidate.observe.job = job.map(String::from);
+    plan.deploy.set_added(&added);
+    LeaderTargeting::new(&plan).unwrap()
+}
+
+#[test]
+fn the_leader_of_a_pool_has_run_the_last_job_and_all_others_stand_by() {
+    let (mut leaders, hosts) = (of_program(None, Some("(?P<key>.)")), ["n1", "n2", "n3"].map(name));
+    for (index, host) in (1..).zip(["n3", "n1", "n2"]) {
+        let (key, line) = (index.to_string(), String::new());
+        let job = splitbrain_core::added::AddedEvent::Job { key, line }.into_body(name(host));
+        leaders.notify(&Event {
+            index,
+            ..event(Kind::Info, job)
+        });
+        leaders.notify(&elected(host, 0, 1));
+    }
+    assert_eq!(leaders.leader(&hosts, None).unwrap().0, name("n2"));
+    assert_eq!(leaders.standbys(&hosts), ["n1", "n3"].map(name));
+}
+
+#[test]
+fn only_with_keys_can_a_leader_be_a_standby() {
+    for (elected_line, standbys) in [("(?P<key>.)", vec![name("n2")]), ("won", Vec::new())] {
+        let mut leaders = of_program(Some(elected_line), None);
+        ["n1", "n2"]
+            .into_iter()
+            .for_each(|host| _ = leaders.notify(&elected(host, 0, 1)));
+        assert_eq!(leaders.standbys(&["n1", "n2"].map(name)), standbys);
+    }
+}

@@ -389,7 +389,7 @@ impl Rig {
                 (Body::Aim { fault, target, hit, .. }, _) => format!("aim {fault} {target} {hit:?}").to_lowercase(),
                 _ => return None,
             };
-            Some(format!("{} {rest}", event.time))
+            Some(format!("{:#} {rest}", event.time))
         };
         self.log.iter().filter_map(line).collect()
     }
