@@ -93,6 +93,11 @@ impl ActiveFaults {
         self.injections.is_empty() && self.dead.is_empty()
     }
 
+    /// Returns `true` if an injected fault is active.
+    pub fn has_injections(&self) -> bool {
+        !self.injections.is_empty()
+    }
+
     /// Returns `true` if no fault affects the processes, the clock or the disk of `host`.
     pub fn is_healthy(&self, host: Name) -> bool {
         !self.dead.contains(&host) && !self.any(|action| action.hosts().contains(&host) && action.cut_links().is_none())

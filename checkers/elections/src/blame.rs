@@ -89,6 +89,7 @@ pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> 
             .collect(),
         stale: stale.map(|reign| reign.host).collect(),
         began,
+        noticed: None,
     }
 }
 

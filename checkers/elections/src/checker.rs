@@ -219,8 +219,12 @@ fn waits_for_keys(checker: &CheckerInfo, state: &State) -> bool {
     state.shape.is_keyed && keys::scope(checker.name).is_some()
 }
 
-/// Adds `new` to `verdicts`, and merges it with the verdict of the same name.
+/// Adds `new` to `verdicts`, and merges it with the verdict of the same name. A verdict without a summary has
+/// nothing to add.
 fn add_verdict(verdicts: &mut Vec<Verdict>, mut new: Verdict) {
+    if new.summary.is_empty() {
+        return;
+    }
     let Some(known) = verdicts.iter_mut().find(|known| known.checker == new.checker) else {
         return verdicts.push(new);
     };

@@ -165,7 +165,10 @@ impl Exclusion {
             .rival_writes
             .activity(&[old.span(), new.span()], from.time, to.time, state);
         let work = overlap_activity::describe_writes(activity, old.reign.host.as_str(), state);
-        let time = overlap_activity::describe_time(activity, to.time - from.time);
+        let mut time = overlap_activity::describe_time(activity, to.time - from.time);
+        if state.is_at_end(to.time, Nanos::ZERO) {
+            time.insert_str(0, " until the end of the run,");
+        }
         let [old, new] = [old, new].map(|proven| match proven.reign.claim.epoch.to_option() {
             Some(epoch) => format!("{} (epoch {epoch})", proven.reign.host),
             None => proven.reign.host.to_string(),
@@ -218,7 +221,7 @@ impl<'a> Proven<'a> {
             .to_option()
             .map_or(String::new(), |epoch| format!(" in epoch {epoch}"));
         format!(
-            "{host} led{epoch} at least from {start} (#{event}) to {end} ({last}: invoked #{invoked}, \
+            "{host} led{epoch} at least from {start:#} (#{event}) to {end:#} ({last}: invoked #{invoked}, \
              completed #{completed}).",
             start = self.from.time,
             event = self.from.index,
@@ -292,13 +295,16 @@ impl OverlapPeriod<'_> {
         let spans = Vec::from_iter(by_age.iter().map(|proven| proven.span()));
         let activity = writes.activity(&spans, self.from, self.to, state);
         let work = overlap_activity::describe_writes(activity, "an old leader", state);
-        let title = match activity.running < self.to - self.from {
+        let mut title = match activity.running < self.to - self.from {
             true => {
                 let time = overlap_activity::describe_time(activity, self.to - self.from);
                 format!("up to {leaders} leaders at once{time}{work}")
             }
             false => format!("{leaders} leaders at once for {duration}{work}"),
         };
+        if state.is_at_end(self.to, Nanos::ZERO) {
+            title += "; several led until the end of the run";
+        }
         Anomaly {
             from: self.from,
             to: self.to,
@@ -400,6 +406,10 @@ impl Checker for Exclusion {
             .unwrap_or_default();
         let running = found.iter().filter_map(|found| Some(found.overlap?.running));
         let running = running.max().unwrap_or_default();
+        let lasting = found
+            .iter()
+            .filter(|found| state.is_at_end(found.to, Nanos::ZERO))
+            .count();
         let reigns = count(proven.len() as u64, "reign", "reigns");
         let total = found.len() as u64;
         let summary = match total {
@@ -420,6 +430,7 @@ impl Checker for Exclusion {
             figure("longest split brain", longest.as_secs_f64(), "s"),
             figure("longest split brain without pauses", running.as_secs_f64(), "s"),
         ];
+        (verdict.measurements).extend((lasting > 0).then(|| figure("split brains until the end", lasting as f64, "")));
         verdict
     }
 }

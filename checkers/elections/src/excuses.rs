@@ -41,6 +41,8 @@ pub(crate) struct Rivals {
     pub stale: Vec<Name>,
     /// Start of the overlap.
     pub began: Nanos,
+    /// Time at which the old leader showed that it knew of its loss.
+    pub noticed: Option<Nanos>,
 }
 
 /// The faults that explain an anomaly, or a part of it.
@@ -84,7 +86,7 @@ impl<'a> Excuse<'a> {
             anomaly.title += &format!("; excused by {}", self.names());
         } else if let Some(time) = self.unexplained.filter(|_| !self.faults.is_empty()) {
             let note = format!(
-                "The promise excuses {}, but not what happened from {time} on.",
+                "The promise excuses {}, but not what happened from {time:#} on.",
                 self.names()
             );
             anomaly.explanation.push(note);
@@ -156,7 +158,9 @@ fn explained_until(state: &State, fault: &LoggedFault, rivals: &Rivals, now: Nan
     let stale = hosts.clone().filter(|host| rivals.stale.contains(host));
     if let Some(end) = stale.map(lingers_until).max() {
         let delayed = pause_duration(fault).map_or(Nanos::MAX, |delay| now.max(fault.to) + delay);
-        return Some(delayed.min(end + notice));
+        // A wrong clock only delays the moment at which a leader notices its loss.
+        let noticed = rivals.noticed.filter(|_| fault.kind == FaultKind::Clock);
+        return Some(delayed.min(end.min(noticed.unwrap_or(end)) + notice));
     }
     let servers = hosts.filter(|host| is_server(state, **host));
     // One of several servers can be out of date, and confirm a lease that the others have ended.
@@ -174,6 +178,19 @@ fn explained_until(state: &State, fault: &LoggedFault, rivals: &Rivals, now: Nan
     };
     let shift = pause_duration(fault).or(clock_error(fault)).unwrap_or(Nanos::MAX);
     Some((misled_until.min(lost_contact(state, rivals)) + notice).min(now + shift))
+}
+
+/// Returns a time after which no fault so far excuses an overlap.
+pub(crate) fn last_end(state: &State, guarantee: Guarantee) -> Nanos {
+    let end = |fault: &LoggedFault| fault.to + aftermath(fault) + notice_time(state) + TOLERANCE;
+    candidates(state, guarantee).map(end).max().unwrap_or_default()
+}
+
+/// Returns the time at which the excuses have ended and a writer has had time to go on. Lasting excuses do not count.
+pub(crate) fn last_end_of_bounded(state: &State, guarantee: Guarantee) -> Nanos {
+    let bounded = candidates(state, guarantee).filter(|fault| aftermath(fault) <= notice_time(state));
+    let end = |fault: &LoggedFault| fault.to + notice_time(state) + TOLERANCE + REACTION;
+    bounded.map(end).max().unwrap_or_default()
 }
 
 /// Returns the longest time for which `fault` can make two correct leaders run at once.

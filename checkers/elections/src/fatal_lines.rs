@@ -1,17 +1,17 @@
 //! Reports panics, failed assertions, sanitizer reports and fatal lines in the logs, one anomaly for each signature.
 //!
-//! The line of a process that may exit, for example because its disk is full, is not an anomaly. The result is a
-//! hazard, unless the plan promises `fatal-lines`. Without this promise, a signature that occurs before the first
-//! fault is only a note in the summary, because the program writes it anyway. In a run without faults, this holds for
-//! the lines of the setup phase.
+//! The line of a process that may exit, for example because its disk is full, is not an anomaly. Neither is a line
+//! of the level fatal with which a program steps down. The result is a hazard, unless the plan promises `fatal-lines`.
+//! Without this promise, a signature that occurs before the first fault is only a note in the summary, because the
+//! program writes it anyway. In a run without faults, this holds for the lines of the setup phase.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses;
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::fatal_lines::signature;
-use splitbrain_core::{Body, Environment, Event, Guarantee, Name, Verdict};
+use splitbrain_core::fatal_lines::{has_fatal_level, signature};
+use splitbrain_core::{Body, Environment, Event, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -22,16 +22,25 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::<FatalLines>::default(),
 };
 
+/// Longest time between the last line of a process and the event of its exit.
+const LAST_WORDS: Nanos = Nanos::secs(3);
+
 #[derive(Default)]
 struct FatalLines {
     expected_exits: ExpectedExits,
-    groups: BTreeMap<String, Group>,
+    lines: Vec<(Position, Name, String)>,
 }
 
 struct Group {
     first: (Position, Name, String),
     hosts: BTreeSet<Name>,
     lines: u64,
+}
+
+/// Returns `true` for the line with which a program exits on purpose after the loss of its leadership.
+fn announces_step_down((at, host, line): &(Position, Name, String), state: &State) -> bool {
+    let is_near = |(exited, time): &(Name, Nanos)| exited == host && time.0.abs_diff(at.time.0) <= LAST_WORDS.0;
+    has_fatal_level(line) && state.step_downs.exits.iter().any(is_near)
 }
 
 impl Checker for FatalLines {
@@ -44,17 +53,21 @@ impl Checker for FatalLines {
         if let Body::Fatal { host, line } = &event.body
             && !self.expected_exits.contains(*host)
         {
-            let group = self.groups.entry(signature(line)).or_insert_with(|| Group {
-                first: (event.position(), *host, line.clone()),
-                hosts: BTreeSet::new(),
-                lines: 0,
-            });
-            group.hosts.insert(*host);
-            group.lines += 1;
+            self.lines.push((event.position(), *host, line.clone()));
         }
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
+        let mut all = BTreeMap::new();
+        for first in self.lines.iter().filter(|line| !announces_step_down(line, state)) {
+            let group = all.entry(signature(&first.2)).or_insert_with(|| Group {
+                first: first.clone(),
+                hosts: BTreeSet::new(),
+                lines: 0,
+            });
+            group.hosts.insert(first.1);
+            group.lines += 1;
+        }
         let describe = |group: &Group| {
             let ((at, host, line), hosts) = (&group.first, Vec::from_iter(group.hosts.iter().copied()));
             let mut story = vec![format!("{host} logged (#{}): {line}", at.index)];
@@ -70,7 +83,7 @@ impl Checker for FatalLines {
         let calm_until = (first_fault.map(|fault| fault.from).or(setup_end))
             .filter(|_| state.promise_for(Guarantee::FatalLines).is_none());
         let (notes, groups): (Vec<&Group>, Vec<&Group>) =
-            (self.groups.values()).partition(|group| Some(group.first.0.time) < calm_until);
+            (all.values()).partition(|group| Some(group.first.0.time) < calm_until);
         let mut summary = match (groups.len(), notes.len()) {
             (0, 0) => "no log has a fatal line".to_string(),
             (0, _) => "no fault caused a new fatal line".to_string(),

@@ -95,3 +95,11 @@ pub(crate) fn anomaly(
 pub(crate) fn count(n: u64, one: &str, many: &str) -> String {
     format!("{n} {}", if n == 1 { one } else { many })
 }
+
+/// Says how long an anomaly lasted. The duration of one that `lasts` to the end depends only on the length of the run.
+pub(crate) fn describe_duration(duration: Nanos, lasts: bool) -> String {
+    match lasts {
+        true => format!("until the end of the run, for at least {duration}"),
+        false => format!("for {duration}"),
+    }
+}

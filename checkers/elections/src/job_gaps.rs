@@ -12,8 +12,8 @@ use crate::jobs::AtTheEnd;
 use crate::state::State;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::keys::LeaderShape;
-use splitbrain_core::keys::jobs::{longest_gap, usual_gap};
-use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
+use splitbrain_core::keys::jobs::{gaps_by_fault, usual_gap};
+use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
@@ -34,22 +34,69 @@ fn calm_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
     periods
 }
 
+/// Returns `true` if a fault was active before the next job after `last` was overdue.
+fn has_fault_after(last: Nanos, log: &JobLog, state: &State) -> bool {
+    let starts = log.start_times();
+    let first_fault = state.fault_log.faults().first().map_or(Nanos::MAX, |fault| fault.from);
+    // Jobs that come in bursts have a short usual gap.
+    let calm = starts.windows(2).take_while(|pair| pair[1] < first_fault);
+    let longest = calm.map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
+    let overdue = (usual_gap(&starts).unwrap_or_default() * 3)
+        .max(longest * 2)
+        .max(Nanos::secs(1));
+    let mut faults = state.fault_log.faults().iter();
+    faults.any(|fault| fault.is_active_in(last, last + overdue))
+}
+
+/// Returns the verdict of `progress` for a pool of workers. `found` are the periods in which no worker was busy.
+pub(crate) fn judge_progress(mut found: Vec<Anomaly>, log: &JobLog, state: &State) -> Verdict {
+    let starts = log.start_times();
+    found.retain_mut(|found| {
+        let next = starts.partition_point(|start| *start <= found.from);
+        let (Some(last), Some(usual)) = (starts[..next].last(), usual_gap(&starts)) else {
+            return false;
+        };
+        found.title = match starts.get(next) {
+            Some(next) => format!("no job ran for {}", *next - *last),
+            None => format!("no job ran from {last:#} until the end of the run"),
+        } + ", although workers reached a majority of the servers";
+        starts.get(next).is_none_or(|next| *next > found.to)
+            && usual * 3 < found.to - found.from
+            && has_fault_after(*last, log, state)
+    });
+    let assess = |found: Anomaly| match found.severity {
+        Severity::Violation => excuses::assess(found, state),
+        Severity::Hazard => found,
+    };
+    let summary = format!(
+        "{} without a job during a fault",
+        count(found.len() as u64, "long period", "long periods")
+    );
+    Verdict::new(
+        Guarantee::Progress.name(),
+        summary,
+        found.into_iter().map(assess).collect(),
+    )
+}
+
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
-fn stall(log: &JobLog, (from, to): (Nanos, Nanos), usual: Nanos, state: &State) -> Result<Anomaly, String> {
+fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts[log.starts.partition_point(|start| start.time < from).saturating_sub(1)];
-    let mut faults = state.fault_log.faults().iter();
-    if !faults.any(|fault| fault.is_active_in(last.time, last.time + (usual * 3).max(Nanos::secs(1)))) {
+    if !has_fault_after(last.time, log, state) {
         let time = last.time;
         return Err(format!(
-            "the jobs stopped at {time} without a fault: give the program jobs for the whole run"
+            "the jobs stopped at {time:#} without a fault: give the program jobs for the whole run"
         ));
     }
     let story = vec![
         format!("The last job started (#{}).", last.index),
-        format!("No fault was active from {from} to {to}, but no job started."),
+        format!("No fault was active from {from:#} to {to:#}, but no job started."),
     ];
-    let title = format!("no job ran within {bound} after all faults were healed");
+    let mut title = format!("no job ran within {bound} after all faults were healed");
+    if log.starts.last() == Some(&last) {
+        title += ", and none until the end of the run";
+    }
     let found = anomaly(
         Guarantee::Recovery,
         title,
@@ -66,7 +113,7 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), usual: Nanos, state: &State) 
 
 fn judge(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
-    let starts = Vec::from_iter(log.starts.iter().map(|start| start.time));
+    let starts = log.start_times();
     let (Some(healed), Some(end)) = (
         state.phases.get(&RunPhase::Recovery),
         state.phases.get(&RunPhase::Final),
@@ -92,20 +139,14 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         let too_rare = (usual * 2 > bound).then(|| format!("jobs start only every {usual}: increase -o recovery"));
         match too_rare.or_else(|| state.recovery_obstacle()) {
             Some(why) => doubt = Some(format!("no job ran within {bound} after a fault, but {why}")),
-            None => match stall(
-                log,
-                (from, first_after(from).map_or(to, |next| next.min(to))),
-                usual,
-                state,
-            ) {
+            None => match stall(log, (from, first_after(from).map_or(to, |next| next.min(to))), state) {
                 Ok(anomaly) => found.push(anomaly),
                 Err(why) => doubt = Some(why),
             },
         }
     }
-    let faults = state.fault_log.faults().iter().filter(|fault| fault.id.is_some());
-    let gaps = Vec::from_iter(faults.map(|fault| (fault, longest_gap(&starts, fault, end.time))));
-    let longest = gaps.iter().map(|(_, gap)| *gap).max();
+    let gaps = gaps_by_fault(&starts, &state.fault_log, end.time);
+    let longest = gaps.iter().map(|(_, gap)| gap.duration).max();
     let mut verdict = match (doubt, first_after(healed.time)) {
         _ if !found.is_empty() => {
             let periods = count(found.len() as u64, "period", "periods");
@@ -122,7 +163,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     (verdict.measurements).extend(longest.map(|gap| seconds("longest time without a job", gap)));
     for (fault, gap) in gaps {
         let name = format!("time without a job (fault {})", fault.id.unwrap_or_default());
-        verdict.measurements.push(seconds(&name, gap));
+        verdict.measurements.push(seconds(&name, gap.duration));
     }
     verdict
 }

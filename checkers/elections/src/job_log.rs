@@ -84,6 +84,19 @@ impl JobLog {
         }
     }
 
+    /// Returns `true` if a job has run twice, and a process that still exists has not finished its run.
+    pub fn has_unfinished_repetition(&self) -> bool {
+        let is_open = |run: &JobRun| run.finished.is_none() && self.workers[&run.host].incarnation == run.incarnation;
+        self.runs
+            .values()
+            .any(|runs| runs.len() > 1 && runs.iter().any(is_open))
+    }
+
+    /// Returns the time of the start of each run, in order.
+    pub fn start_times(&self) -> Vec<Nanos> {
+        Vec::from_iter(self.starts.iter().map(|start| start.time))
+    }
+
     fn add(&mut self, host: Name, event: AddedEvent, at: Position) {
         let Worker { incarnation, answered } = *self.workers.entry(host).or_default();
         let earliest = answered - self.delay;

@@ -16,8 +16,9 @@ use crate::findings::{anomaly, count};
 use crate::job_log::{JobLog, JobRun};
 use crate::keys::name_others;
 use crate::state::State;
+use splitbrain_core::event::RunPhase;
 use splitbrain_core::keys::LeaderShape;
-use splitbrain_core::keys::jobs::missed_ticks;
+use splitbrain_core::keys::jobs::{missed_ticks, usual_gap};
 use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, Severity, Verdict, name};
 
 pub(crate) const ONCE: CheckerInfo = CheckerInfo {
@@ -196,6 +197,31 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
     Verdict::new(checker, summary, found.into_iter().map(|(_, found)| found).collect())
 }
 
+/// Returns the time of the first run of each job, in order.
+fn first_runs(log: &JobLog) -> Vec<Nanos> {
+    let mut times = Vec::from_iter(log.runs.values().map(|runs| runs[0].started.at.time));
+    times.sort_unstable();
+    times
+}
+
+/// Returns the number of ticks that were overdue when the run ended. No later key shows that they are missing.
+fn ticks_after_last_job(log: &JobLog, state: &State) -> u64 {
+    let (times, end) = (first_runs(log), state.phases.get(&RunPhase::Final));
+    let ticks = || (end?.time - *times.last()?).0.checked_div(usual_gap(&times)?.0);
+    ticks().filter(|ticks| *ticks > 2).map_or(0, |ticks| ticks - 1)
+}
+
+/// The keys can be consecutive although no job ran for long: they are a counter, or the scheduler has caught up.
+fn describe_missed(missed: u64, log: &JobLog) -> String {
+    let (times, ticks) = (first_runs(log), count(missed, "tick was", "ticks were"));
+    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
+    match longest.zip(usual_gap(&times)) {
+        Some((longest, usual)) if missed == 0 && longest > usual * 3 => format!("; no job ran for up to {longest}"),
+        Some(_) => format!("; {ticks} missed"),
+        None => format!("; {ticks} missed between the first and the last row"),
+    }
+}
+
 fn once(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(ONCE.name, Guarantee::ExactlyOnce, why);
     let (of_lines, of_rows) = (repeated_lines(log, state), repeated_rows(log, state));
@@ -220,7 +246,8 @@ fn once(log: &JobLog, state: &State) -> Verdict {
         }
     };
     let mut summary = format!("{repeated} of {} ran more than once", count(jobs as u64, "job", "jobs"));
-    summary.extend(missed.map(|missed| format!("; {} missed", count(missed, "tick was", "ticks were"))));
+    let missed = missed.map(|missed| missed + ticks_after_last_job(log, state));
+    summary.extend(missed.map(|missed| describe_missed(missed, log)));
     let mut verdict = verdict(ONCE.name, summary, of_rows.into_iter().chain(of_lines).collect());
     verdict.measurements = vec![
         figure("jobs", jobs as f64, ""),

@@ -37,6 +37,7 @@ mod figures;
 mod final_agreement;
 mod findings;
 mod highest_leads;
+mod idle_lock;
 mod ids;
 mod isolated_writes;
 mod job_gaps;
@@ -48,6 +49,7 @@ mod leases;
 mod linearizable;
 mod lock;
 mod lock_out;
+mod lookout;
 pub mod native_format;
 mod observers;
 mod overlap_activity;
@@ -58,6 +60,7 @@ mod real_time;
 mod recovery;
 mod replicas;
 mod restart;
+mod rhythm;
 mod rows;
 mod signals;
 mod stability;
@@ -70,12 +73,15 @@ mod storage_order;
 mod tokens;
 mod unjudged;
 mod work;
+mod work_gaps;
 mod work_lines;
 
 #[cfg(test)]
 mod tests;
 
 pub use checker::{CheckerInfo, Judge, judge};
+#[doc(hidden)]
+pub use lookout::lookout;
 use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
@@ -125,8 +131,8 @@ pub const CHECKERS: &[CheckerInfo] = &[
     fatal_lines::CHECKER,
 ];
 
-/// Checkers for the jobs of an unmodified program. Each adds to the verdict of the checker with its name.
-const JOB_CHECKERS: &[CheckerInfo] = &[jobs::ONCE, jobs::ALONE, job_gaps::CHECKER];
+/// Checkers for the jobs and the work of an unmodified program. Each adds to the verdict of the checker with its name.
+const JOB_CHECKERS: &[CheckerInfo] = &[jobs::ONCE, jobs::ALONE, job_gaps::CHECKER, work_gaps::CHECKER];
 
 /// Returns the checkers that judge a history with this header.
 fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
@@ -135,6 +141,7 @@ fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
     let has_only_work = signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled());
     let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
         Ok(OrderedEffects) if shape.has_job_rows => false,
+        Ok(Progress) if shape.has_job_lines => true,
         Ok(HighestLeads) => shape.is_single(),
         Ok(LeaderPerEpoch | EpochsInRealTime) if shape.holders > 1 => false,
         // An answer waits for the next work line, which can belong to another key.

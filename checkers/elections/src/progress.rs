@@ -9,6 +9,10 @@
 //! "Examining Raft's behaviour during partial network failures", 2021). If such a host exists, the checker reports a
 //! missing leader as a warning (a *hazard*) instead of a violation.
 //!
+//! Unless a server has started again, an estimated bound is limited by the lease ([`crate::estimates::lease_bound`]).
+//! In a pool of workers, a host leads while it has a job. A leader that does no work for as long is a hazard
+//! ([`Hangs`]).
+//!
 //! The checker also reports the time from each fault that disables the leader to the next election
 //! ([`splitbrain_core::failover`]).
 //!
@@ -19,7 +23,9 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses;
 use crate::figures::{figure, percentiles};
 use crate::findings::{anomaly, count};
+use crate::job_gaps;
 use crate::state::State;
+use crate::work_gaps::Hangs;
 use splitbrain_core::event::Position;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
 use splitbrain_core::plan::Workload;
@@ -49,10 +55,15 @@ struct Progress {
     late_answers: BTreeMap<Name, Position>,
     /// Whether the current period without a leader is already reported.
     is_reported: bool,
+    /// Whether a server has started again since the last sign of a leader.
+    has_new_server: bool,
     /// Whether `majority` must be recomputed, for example because a fault has started or ended.
     is_outdated: bool,
     /// Longest time for which a connected majority had no leader.
     longest: Nanos,
+    /// Event at which `majority` was found.
+    majority_since: Option<Position>,
+    hangs: Hangs,
     anomalies: Vec<Anomaly>,
 }
 
@@ -126,7 +137,7 @@ impl Majority {
         let last = answers.values().max().unwrap_or(&since);
         let story = vec![
             format!(
-                "{} were healthy and connected since {} (#{}).",
+                "{} were healthy and connected since {:#} (#{}).",
                 list(&self.servers),
                 since.time,
                 since.index
@@ -162,12 +173,16 @@ impl Checker for Progress {
 
     fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
+        self.hangs.update(state);
         self.is_outdated |= match (&event.body, event.kind) {
             // A fault is active from the start of its injection until its healing is confirmed.
             (Body::Fault(_), Kind::Ok) | (Body::Heal(_), Kind::Invoke) => !event.killed_or_exited_hosts().is_empty(),
             (Body::Phase { .. }, _) => true,
             _ => state.faults.last_change == Some(at),
         };
+        if let Body::Started { host, incarnation: 2.. } = event.body {
+            self.has_new_server |= state.header.hosts.iter().any(|it| it.name == host && it.is_replica());
+        }
         // Hundreds of hosts can start together. One search after the last start is enough.
         if state.header.hosts.len() > LARGE_CLUSTER_THRESHOLD
             && matches!(event.body, Body::Started { .. } | Body::Ready { .. })
@@ -178,6 +193,7 @@ impl Checker for Progress {
             let majority = find_majority(state).filter(|_| state.is_faults_phase());
             if majority != self.majority || matches!(event.body, Body::Stalled { .. }) {
                 (self.majority, self.since, self.late_answers) = (majority, Some(at), BTreeMap::new());
+                self.majority_since = Some(at);
             }
         }
         let (Some(majority), Some(since), Some(host)) = (&self.majority, self.since, event.body.host()) else {
@@ -192,10 +208,20 @@ impl Checker for Progress {
         if matches!(event.body, Body::Elected { .. }) || (belief.is_some() && !self.late_answers.is_empty()) {
             self.longest = self.longest.max(at.time - since.time);
         }
+        if let Some(available) = self.majority_since.max(self.last_startup)
+            && belief.is_some_and(|belief| belief.leadership_claim().is_some())
+            && majority.candidates.contains(&host)
+        {
+            self.hangs.note_claim(host, at, available, state);
+        }
         if has_led && majority.reachable.contains(&host) {
             (self.since, self.late_answers, self.is_reported) = (Some(at), BTreeMap::new(), false);
+            self.has_new_server = false;
         } else if let Some(invoked) = belief.and_then(|belief| belief.invoked_at)
-            && let Some(bound) = state.failover_bound()
+            && let Some(bound) = state
+                .lease_bound
+                .filter(|_| !self.has_new_server)
+                .or(state.failover_bound())
             && let since = since.max(self.last_startup.unwrap_or(since))
             && invoked.time > since.time + bound
             && majority.candidates.contains(&host)
@@ -214,6 +240,9 @@ impl Checker for Progress {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
+        if let Some(jobs) = state.jobs.as_ref().filter(|_| !state.shape.has_leaders) {
+            return job_gaps::judge_progress(std::mem::take(&mut self.anomalies), jobs, state);
+        }
         for found in self
             .anomalies
             .iter_mut()
@@ -225,13 +254,20 @@ impl Checker for Progress {
             .header
             .guarantee_time_bound(Guarantee::Progress)
             .unwrap_or(Nanos::MAX);
+        let lasted = self.anomalies.iter().map(|found| found.to - found.from).min();
+        let bound = state
+            .lease_bound
+            .filter(|_| lasted.is_some_and(|time| time <= bound))
+            .unwrap_or(bound);
         let summary = match self.anomalies.len() as u64 {
+            0 if !self.hangs.found.is_empty() => "the work stopped under a leader".to_string(),
             0 => format!("no connected majority was leaderless for {bound}"),
             n => format!(
                 "a connected majority was leaderless for {bound} in {}",
                 count(n, "period", "periods")
             ),
         };
+        self.anomalies.append(&mut self.hangs.found);
         let mut verdict = Verdict::new(CHECKER.name, summary, std::mem::take(&mut self.anomalies));
         let outages = state.outages();
         let times = outages.times(|fault| fault.is_some());

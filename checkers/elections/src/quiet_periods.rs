@@ -86,7 +86,7 @@ impl QuietPeriods {
             let mut evidence = [&answers[..], &[*since]].concat();
             let mut story = vec![
                 format!(
-                    "From {} on, no fault was active and no host led (#{}).",
+                    "From {:#} on, no fault was active and no host led (#{}).",
                     since.time, since.index
                 ),
                 format!(
@@ -100,7 +100,7 @@ impl QuietPeriods {
             if let Some(next) = reigns.get(reigns.partition_point(|reign| reign.first_evidence < last)) {
                 let at = next.first_evidence;
                 story.push(format!(
-                    "The next leader was {}, at {} (#{}).",
+                    "The next leader was {}, at {:#} (#{}).",
                     next.host, at.time, at.index
                 ));
                 evidence.push(at);

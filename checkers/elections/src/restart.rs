@@ -5,14 +5,17 @@
 //!
 //! A process may exit while its disk is full or its syncs fail. Such an exit is not an anomaly. Neither is the exit of
 //! an observed candidate that has lost its leadership, which is how Kubernetes controllers step down.
+//!
+//! The healing of a clock fault can restart a server. This restart is no part of the fault, so the crashes that it
+//! causes on other hosts count only if the host then fails to restart.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses;
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Severity, Verdict};
-use std::collections::BTreeMap;
+use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Severity, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Restart.name(),
@@ -26,6 +29,9 @@ struct Restart {
     expected_exits: ExpectedExits,
     /// Crashes of each host, with the exit status and the last log lines.
     crashes: BTreeMap<Name, Vec<(Position, String)>>,
+    /// Hosts that the healing of a clock fault has restarted, and the time until which others can crash because of it.
+    healing: Option<(Vec<Name>, Nanos)>,
+    after_healing: BTreeSet<Position>,
 }
 
 impl Checker for Restart {
@@ -35,10 +41,20 @@ impl Checker for Restart {
 
     fn process_event(&mut self, event: &Event, state: &State) {
         self.expected_exits.apply_event(event);
+        match &event.body {
+            Body::Heal(step) if step.kind == FaultKind::Clock && !matches!(step.action, Action::Clock { .. }) => {
+                self.healing = Some((step.targets.clone(), event.time + excuses::notice_time(state)));
+            }
+            Body::Fault(_) => self.healing = None,
+            _ => {}
+        }
         if let Body::Exited { host, how, crash: true } = &event.body
             && !self.expected_exits.contains(*host)
             && !state.step_downs.is_exit_a_step_down
         {
+            if (self.healing.as_ref()).is_some_and(|(hosts, until)| !hosts.contains(host) && event.time <= *until) {
+                self.after_healing.insert(event.position());
+            }
             self.crashes
                 .entry(*host)
                 .or_default()
@@ -47,7 +63,15 @@ impl Checker for Restart {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        let summary = match self.crashes.values().map(Vec::len).sum::<usize>() {
+        let mut uncounted = 0;
+        self.crashes.retain(|host, crashes| {
+            let is_uncounted = |(at, _): &mut (Position, String)| self.after_healing.contains(at);
+            if !state.abandoned.contains_key(host) {
+                uncounted += crashes.extract_if(.., is_uncounted).count() as u64;
+            }
+            !crashes.is_empty()
+        });
+        let mut summary = match self.crashes.values().map(Vec::len).sum::<usize>() {
             0 => "no process crashed".to_string(),
             n => format!(
                 "{} on {}",
@@ -55,12 +79,29 @@ impl Checker for Restart {
                 count(self.crashes.len() as u64, "host", "hosts")
             ),
         };
+        if uncounted > 0 {
+            let crashes = count(uncounted, "crash", "crashes");
+            summary += &format!(", apart from {crashes} after the restart that healed a clock fault");
+        }
         let anomalies = self
             .crashes
             .iter()
             .map(|(host, crashes)| describe(*host, crashes, state));
         Verdict::new(CHECKER.name, summary, anomalies.collect())
     }
+}
+
+/// Returns the part of the text of an `exited` event that most probably names the error. The text ends with the last
+/// lines of the log.
+fn last_error(how: &str) -> &str {
+    let names_error = |line: &&str| {
+        let line = line.to_lowercase();
+        ["error", "exception", "panic", "fatal"]
+            .iter()
+            .any(|word| line.contains(word))
+    };
+    let mut lines = how.rsplit(" | ");
+    lines.clone().find(names_error).or(lines.next()).unwrap_or(how)
 }
 
 fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomaly {
@@ -80,6 +121,7 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         title = format!("{host} crashed and failed to restart");
         is_permanent = true;
     }
+    title += &format!(": {:.160}", last_error(last_log));
     if last_log != first_log {
         story.push(format!("The last crash was different (#{}): {last_log}", last.index));
     }

@@ -3,10 +3,13 @@
 //! Elections are expected directly after a fault is healed. The checker counts these elections separately if they occur
 //! within the system's time limit for a failover. At all other times without a fault, frequent changes are an anomaly.
 //!
+//! Fewer changes are an anomaly if the lock then stays without a holder ([`crate::idle_lock`]).
+//!
 //! The checker skips the `lock` workload, which changes the leader on purpose.
 use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::{Findings, anomaly, count};
+use crate::idle_lock;
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
@@ -92,8 +95,10 @@ impl Checker for Stability {
             end - reign.first_evidence.time < state.header.failure_timeout()
         };
         let reigns = state.beliefs.reigns();
+        let idle_lock = idle_lock::find(state, self.fault_free.duration + self.after_healing.duration);
         // A leader that loses its lease has led for longer.
-        if state.is_released_often() && reigns.iter().filter(is_brief).count() * 2 > reigns.len() {
+        if idle_lock.is_none() && state.is_released_often() && reigns.iter().filter(is_brief).count() * 2 > reigns.len()
+        {
             return Verdict::not_applicable(CHECKER.name, "the lock is taken and released all the time");
         }
         let mut findings = Findings::default();
@@ -101,7 +106,9 @@ impl Checker for Stability {
         let changes = std::cmp::max_by_key(&self.fault_free.new_epochs, &self.fault_free.elections, |list| {
             list.len()
         });
-        if changes.len() >= MIN_CHANGES && self.fault_free.per_minute(changes.len()) >= MIN_CHANGES as f64 {
+        if let Some(found) = idle_lock {
+            findings.add_anomaly(found);
+        } else if changes.len() >= MIN_CHANGES && self.fault_free.per_minute(changes.len()) >= MIN_CHANGES as f64 {
             let first = &changes[..MIN_CHANGES];
             let story = first
                 .iter()

@@ -1,6 +1,7 @@
 //! State that all checkers share, for example the current leaders, the phases and the faults.
 use crate::active_faults::ActiveFaults;
 use crate::job_log::JobLog;
+use crate::rhythm::{self, Rhythm};
 use crate::step_down_evidence::StepDownEvidence;
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
@@ -37,6 +38,9 @@ pub(crate) struct State {
     /// Number of the elections of all keys. It is known at the end of a history with keys.
     pub key_elections: Option<u64>,
     pub jobs: Option<JobLog>,
+    /// Empty unless the plan observes work.
+    pub rhythm: Rhythm,
+    pub has_work: bool,
     /// Status that a host reported in the newest event, including whether the host believes that it leads. `None` if
     /// the newest event does not show what a host believes.
     pub belief_from_event: Option<Belief>,
@@ -65,6 +69,7 @@ pub(crate) struct State {
     /// Hosts that the runner no longer tries to restart, each with its `abandoned` event.
     pub abandoned: BTreeMap<Name, Position>,
     progress_bound: Option<Nanos>,
+    pub lease_bound: Option<Nanos>,
     /// Maps each restarted host to the event in which it first reported its role after the restart. The value is `None`
     /// while the host is still starting.
     startups: SmallMap<Name, Option<Position>>,
@@ -94,6 +99,8 @@ impl State {
             },
             key_elections: None,
             jobs: shape.has_jobs().then(|| JobLog::new(header)),
+            rhythm: Rhythm::default(),
+            has_work: rhythm::has_work_lines(header),
             belief_from_event: None,
             final_answers: LatestStatuses::default(),
             phases: BTreeMap::new(),
@@ -113,6 +120,7 @@ impl State {
             leader_hits: LeaderHits::default(),
             abandoned: BTreeMap::new(),
             progress_bound: header.guarantee_time_bound(Guarantee::Progress),
+            lease_bound: crate::estimates::lease_bound(header),
             startups: SmallMap::default(),
             unhealed: BTreeSet::new(),
             storage_starts: 0,
@@ -165,6 +173,9 @@ impl State {
         self.belief_from_event = self.beliefs.apply_event(event);
         self.holders.apply_event(event);
         self.pauses.apply_event(event);
+        if self.has_work {
+            self.rhythm.apply_event(event, self.fault_log.faults().is_empty());
+        }
         self.fault_log.apply_event(event);
         self.storage_died |= event
             .killed_or_exited_hosts()
@@ -244,6 +255,10 @@ impl State {
         promises.find(|p| p.guarantee == guarantee && p.holds != Holds::Never)
     }
 
+    pub fn has_steady_work(&self) -> bool {
+        self.rhythm.is_steady(&self.fault_log, self.max_recovery_time())
+    }
+
     /// Returns the promised maximum time until all hosts agree on a new leader. Returns `None` if the system does not
     /// promise a recovery time.
     pub fn max_recovery_time(&self) -> Option<Nanos> {
@@ -258,6 +273,11 @@ impl State {
     /// recovery time.
     pub fn failover_bound(&self) -> Option<Nanos> {
         self.progress_bound.or_else(|| self.max_recovery_time())
+    }
+
+    /// Returns `true` if `time` lies in the final phase, or less than `slack` before it.
+    pub fn is_at_end(&self, time: Nanos, slack: Nanos) -> bool {
+        (self.phases.get(&RunPhase::Final)).is_some_and(|end| time + slack >= end.time)
     }
 
     /// Returns `true` during the faults phase.

@@ -217,6 +217,7 @@ impl Stretch {
             hosts: found.hosts.clone(),
             stale,
             began: self.first_answer.time,
+            noticed: None,
         };
         let (deadline, end) = (rivals.began + bound(state) + TOLERANCE, self.end(state));
         let next = |time: Nanos| {

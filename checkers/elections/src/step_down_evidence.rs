@@ -4,6 +4,7 @@ use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
+use std::collections::BTreeSet;
 
 /// Longest time between a fault or a step-down, and an exit that it explains.
 const EXIT_WINDOW: Nanos = Nanos::secs(30);
@@ -18,6 +19,11 @@ pub(crate) struct StepDownEvidence {
     are_candidates_observed: bool,
     /// Whether the newest `exited` event belongs to a candidate that has ended itself because it lost the leadership.
     pub is_exit_a_step_down: bool,
+    /// Host and time of each such exit.
+    pub exits: Vec<(Name, Nanos)>,
+    /// Hosts that have ended in this way, and have since started only while a fault was active. A program that exits
+    /// without its lock exits again for as long as it cannot reach its server.
+    outcasts: BTreeSet<Name>,
 }
 
 impl StepDownEvidence {
@@ -27,7 +33,7 @@ impl StepDownEvidence {
             is_missing: (deploy.judged_signal()).is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
             contradiction: None,
             are_candidates_observed: deploy.candidate.observe.is_some(),
-            is_exit_a_step_down: false,
+            ..StepDownEvidence::default()
         }
     }
 
@@ -49,7 +55,15 @@ impl StepDownEvidence {
                     Some((at, reason)) => *reason != ReignEndReason::Died && is_recent(at.time),
                 });
                 self.is_missing &= !self.is_exit_a_step_down;
+                self.is_exit_a_step_down |= crash && self.outcasts.contains(&host);
+                if self.is_exit_a_step_down {
+                    self.exits.push((host, event.time));
+                    self.outcasts.insert(host);
+                }
             }
+            Body::Started { host, .. } if !faults.has_injections() => drop(self.outcasts.remove(&host)),
+            Body::Elected { host, .. } => drop(self.outcasts.remove(&host)),
+            Body::Fault(_) if !faults.has_injections() => self.outcasts.clear(),
             Body::Surveyed { .. } => {
                 if let Some((host, AddedEvent::Contradicted { line })) = event.body.added() {
                     self.contradiction.get_or_insert((host, line));

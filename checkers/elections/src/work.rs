@@ -16,7 +16,7 @@ use crate::blame;
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::{self, Rivals};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::{anomaly, count, describe_duration};
 use crate::state::{State, StrongEvidence};
 use crate::work_lines::{Line, Shift, WorkLines};
 use splitbrain_core::belief::ReignInterval;
@@ -133,14 +133,24 @@ impl<'a> Overlap<'a> {
 
     fn rivals(&self, state: &State) -> Rivals {
         let (hosts, began) = (self.hosts(), self.interval().0);
-        match self.reigns(state) {
+        let mut rivals = match self.reigns(state) {
             Some(reigns) => blame::rivals(state, &reigns, began),
             None => Rivals {
                 stale: hosts.clone(),
                 hosts,
                 began,
+                noticed: None,
             },
-        }
+        };
+        let stale = self.shifts().filter(|shift| rivals.stale.contains(&shift.host));
+        rivals.noticed = stale.filter_map(|shift| Some(shift.deposed?.0.time)).max();
+        rivals
+    }
+
+    /// Returns `true` if all hosts still worked when the run ended.
+    fn lasts(&self, state: &State) -> bool {
+        let [before, last] = [3, 1].map(|n| self.chain[self.chain.len() - n].at.time);
+        state.is_at_end(last, last - before)
     }
 
     /// Returns the lines of the first turns, each with its shift.
@@ -184,7 +194,8 @@ impl<'a> Overlap<'a> {
         }
         let signal = state.header.plan.deploy.judged_signal();
         let pattern = signal.and_then(|signal| signal.work.as_deref()).unwrap_or_default();
-        let mut title = format!("{names} {all} did the work '{pattern}' for {}", self.duration(state));
+        let time = describe_duration(self.duration(state), self.lasts(state));
+        let mut title = format!("{names} {all} did the work '{pattern}' {time}");
         if state.shape.holders > 1 {
             title += &format!(", although only {} may", state.shape.holders);
         }
@@ -236,7 +247,7 @@ impl Checker for Work {
             }
             _ => {}
         }
-        let (mut longest, mut anomalies) = (Nanos::ZERO, Vec::new());
+        let (mut longest, mut lasting, mut anomalies) = (Nanos::ZERO, 0.0, Vec::new());
         for overlap in overlaps(&shifts, state.shape.holders) {
             let (found, duration) = (overlap.describe(state), overlap.duration(state));
             if found.severity == Severity::Violation || duration > excuses::notice_time(state) {
@@ -249,15 +260,21 @@ impl Checker for Work {
                 self.confirmed_overlaps.push([a.min(b), a.max(b)]);
             }
             longest = longest.max(duration);
+            lasting += f64::from(overlap.lasts(state));
             anomalies.push(found);
         }
         let summary = match anomalies.len() as u64 {
             0 if state.shape.holders > 1 => format!("at most {} replicas worked at the same time", state.shape.holders),
             0 => "no two replicas worked at the same time".to_string(),
+            n if lasting > 0.0 => format!(
+                "{} of double work, until the end of the run",
+                count(n, "period", "periods")
+            ),
             n => format!("{} of double work, up to {longest}", count(n, "period", "periods")),
         };
         let mut verdict = Verdict::new(CHECKER.name, summary, anomalies);
         (verdict.measurements).push(figure("longest double work", longest.as_secs_f64(), "s"));
+        (verdict.measurements).extend((lasting > 0.0).then(|| figure("double work until the end", lasting, "")));
         verdict
     }
 

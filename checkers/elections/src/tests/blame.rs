@@ -18,8 +18,8 @@ fn titles(checker: &str, events: &str, until: [u64; 2]) -> Vec<String> {
 #[track_caller]
 fn check(events: &str, until: [u64; 2], blamed: &str) {
     let expected = match blamed {
-        "both" => "neither n1 nor n2 stepped down within 1.000s".to_string(),
-        host => format!("{host} did not step down within 1.000s"),
+        "both" => "neither n1 nor n2 stepped down within 1s".to_string(),
+        host => format!("{host} did not step down within 1s"),
     };
     assert_eq!(titles("step-down", events, until), [expected], "{events}");
 }
@@ -65,6 +65,6 @@ fn only_the_writes_of_the_old_leader_are_stale() {
     let found = titles("exclusion", &format!("4950 n2 started 2; {writes}"), [9000, 9000]);
     assert_eq!(
         found,
-        ["n2 and n1 both led for at least 3.900s; 1 write of n2 took effect"]
+        ["n2 and n1 both led for at least 3.9s; 1 write of n2 took effect"]
     );
 }

@@ -292,7 +292,7 @@ fn an_outage_breaks_its_bound_only_while_clients_try() {
         }
         story.write(2, Add, Kind::Ok);
         story.stop(false);
-        story.expect("outage", validity, "2.000s");
+        story.expect("outage", validity, "2s");
         assert_eq!(story.figures().faults[1].write_outage.duration, Nanos::secs(2));
     }
 }

@@ -188,7 +188,7 @@ fn two_reigns_definitely_overlap() {
     invalid(
         "exclusion",
         text,
-        "n1 (epoch 1) and n2 (epoch 2) both led for at least 10.000ms",
+        "n1 (epoch 1) and n2 (epoch 2) both led for at least 10ms",
     );
     let v = verdict(&header(), "exclusion", text);
     let a = &v.anomalies[0];
@@ -197,14 +197,14 @@ fn two_reigns_definitely_overlap() {
     // If a host answers twice as the leader in the same reign, it led during the whole time between these answers. An
     // `elected` event is not necessary for this proof.
     let answers = "10..20 n1 leads 1/1; 30..40 n2 leads 2/1; 90..95 n1 leads 1/1; 70..75 n2 leads 2/1";
-    invalid("exclusion", answers, "at least 30.000ms");
+    invalid("exclusion", answers, "at least 30ms");
     // n1 answered a request that was sent at 60 ms, so n1 led at least until then.
     let overtaken =
         "10 n1 elected 1/1; 20..90 n1 leads 1/1; 60..70 n1 leads 1/1; 40 n2 elected 2/1; 80..85 n2 leads 2/1";
-    invalid("exclusion", overtaken, "at least 20.000ms");
+    invalid("exclusion", overtaken, "at least 20ms");
     let overtaking =
         "10 n1 elected 1/1; 60..70 n1 leads 1/1; 20..90 n1 leads 1/1; 40 n2 elected 2/1; 80..85 n2 leads 2/1";
-    invalid("exclusion", overtaking, "at least 20.000ms");
+    invalid("exclusion", overtaking, "at least 20ms");
     // The system promises a single leader only if no process is paused. In this run, a process is paused, so the two
     // leaders are a hazard and not a violation.
     let lease = holds(Guarantee::Exclusion, Holds::Unless(vec![FaultKind::Pause]));
@@ -216,7 +216,7 @@ fn two_reigns_definitely_overlap() {
 fn a_write_proves_belief_as_an_answer_does() {
     let with = |write: &str| format!("10 n1 elected 1/1 t5; 40 n2 elected 2/1 t6; {write}; 70..80 n2 leads 2/1 t6");
     let write = with("50..60 n1 writes 1 ok 5@1");
-    invalid("exclusion", &write, "both led for at least 10.000ms");
+    invalid("exclusion", &write, "both led for at least 10ms");
     let v = verdict(&header(), "exclusion", &write);
     assert_eq!(v.anomalies[0].evidence, [0, 1, 2, 3, 4, 5]);
     assert!(
@@ -227,7 +227,7 @@ fn a_write_proves_belief_as_an_answer_does() {
     invalid(
         "exclusion",
         &with("50..60 n1 writes 1 ok 5@1; 45..62 n1 writes 2 ok 5@2"),
-        "at least 10.000ms",
+        "at least 10ms",
     );
     let check = |write: &str| valid("exclusion", &with(write));
     // These writes do not prove that the old leader still led after the new election.

@@ -5,7 +5,7 @@ use super::*;
 const ONCE: &str = "exactly-once";
 const JOB_ROWS: &str = r#""effects":{"command":"x","columns":["job","writer"]},"#;
 
-fn pool(keys: &str) -> Header {
+pub(super) fn pool(keys: &str) -> Header {
     deployed(
         r#"{"job":"starts (?P<key>.+)","finished":"finishes (?P<key>.+)"}"#,
         keys,
@@ -144,7 +144,7 @@ fn jobs_must_resume_after_a_fault() {
         "recovery",
         &ticks(3000, cut),
         Validity::Invalid,
-        "no job ran within 1.000s",
+        "no job ran within 1s",
     );
     check(
         &pool(""),

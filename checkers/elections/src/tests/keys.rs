@@ -48,14 +48,14 @@ pub(super) fn deployed(observe: &str, keys: &str) -> Header {
     header
 }
 
-fn keyed(keys: &str) -> Header {
+pub(super) fn keyed(keys: &str) -> Header {
     deployed(
         r#"{"elected":"won (?P<key>.)","deposed":"lost (?P<key>.)","work":"(?P<key>.)"}"#,
         keys,
     )
 }
 
-fn unkeyed(keys: &str) -> Header {
+pub(super) fn unkeyed(keys: &str) -> Header {
     deployed(r#"{"elected":"won","deposed":"lost","work":"synced"}"#, keys)
 }
 

@@ -51,14 +51,14 @@ fn no_leader_emerges() {
     invalid(
         "recovery",
         &text,
-        "no leader was elected within 1.000s after all faults were healed",
+        "no leader was elected within 1s after all faults were healed",
     );
     invalid("final-agreement", &text, "no host leads");
     // The leader emerged too late. All hosts answered "not leader" after the promised time had passed.
     let late = "10 phase recovery; 1020..1030 n1 follows 7; 1020..1030 n2 follows 7; 1020..1030 n3 follows 7; \
         1500 n1 elected 8/1; \
         1510 phase final; 1520..1530 n1 leads 8/1; 1520..1530 n2 follows 8 n1; 1520..1530 n3 follows 8 n1";
-    invalid("recovery", late, "no leader was elected within 1.000s");
+    invalid("recovery", late, "no leader was elected within 1s");
     hazard(
         &holds(Guarantee::Recovery, Holds::Never),
         "recovery",

@@ -13,12 +13,12 @@ fn titles(from_lost_contact: bool, faults: &str) -> Vec<String> {
 
 #[test]
 fn a_leader_without_contact_steps_down_although_it_has_no_successor() {
-    let late = ["n1 did not step down within 1.000s after it lost contact with the servers"];
+    let late = ["n1 did not step down within 1s after it lost contact with the servers"];
     assert_eq!(titles(true, "20..30 fault 1 partition n1"), late);
     assert_eq!(titles(true, "20..30 fault 1 kill n2; 40..50 fault 2 pause n3"), late);
     assert!(titles(false, "20..30 fault 1 partition n1").is_empty());
     let successor = titles(true, "20 n2 elected 2/1; 1200..1210 fault 1 partition n1");
-    assert_eq!(successor, ["n1 did not step down within 1.000s"]);
+    assert_eq!(successor, ["n1 did not step down within 1s"]);
 }
 
 #[test]

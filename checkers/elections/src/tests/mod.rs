@@ -33,6 +33,7 @@ mod excuses;
 mod failovers;
 mod jobs;
 mod keys;
+mod lasting;
 mod liveness;
 mod lost_contact;
 pub(crate) mod model;

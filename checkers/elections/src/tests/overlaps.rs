@@ -12,7 +12,7 @@ fn titles(text: &str) -> Vec<String> {
 
 #[test]
 fn an_overlap_states_the_running_time_and_the_writes() {
-    let start = "n1 (epoch 1) and n2 (epoch 2) both led for at least 70.000ms, not counting 6.000s of pause";
+    let start = "n1 (epoch 1) and n2 (epoch 2) both led for at least 70ms, not counting 6s of pause";
     for (writes, end) in [
         (
             "15 stored 1 t1 v1 base0 n1; 2000 stored 2 t2 v2 base1 n2",
@@ -28,7 +28,7 @@ fn an_overlap_states_the_running_time_and_the_writes() {
         assert_eq!(titles(&format!("{FROZEN}; {writes}")), [format!("{start}; {end}")]);
     }
     let running = FROZEN.replace("pause n1", "partition n1");
-    assert!(titles(&running)[0].ends_with("for at least 6.070s; no write of n1 was seen"));
+    assert!(titles(&running)[0].ends_with("for at least 6.07s; no write of n1 was seen"));
 }
 
 #[test]

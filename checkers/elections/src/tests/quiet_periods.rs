@@ -14,7 +14,7 @@ fn a_leader_must_emerge_in_every_quiet_period() {
     let anomaly = &found.anomalies[0];
     assert_eq!(
         anomaly.title,
-        "no leader was elected within 1.000s, although no fault was active"
+        "no leader was elected within 1s, although no fault was active"
     );
     assert_eq!((anomaly.from, anomaly.to), (Nanos::millis(100), Nanos::millis(1501)));
     // A leader that outlasts the fault does not excuse the time after its step-down.

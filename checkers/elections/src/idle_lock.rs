@@ -1,0 +1,82 @@
+//! Finds a leader that gives up its lock again and again without a fault, so that nobody leads for much of the time.
+//!
+//! A lock that is taken for each piece of work also changes its holder all the time, but the next one takes it at once.
+//! A lock that is dropped stays taken until its lease ends. Only gaps of at least half a failure timeout therefore
+//! count. A schedule has gaps by design, so the module skips plans with jobs, and keys that the plan does not list. It
+//! also skips a program whose only signal is its work.
+use crate::excuses::notice_time;
+use crate::findings::{anomaly, count};
+use crate::state::State;
+use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
+
+/// Shortest gap that counts. Waiting replicas often ask the server only this often.
+const MIN_GAP: Nanos = Nanos::millis(500);
+const MIN_GAPS: usize = 2;
+/// The gaps must take this part of the time without a fault.
+const MIN_SHARE: f64 = 0.25;
+/// Number of gaps that an anomaly quotes.
+const QUOTED_GAPS: usize = 3;
+
+/// A time without a leader.
+struct Gap {
+    /// The host that has stepped down.
+    host: Name,
+    from: Position,
+    to: Position,
+}
+
+fn applies(state: &State) -> bool {
+    let (deploy, shape) = (&state.header.plan.deploy, LeaderShape::of(&state.header.plan.deploy));
+    deploy
+        .judged_signal()
+        .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())
+        && deploy.failure_timeout.is_some()
+        && !shape.has_jobs()
+        && (!shape.is_keyed || deploy.added().keys.is_some())
+}
+
+/// Returns the long gaps that no fault can have caused.
+fn calm_gaps(state: &State) -> Vec<Gap> {
+    let began = state.phases.get(&RunPhase::Faults).map_or(Nanos::MAX, |at| at.time);
+    let shortest = MIN_GAP.max(Nanos(state.header.failure_timeout().0 / 2));
+    let (mut gaps, mut last_end) = (Vec::new(), None::<(Position, Name)>);
+    for reign in state.beliefs.reigns() {
+        let to = reign.first_evidence;
+        gaps.extend(last_end.map(|(from, host)| Gap { host, from, to }));
+        let Some((end, _)) = &reign.end else { break };
+        last_end = last_end.max(Some((*end, reign.host)));
+    }
+    gaps.retain(|Gap { from, to, .. }| {
+        let mut faults = state.fault_log.faults().iter();
+        from.time >= began
+            && to.time - from.time >= shortest
+            && !faults.any(|fault| fault.is_active_in(from.time - notice_time(state), to.time))
+    });
+    gaps
+}
+
+/// `calm` is the time of the run in which no fault was active.
+pub(crate) fn find(state: &State, calm: Nanos) -> Option<Anomaly> {
+    let gaps = applies(state).then(|| calm_gaps(state))?;
+    let idle = gaps
+        .iter()
+        .fold(Nanos::ZERO, |sum, gap| sum + (gap.to.time - gap.from.time));
+    if gaps.len() < MIN_GAPS || idle.as_secs_f64() < MIN_SHARE * calm.as_secs_f64() {
+        return None;
+    }
+    let quoted = &gaps[..gaps.len().min(QUOTED_GAPS)];
+    let mut story = Vec::from_iter(quoted.iter().flat_map(|Gap { host, from, to }| {
+        [
+            format!("{host} stepped down (#{}).", from.index),
+            format!("The next leader came {} later (#{}).", to.time - from.time, to.index),
+        ]
+    }));
+    story.push("If the lock is taken for each run of a schedule, add the key job to the table observe.".into());
+    let times = count(gaps.len() as u64, "time", "times");
+    let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {calm}");
+    let evidence = Vec::from_iter(quoted.iter().flat_map(|gap| [gap.from, gap.to]));
+    let hosts = Vec::from_iter(quoted.iter().map(|gap| gap.host));
+    Some(anomaly(Guarantee::Stability, title, story, &evidence, &hosts))
+}

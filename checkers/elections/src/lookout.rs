@@ -1,0 +1,162 @@
+//! Keeps a run of an observed program going until the checkers can judge it.
+//!
+//! **Setup.** A fault that comes before the second job hides whether the jobs have stopped. The faults therefore wait
+//! until the program has shown its rhythm: some jobs, some work, and a leader for each listed key.
+//!
+//! **Recovery.** All hosts can agree on a leader while an old one still works. A run that ends now shows only the part
+//! that a pause excuses. The recovery phase therefore goes on in these cases:
+//!
+//! - A host works although it should not. The run waits for the end of all excuses, and then for a proof.
+//! - The work has not resumed since the last fault.
+//! - A job runs for the second time, and a run of it has not finished.
+//! - The plan has effects but no work lines, so nothing shows a late writer, and an excuse still applies.
+//!
+//! The limit is the recovery bound, and at least three notice times.
+use crate::excuses::{self, notice_time};
+use crate::rhythm::STEADY_LINES;
+use crate::state::State;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::generator::Lookout;
+use splitbrain_core::keys::Holders;
+use splitbrain_core::{Body, Event, Guarantee, Header, Nanos};
+
+/// Number of jobs that show a rhythm.
+const FIRST_JOBS: usize = 3;
+/// Number of lines of a host that should not work, with which a proof of double work has some to spare.
+const PROOF_LINES: u32 = 5;
+/// Time from a line to an answer that shows that the next line is later, without the delay of the lines.
+const ANSWER_TIME: Nanos = Nanos::millis(200);
+/// Shortest silence after which a host has stopped its work.
+const MIN_SILENCE: Nanos = Nanos::millis(700);
+/// Time between two searches of all jobs.
+const JOB_INTERVAL: Nanos = Nanos::millis(200);
+
+/// Returns the lookout for a run, or `None` if the run observes no program.
+#[doc(hidden)]
+pub fn lookout(header: &Header) -> Option<Box<dyn Lookout>> {
+    let signal = header.plan.deploy.judged_signal()?;
+    Some(Box::new(OpenAnomalies {
+        state: State::new(header),
+        holders: Holders::new(&header.plan.deploy),
+        line_delay: signal.line_delay(),
+        first_asked: None,
+        lines_since_change: 0,
+        last_stray: None,
+        unexcused: None,
+        next_job_check: Nanos::ZERO,
+    }))
+}
+
+struct OpenAnomalies {
+    state: State,
+    holders: Holders,
+    line_delay: Nanos,
+    /// Time at which the setup phase could have ended.
+    first_asked: Option<Nanos>,
+    /// Number of work lines since the last injection or healing.
+    lines_since_change: u64,
+    /// Time of the last *stray* line: work of a host that does not lead, or that has a rival.
+    last_stray: Option<Nanos>,
+    /// Time of the first stray line that no fault can excuse, and the number of these lines.
+    unexcused: Option<(Nanos, u32)>,
+    next_job_check: Nanos,
+}
+
+impl OpenAnomalies {
+    fn note_work(&mut self, key: &str, body: &Body, time: Nanos) {
+        let Body::Worked { host, .. } = body else { return };
+        self.lines_since_change += 1;
+        let leads = self.holders.of(key).any(|(holder, _)| holder == *host);
+        if leads && self.holders.of(key).count() <= self.state.shape.holders {
+            return;
+        }
+        if self
+            .last_stray
+            .replace(time)
+            .is_some_and(|last| time > last + self.silence())
+        {
+            self.unexcused = None;
+        }
+        if time > excuses::last_end(&self.state, Guarantee::ExclusiveWork) {
+            self.unexcused.get_or_insert((time, 0)).1 += 1;
+        }
+    }
+
+    /// Returns the time without a line after which work has stopped.
+    fn silence(&self) -> Nanos {
+        MIN_SILENCE.max(self.state.rhythm.longest_gap() * 2) + self.line_delay
+    }
+
+    fn lacks_rhythm(&self, since: Nanos, now: Nanos) -> bool {
+        let State { header, shape, .. } = &self.state;
+        let is_early = now < since + header.failure_timeout();
+        let lacks_leader = |key| self.holders.of(key).next().is_none();
+        let jobs = self.state.jobs.as_ref().filter(|_| shape.has_job_lines);
+        let lacks_jobs = jobs.is_some_and(|jobs| {
+            // The checker cannot judge jobs that are rarer than this.
+            let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
+            let last = jobs.starts.last().map_or(since, |start| start.time);
+            jobs.starts.len() < FIRST_JOBS && now < last + patience
+        });
+        let lacks_work = self.state.has_work && self.lines_since_change < STEADY_LINES;
+        lacks_jobs || (is_early && (lacks_work || self.holders.declared_keys().any(lacks_leader)))
+    }
+
+    fn has_open_double_work(&self, now: Nanos) -> bool {
+        let time_of_proof = (self.line_delay + ANSWER_TIME) * u64::from(PROOF_LINES);
+        let is_proven = |(first, lines)| lines >= PROOF_LINES && now >= first + time_of_proof;
+        self.last_stray.is_some_and(|last| now < last + self.silence()) && !self.unexcused.is_some_and(is_proven)
+    }
+
+    /// A paused host needs one round of its work to show whether it goes on.
+    fn awaits_work(&self, since: Nanos, now: Nanos) -> bool {
+        let patience = match self.state.has_steady_work() {
+            true => self.state.max_recovery_time().unwrap_or_default(),
+            false => self.state.rhythm.longest_gap() * STEADY_LINES,
+        };
+        self.state.has_work && self.lines_since_change < STEADY_LINES && now < since + patience + self.line_delay
+    }
+
+    fn has_open_job(&mut self, now: Nanos) -> bool {
+        let Some(jobs) = self.state.jobs.as_ref().filter(|_| self.state.shape.has_job_ends) else {
+            return false;
+        };
+        if now >= self.next_job_check && jobs.has_unfinished_repetition() {
+            self.next_job_check = now + JOB_INTERVAL;
+        }
+        now < self.next_job_check
+    }
+
+    fn has_excused_effects(&self, now: Nanos) -> bool {
+        let State { header, shape, .. } = &self.state;
+        let is_blind = header.plan.deploy.effects.is_some() && !shape.has_job_rows && !self.state.has_work;
+        is_blind && now < excuses::last_end_of_bounded(&self.state, Guarantee::OrderedEffects)
+    }
+}
+
+impl Lookout for OpenAnomalies {
+    fn notify(&mut self, event: &Event) {
+        self.state.apply_event(event);
+        self.holders.apply_event(event);
+        match &event.body {
+            Body::Fault(_) | Body::Heal(_) => (self.lines_since_change, self.unexcused) = (0, None),
+            body => match body.added().and_then(|(host, added)| added.without_key(host)) {
+                Some((key, body)) => self.note_work(&key, &body, event.time),
+                None => self.note_work("", body, event.time),
+            },
+        }
+    }
+
+    fn prolongs_phase(&mut self, now: Nanos) -> bool {
+        let Some(began) = self.state.phases.get(&RunPhase::Recovery).map(|began| began.time) else {
+            let since = *self.first_asked.get_or_insert(now);
+            return self.lacks_rhythm(since, now);
+        };
+        let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
+        now < began + limit
+            && (self.has_open_double_work(now)
+                || self.awaits_work(began, now)
+                || self.has_excused_effects(now)
+                || self.has_open_job(now))
+    }
+}

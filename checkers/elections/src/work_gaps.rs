@@ -1,0 +1,121 @@
+//! Checks that the work of a leader resumes: after the faults, and during them if the servers are available.
+//!
+//! A program can hold its lock while the thread that works hangs or has ended. A program can also run out of work, so
+//! the result is only a hazard, and needs work that was steady until a fault.
+use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::findings::anomaly;
+use crate::rhythm::{STEADY_LINES, has_work_lines};
+use crate::state::State;
+use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::{Anomaly, Event, Guarantee, HostSpec, Name, Nanos, Severity, Verdict};
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: Guarantee::Recovery.name(),
+    about: "the work resumes within the promised time after all faults are healed",
+    applies: has_work_lines,
+    new: || Box::new(WorkGaps),
+};
+
+/// Finds long interruptions of steady work under a leader, for the checker `progress`.
+#[derive(Default)]
+pub(crate) struct Hangs {
+    /// The last line before an interruption that has exceeded its bound, the leader, and the proof.
+    open: Option<(Position, Name, Position)>,
+    pub found: Vec<Anomaly>,
+}
+
+impl Hangs {
+    /// Notes that `leader` has answered at `at` that it leads, and that the servers are available since `since`.
+    pub fn note_claim(&mut self, leader: Name, at: Position, since: Position, state: &State) {
+        let Some((last, _)) = state.rhythm.last.filter(|_| self.open.is_none()) else {
+            return;
+        };
+        let has_new_server = |host: &HostSpec| {
+            let restart = state.fault_log.next_restart(host.name, last.time);
+            host.is_replica() && restart.is_some()
+        };
+        let is_overdue =
+            |bound: Nanos| at.time > last.max(since).time + bound.max(state.rhythm.longest_gap() * STEADY_LINES);
+        if state.lease_bound.or(state.failover_bound()).is_some_and(is_overdue)
+            && state.has_steady_work()
+            && !state.header.hosts.iter().any(has_new_server)
+        {
+            self.open = Some((last, leader, at));
+        }
+    }
+
+    /// Reports an interruption when the work has resumed, which shows that the program had not run out of work.
+    pub fn update(&mut self, state: &State) {
+        let Some((next, _)) = state.rhythm.last else { return };
+        let Some((last, leader, proof)) = self.open.take_if(|(last, ..)| *last < next) else {
+            return;
+        };
+        let title = format!("{leader} led, but no replica worked for {}", next.time - last.time);
+        let story = vec![
+            format!("The work was steady until {:#} (#{}).", last.time, last.index),
+            format!(
+                "{} later, {leader} still led, and reached a healthy majority of the servers (#{}).",
+                proof.time - last.time,
+                proof.index
+            ),
+            format!("The work resumed (#{}).", next.index),
+        ];
+        self.found.push(Anomaly {
+            severity: Severity::Hazard,
+            ..anomaly(Guarantee::Progress, title, story, &[last, proof, next], &[leader])
+        });
+    }
+}
+
+struct WorkGaps;
+
+fn stall(state: &State) -> Option<Anomaly> {
+    let (last, host) = state.rhythm.last.filter(|_| state.has_steady_work())?;
+    let (healed, end) = (
+        state.phases.get(&RunPhase::Recovery)?,
+        state.phases.get(&RunPhase::Final)?,
+    );
+    // The lack of a leader is another anomaly.
+    let leader = state.beliefs.leaders().iter().next()?;
+    let is_late = last < *healed && end.time >= healed.time + state.max_recovery_time()?;
+    (is_late && state.recovery_obstacle().is_none()).then(|| {
+        let title = format!(
+            "{leader} leads, but no replica worked from {:#} until the end of the run",
+            last.time
+        );
+        let story = vec![
+            format!("{host} logged the last work (#{}).", last.index),
+            format!("All faults were healed (#{}).", healed.index),
+            format!(
+                "{} later, the work had not resumed (#{}).",
+                end.time - healed.time,
+                end.index
+            ),
+        ];
+        Anomaly {
+            severity: Severity::Hazard,
+            ..anomaly(
+                Guarantee::Recovery,
+                title,
+                story,
+                &[last, *healed, *end],
+                &[host, *leader],
+            )
+        }
+    })
+}
+
+impl Checker for WorkGaps {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
+    fn process_event(&mut self, _: &Event, _: &State) {}
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        match stall(state) {
+            Some(found) => Verdict::new(CHECKER.name, "the work did not resume".into(), vec![found]),
+            None => Verdict::new(CHECKER.name, String::new(), Vec::new()),
+        }
+    }
+}
