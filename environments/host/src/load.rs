@@ -40,6 +40,17 @@ impl SchedulingDelayMeter {
     }
 }
 
+/// Returns `true` if so many processes have waited for a processor in the last minute that each one is several times
+/// slower than usual.
+#[doc(hidden)]
+pub fn is_crowded() -> bool {
+    const PROCESSES_PER_PROCESSOR: usize = 4;
+    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+    let load = text.split(' ').next().and_then(|load| load.parse::<f64>().ok());
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    load.is_some_and(|load| load >= (processors * PROCESSES_PER_PROCESSOR) as f64)
+}
+
 /// Processor and memory usage of the machine, read from `/proc` (see proc(5)). A value that cannot be read is 0.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineUsage {

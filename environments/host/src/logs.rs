@@ -14,6 +14,7 @@ use crate::threads::spawn_named;
 use anyhow::{Context, Result};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::environment::HostSettings;
 use splitbrain_core::point::{Point, RECORDED_LINE};
 use splitbrain_core::secrets::Secrets;
@@ -86,15 +87,25 @@ impl Logs {
 
     /// Returns the log of a process. After a restart, the process continues the same log.
     pub fn log_for_process(&self, host: Name, process: &str) -> Result<Log> {
-        self.get_or_create(&format!("{host}-{process}"))
+        // The output of an observed program goes to the log of its observer, so its own log is usually empty.
+        let open = if process == OBSERVED_PROCESS {
+            Log::without_file
+        } else {
+            Log::create
+        };
+        self.get_or_open(&format!("{host}-{process}"), open)
     }
 
     /// Returns the log with this name. Creates the log if it does not exist.
     pub fn get_or_create(&self, name: &str) -> Result<Log> {
+        self.get_or_open(name, Log::create)
+    }
+
+    fn get_or_open(&self, name: &str, create: fn(&Path, LogConfig) -> io::Result<Log>) -> Result<Log> {
         let mut open = self.open.lock().expect("the mutex is not poisoned");
         if !open.contains_key(name) {
             let path = self.dir.join("logs").join(format!("{name}.log"));
-            let log = Log::create(&path, self.config.clone());
+            let log = create(&path, self.config.clone());
             open.insert(
                 name.to_string(),
                 log.with_context(|| format!("failed to open {}", path.display()))?,
@@ -128,6 +139,12 @@ pub struct Log {
 impl Log {
     /// Creates a log file and starts its thread. The thread ends after all handles and writers were dropped.
     pub fn create(path: &Path, config: LogConfig) -> io::Result<Log> {
+        File::options().create(true).append(true).open(path)?;
+        Log::without_file(path, config)
+    }
+
+    /// Like [`Log::create`], but only the first output creates the file.
+    fn without_file(path: &Path, config: LogConfig) -> io::Result<Log> {
         let (reader, writer) = io::pipe()?;
         fcntl(&reader, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         let reader = Arc::new(reader);
@@ -263,7 +280,7 @@ struct BoundedFile {
 
 impl BoundedFile {
     fn open(path: &Path, limit_mb: u32) -> io::Result<BoundedFile> {
-        let length = File::options().create(true).append(true).open(path)?.metadata()?.len();
+        let length = if path.try_exists()? { path.metadata()?.len() } else { 0 };
         Ok(BoundedFile {
             path: path.to_path_buf(),
             limit: u64::from(limit_mb) * 1_000_000,
@@ -275,7 +292,12 @@ impl BoundedFile {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         for chunk in bytes.chunks(CHUNK) {
             let (file, added) = (
-                File::options().read(true).write(true).open(&self.path)?,
+                File::options()
+                    .read(true)
+                    .write(true)
+                    .create(true)
+                    .truncate(false)
+                    .open(&self.path)?,
                 chunk.len() as u64,
             );
             if self.length + added > self.limit {

@@ -20,6 +20,7 @@ mod log_patterns;
 mod machine;
 mod mailbox;
 pub mod preflight;
+mod start_log;
 mod streams;
 
 use anyhow::{Context, Result};
@@ -28,13 +29,14 @@ use mailbox::{Item, Mailbox};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Action, ClusterLayout, Name, Nanos, Op, ProcessSpec, World, WorldEvent};
 use splitbrain_host::backend::HostBackend;
-use splitbrain_host::load::SchedulingDelayMeter;
+use splitbrain_host::load::{SchedulingDelayMeter, is_crowded};
 use splitbrain_host::threads::spawn_named;
+use start_log::StartLog;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -67,6 +69,7 @@ pub struct LiveWorld {
     delay_meter: SchedulingDelayMeter,
     /// The endpoints that the tested programs of each host name.
     endpoints: BTreeMap<Name, BTreeSet<endpoints::Endpoint>>,
+    start_log: Arc<Mutex<StartLog>>,
 }
 
 /// Optional settings for starting a `LiveWorld`.
@@ -88,6 +91,10 @@ impl Clock {
     }
 }
 
+fn lock(log: &Mutex<StartLog>) -> MutexGuard<'_, StartLog> {
+    log.lock().expect("the mutex is not poisoned")
+}
+
 impl LiveWorld {
     /// Starts the processes of all hosts, in the given order. Fails if a process cannot be started.
     pub fn start(backend: Arc<dyn HostBackend>, processes: Vec<ProcessSpec>) -> Result<LiveWorld> {
@@ -101,16 +108,16 @@ impl LiveWorld {
         StartOptions { log_patterns, upgraded }: StartOptions,
     ) -> Result<LiveWorld> {
         let clock = Clock(Instant::now());
-        let mailbox = Arc::new(Mailbox::default());
+        let (mailbox, start_log) = (Arc::new(Mailbox::default()), Arc::<Mutex<StartLog>>::default());
         for process in &processes {
             let log = backend.logs().log_for_process(process.host, &process.name)?;
             log.start_timestamped_copy(clock.0)?;
-            log.set_line_callback(log_patterns::matcher(
-                &log_patterns,
-                process.host,
-                clock,
-                mailbox.clone(),
-            ));
+            let (host, start_log) = (process.host, start_log.clone());
+            let mut report_matches = log_patterns::matcher(&log_patterns, host, clock, mailbox.clone());
+            log.set_line_callback(move |line| {
+                report_matches(line);
+                lock(&start_log).read(host, line, clock.now());
+            });
         }
         let names = Vec::from_iter(backend.cluster_layout().host_locations.keys().map(Name::to_string));
         let mut endpoints = BTreeMap::<_, BTreeSet<_>>::new();
@@ -138,6 +145,7 @@ impl LiveWorld {
             shared: shared.clone(),
             delay_meter: SchedulingDelayMeter::start()?,
             endpoints,
+            start_log,
         };
         let secrets = shared.backend.logs().secrets_to_mask().clone();
         let endings = shared.backend.process_exits();
@@ -246,6 +254,15 @@ impl World for LiveWorld {
 
     fn is_start_delayed(&self) -> bool {
         self.shared.backend.is_start_delayed()
+    }
+
+    fn is_start_advancing(&self, period: Nanos) -> bool {
+        let last_news = lock(&self.start_log).last_news;
+        last_news.is_some_and(|time| self.clock.now() < time + period) || is_crowded()
+    }
+
+    fn start_obstacles(&self) -> Vec<(Name, String)> {
+        Vec::from_iter(lock(&self.start_log).obstacles.clone())
     }
 
     fn unreachable_endpoints(&mut self) -> Vec<String> {

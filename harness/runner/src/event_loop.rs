@@ -12,6 +12,9 @@
 //! - *final*: the loop queries all hosts again, and waits for the storage to confirm every successful client write.
 //! - *end*: the history is complete.
 //!
+//! A lookout can prolong the phases *setup* and *recovery*, so that faults meet a system at work, and anomalies have
+//! the time to show.
+//!
 //! A run fails if a helper process exits, if a host is lost, or if the effect of a fault cannot be verified. If a run
 //! fails or is interrupted, the loop records an `aborted` event with the reason. After an `aborted` event, only the
 //! phases *heal* and *end* follow.
@@ -36,6 +39,7 @@ mod stonith;
 use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
+use splitbrain_core::generator::Lookout;
 use splitbrain_core::keys::Holders;
 use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::{FencingDevice, Plan};
@@ -115,17 +119,27 @@ pub struct EventLoopInputs<'a> {
 
 /// Executes a run from the setup phase to the end phase. Returns how the run ended.
 pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
-    execute(setup, &[], Holders::default())
+    execute(setup, &[], Holders::default(), None)
 }
 
 /// Like [`execute_run`], with what `plan` adds: the restart policies of its hosts, and its keys, holders and jobs.
 #[doc(hidden)]
-pub fn execute_run_of_plan(setup: EventLoopInputs<'_>, plan: &Plan) -> RunOutcome {
-    execute(setup, &plan.compose.options().restarting, Holders::new(&plan.deploy))
+pub fn execute_run_of_plan(setup: EventLoopInputs<'_>, plan: &Plan, lookout: Option<Box<dyn Lookout>>) -> RunOutcome {
+    execute(
+        setup,
+        &plan.compose.options().restarting,
+        Holders::new(&plan.deploy),
+        lookout,
+    )
 }
 
 /// A host in `restarting` that exits in the setup phase has not crashed, and is restarted.
-fn execute(setup: EventLoopInputs<'_>, restarting: &[Name], holders: Holders) -> RunOutcome {
+fn execute(
+    setup: EventLoopInputs<'_>,
+    restarting: &[Name],
+    holders: Holders,
+    lookout: Option<Box<dyn Lookout>>,
+) -> RunOutcome {
     let mut state = RunState::new(setup.hosts);
     state.holders = holders;
     let mut run = Loop {
@@ -135,6 +149,9 @@ fn execute(setup: EventLoopInputs<'_>, restarting: &[Name], holders: Holders) ->
         active_faults: SmallMap::default(),
         input: setup,
         state,
+        lookout,
+        is_prolonged: false,
+        setup_extension: Nanos::ZERO,
         checks: ProtocolChecks::default(),
         restarts: restarts::Restarts::new(restarting),
         stonith: stonith::Stonith::default(),
@@ -165,6 +182,11 @@ const MIN_STALL: Nanos = Nanos::secs(1);
 struct Loop<'a> {
     input: EventLoopInputs<'a>,
     state: RunState,
+    lookout: Option<Box<dyn Lookout>>,
+    /// Whether the lookout keeps the current phase open, also beyond its time limit.
+    is_prolonged: bool,
+    /// Time that the setup phase has got beyond its limit, because the start advanced.
+    setup_extension: Nanos,
     checks: ProtocolChecks,
     restarts: restarts::Restarts,
     stonith: stonith::Stonith,
@@ -226,7 +248,11 @@ impl Loop<'_> {
         let until = wake
             .unwrap_or(Nanos::MAX)
             .min(deadline)
-            .min(self.phase_end())
+            .min(if self.is_prolonged {
+                Nanos::MAX
+            } else {
+                self.phase_end()
+            })
             .min(now + MAX_WAIT);
         if let Some((time, event)) = self.input.world.poll(until) {
             self.detect_stall();
@@ -320,7 +346,7 @@ impl Loop<'_> {
                 .next()
                 .expect("an operation has a deadline");
             self.checks.record_timeout(open.host);
-            self.complete(now, id, Outcome::Info(format!("no answer within {timeout}")));
+            self.complete(now, id, Outcome::Info(format!("no answer within {timeout:#}")));
         }
     }
 
@@ -477,6 +503,9 @@ impl Loop<'_> {
         if self.input.fencing_device.is_some() {
             self.stonith.apply_event(event, &mut self.state.view);
         }
+        if let Some(lookout) = &mut self.lookout {
+            lookout.notify(event);
+        }
         self.input.nemesis.notify(event);
         self.input.workload.notify(event);
         if let Err(why) = (self.input.record_event)(owned) {
@@ -502,7 +531,7 @@ impl Loop<'_> {
         if phase == RunPhase::End && self.input.limits.checks_standbys && self.failure.is_none() && !self.interrupted {
             self.check_standbys(now);
         }
-        self.phase_extension = Nanos::ZERO;
+        (self.phase_extension, self.is_prolonged) = (Nanos::ZERO, false);
         self.state.enter_phase(phase, now);
         self.record(now, Process::Control, Kind::Info, Body::Phase { phase }, None);
     }

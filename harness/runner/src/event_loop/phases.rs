@@ -4,13 +4,14 @@ use splitbrain_core::Nanos;
 use splitbrain_core::added::machines::UNREACHABLE;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
+use splitbrain_core::world::START_PATIENCE;
 
 impl Loop<'_> {
     #[inline]
     pub(super) fn phase_end(&self) -> Nanos {
         let began = self.state.view.phase_start + self.phase_extension;
         match self.phase() {
-            RunPhase::Setup => began + self.input.limits.setup_timeout,
+            RunPhase::Setup => began + self.input.limits.setup_timeout + self.setup_extension,
             RunPhase::Faults => began + self.input.limits.time_limit,
             // The reset of a machine can take longer than these phases.
             RunPhase::Heal | RunPhase::Recovery if self.stonith.is_stopping_host() => Nanos::MAX,
@@ -33,9 +34,20 @@ impl Loop<'_> {
 
     /// Explains why the setup phase has timed out.
     fn setup_failure(&self) -> String {
-        let (unready, limit) = (self.state.hosts_not_ready(), self.input.limits.setup_timeout);
+        let unready = self.state.hosts_not_ready();
+        let limit = match (self.input.limits.setup_timeout, self.setup_extension) {
+            (limit, Nanos::ZERO) => limit.to_string(),
+            (limit, more) => format!("{limit} and a further {more}"),
+        };
         if !unready.is_empty() {
-            return format!("not ready within {limit} of the start: {unready:?}");
+            let mut obstacles = self.input.world.start_obstacles();
+            // The hosts that can lead wait for the servers, so the obstacle of a server is the cause of theirs.
+            obstacles.sort_by_key(|(host, _)| unready.contains(host));
+            let cause = obstacles.first().map(|(host, why)| format!("; on {host}, {why}"));
+            return format!(
+                "not ready within {limit} of the start: {unready:?}{}",
+                cause.unwrap_or_default()
+            );
         }
         match self.state.hosts_without_status().join(", ").as_str() {
             "" if !self.state.holders.shape().has_leaders => {
@@ -47,6 +59,26 @@ impl Loop<'_> {
                 self.input.belief_source
             ),
         }
+    }
+
+    /// Gives a start that advances more time. Returns `false` if it gets none.
+    fn extend_setup(&mut self) -> bool {
+        let limit = self.input.limits.setup_timeout;
+        let (step, most) = (Nanos(limit.0 / 3), limit * u64::from(START_PATIENCE - 1));
+        let is_granted = self.setup_extension + step <= most && self.input.world.is_start_advancing(step);
+        if is_granted {
+            self.setup_extension += step;
+        }
+        is_granted
+    }
+
+    /// Enters `next`, unless the lookout prolongs the current phase. Returns `true` if the phase has changed.
+    fn enter_unless_prolonged(&mut self, next: RunPhase, now: Nanos) -> bool {
+        self.is_prolonged = self.lookout.as_mut().is_some_and(|lookout| lookout.prolongs_phase(now));
+        if !self.is_prolonged {
+            self.enter(next);
+        }
+        self.phase() == next
     }
 
     /// Starts the next phase if the current phase has ended.
@@ -70,9 +102,12 @@ impl Loop<'_> {
         };
         match self.phase() {
             RunPhase::Setup if (self.has_first_leader() || is_served()) && self.state.hosts_not_ready().is_empty() => {
-                self.enter(RunPhase::Faults)
+                return self.enter_unless_prolonged(RunPhase::Faults, now);
             }
             RunPhase::Setup if over => {
+                if self.extend_setup() {
+                    return false;
+                }
                 let (failure, causes) = (self.setup_failure(), self.input.world.unreachable_endpoints());
                 // The check is no stall of the control process.
                 self.last_tick = self.input.world.now();
@@ -103,7 +138,7 @@ impl Loop<'_> {
             }
             RunPhase::Recovery if over => match self.checks.find_unresponsive(&self.state.view) {
                 Some(why) => self.fail(why),
-                None => self.enter(RunPhase::Final),
+                None => return self.enter_unless_prolonged(RunPhase::Final, now),
             },
             RunPhase::Recovery if self.stonith.is_blocking_new_leader() => return false,
             RunPhase::Recovery
@@ -112,7 +147,7 @@ impl Loop<'_> {
                         .state
                         .has_recovered(now, |host| self.restarts.has_given_up_on(host)) =>
             {
-                self.enter(RunPhase::Final)
+                return self.enter_unless_prolonged(RunPhase::Final, now);
             }
             RunPhase::Final if over || (is_idle() && self.state.are_operations_finished()) => {
                 self.enter(RunPhase::End);

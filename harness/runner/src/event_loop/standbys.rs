@@ -27,7 +27,10 @@ impl Loop<'_> {
     /// Returns each candidate whose result is certain, the time that it had, and whether it was elected.
     fn take_turns(&mut self) -> Vec<(Name, Nanos, bool)> {
         let view = &self.state.view;
-        let candidates = view.hosts.iter().filter(|host| host.role == HostRole::Candidate);
+        let candidates = view
+            .hosts
+            .iter()
+            .filter(|host| host.role == HostRole::Candidate && host.accepts_operations);
         let mut waiting = BTreeSet::from_iter(candidates.map(|host| host.name));
         waiting.retain(|host| view.ready_hosts.contains(host));
         let mut leaders = Vec::from_iter(view.beliefs.leaders().iter().copied());

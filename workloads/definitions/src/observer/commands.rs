@@ -1,6 +1,7 @@
 //! Runs the commands of `[deploy.workload]` and `[deploy.effects]` for the operations `insert` and `scan`.
 use super::leadership::shortened;
-use super::{ObserverSettings, shell, startup};
+use super::startup::Wait;
+use super::{ObserverSettings, shell};
 use crate::effects::{rows, rows_by_key, stored_values, writer_runs};
 use crate::hosts::{host_named_in, replace_placeholder};
 use crate::signal::compile;
@@ -10,7 +11,7 @@ use splitbrain_core::added::{AddedEvent, Column};
 use splitbrain_core::{Answer, Outcome, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -75,13 +76,13 @@ impl Commands {
     }
 
     /// Notes how many effects exist now, so that scans skip them.
-    pub async fn skip_effects(&self, must_succeed: bool, deadline: Instant) -> Result<()> {
+    pub async fn skip_effects(&self, must_succeed: bool, wait: &Wait) -> Result<()> {
         let Some(command) = &self.settings.effects else {
             return Ok(());
         };
         let command = self.settings.addresses.expand(command, self.settings.host);
         let output = match must_succeed {
-            true => startup::repeat("effects.command", &command, deadline).await?,
+            true => wait.repeat("effects.command", &command).await?,
             false => (shell::output(shell::script(&command), READ_TIMEOUT).await).unwrap_or_default(),
         };
         Ok(std::fs::write(EARLIER_ROWS, rows(&output).count().to_string())?)

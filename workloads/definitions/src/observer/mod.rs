@@ -53,6 +53,7 @@ use splitbrain_drivers::{ClientSettings, Clients};
 use splitbrain_frame::observed::{Observer, serve};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use splitbrain_frame::{Helper, helper};
+use startup::Wait;
 use std::cell::{OnceCell, RefCell};
 use std::fs::File;
 use std::io::ErrorKind;
@@ -110,7 +111,7 @@ pub struct ObserverSettings {
     pub addresses: Addresses,
     /// Steps of the first start.
     pub steps: Vec<Step>,
-    /// Time limit for all steps.
+    /// Time after which the observer logs what its steps wait for. It gives up after a multiple of this time.
     pub start_timeout: Nanos,
     /// Signal of the program, or `None` if the host only runs commands.
     pub observe: Option<Observe>,
@@ -218,18 +219,17 @@ impl ProgramObserver {
     }
 
     /// `is_first` is `false` after a restart of the host.
-    async fn start_clients(&self, is_first: bool) -> Result<()> {
+    async fn start_clients(&self, is_first: bool, wait: &Wait) -> Result<()> {
         let Some((mut settings, commands)) = self.planned_clients.clone() else {
             return Ok(());
         };
-        let deadline = Instant::now() + self.settings.start_timeout.into();
-        let variables = Variables::read([&settings.client.url], deadline).await?;
+        let variables = Variables::read([&settings.client.url], wait).await?;
         for address in &mut settings.addresses {
             address.url = variables.fill(&address.url).map_err(anyhow::Error::msg)?;
         }
         let own = (settings.addresses.iter()).find(|it| it.server.is_some_and(|(host, _)| host == settings.host));
         if let Some(own) = own.filter(|_| is_first && settings.client.await_servers == Some(true)) {
-            startup::log_in(settings.connector(own)?.as_ref(), deadline).await?;
+            wait.log_in(settings.connector(own)?.as_ref()).await?;
         }
         let commands = commands
             .map(CommandDriver::new)
@@ -251,19 +251,18 @@ impl ProgramObserver {
     }
 
     /// Executes the steps of the start. Returns the socket of the gate, if the host has one.
-    async fn start(&self, is_first: bool) -> Result<Option<TcpListener>> {
+    async fn start(&self, is_first: bool, wait: &Wait) -> Result<Option<TcpListener>> {
         let ObserverSettings { host, addresses, .. } = &self.settings;
-        let deadline = Instant::now() + self.settings.start_timeout.into();
         let mut gate = None;
         for step in &self.settings.steps {
             match step {
                 Step::StartProgram => self.start_program().await?,
                 _ if !is_first => {}
-                Step::Connect(address) => startup::connect(*address, deadline).await?,
+                Step::Connect(address) => wait.connect(*address).await?,
                 Step::Repeat { key, command } => {
-                    startup::repeat(key, &addresses.expand(command, *host), deadline).await?;
+                    wait.repeat(key, &addresses.expand(command, *host)).await?;
                 }
-                Step::SkipEffects { must_succeed } => self.commands.skip_effects(*must_succeed, deadline).await?,
+                Step::SkipEffects { must_succeed } => self.commands.skip_effects(*must_succeed, wait).await?,
                 Step::ExpectNoValues => self.commands.expect_no_values().await?,
                 Step::OpenGate => {
                     let listener = TcpListener::bind((addresses.0[host], GATE_PORT));
@@ -360,8 +359,9 @@ impl Observer for ProgramObserver {
         let sampler = sampler.transpose()?.flatten();
         let start_and_sample = async {
             let is_first = !Path::new(STARTED_MARKER).exists();
-            let _gate = self.start(is_first).await?;
-            self.start_clients(is_first).await?;
+            let wait = Wait::new(self.settings.start_timeout.into());
+            let _gate = wait.watch(self.start(is_first, &wait)).await?;
+            wait.watch(self.start_clients(is_first, &wait)).await?;
             self.writer.write_event(UnsolicitedEvent::Ready);
             match sampler {
                 Some(sampler) => self.follow_status(sampler).await,

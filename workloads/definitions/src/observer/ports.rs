@@ -4,6 +4,7 @@
 use super::leadership::Leadership;
 use super::pages::{self, BLIND_TIME, WatchedPage};
 use super::source::Source;
+use super::startup::Wait;
 use super::variables::Variables;
 use super::{GATE_PORT, ObserverSettings, SurveyScope};
 use crate::probe::{self, DATABASE, Fact, Kind, Probe};
@@ -144,7 +145,7 @@ impl<'a> PortSurvey<'a> {
     }
 
     async fn follow_database(&self, probe: &Probe, query: &str, address: &str, port: u16) -> Result<()> {
-        let variables = Variables::read(&probe.logins, Instant::now() + Duration::from_secs(60)).await?;
+        let variables = Variables::read(&probe.logins, &Wait::new(Duration::from_secs(10))).await?;
         let url = loop {
             match self.log_in(probe, query, &variables, (address, port)).await {
                 Ok(url) => break url,

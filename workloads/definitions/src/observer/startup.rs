@@ -2,10 +2,15 @@
 //!
 //! Hosts have no channel to each other except the network. A host that others wait for therefore listens on
 //! [`GATE_PORT`] when it has completed its steps.
+//!
+//! The control process sees all logs, so it decides when a start has failed. A host that is late only logs what it
+//! waits for.
 use super::shell;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
+use splitbrain_core::world::{START_OBSTACLE_LINE, START_PATIENCE};
 use splitbrain_drivers::Connector;
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
@@ -15,6 +20,7 @@ use tokio::time::{sleep, timeout};
 pub const GATE_PORT: u16 = 7101;
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// One step of the first start of a host. After a restart, only [`Step::StartProgram`] is repeated.
@@ -43,47 +49,89 @@ pub enum Step {
     StartProgram,
 }
 
-pub(super) async fn connect(address: SocketAddr, deadline: Instant) -> Result<()> {
-    while !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
-        // The host behind a gate knows the cause of the delay, so it must report first.
-        let is_gate = address.port() == GATE_PORT;
-        if !is_gate && Instant::now() >= deadline {
-            bail!("the server at {address} accepts no connections: see its log, and check the key ports");
-        }
-        sleep(RETRY).await;
-    }
-    Ok(())
+/// What the start of this host waits for.
+pub(super) struct Wait {
+    /// Time from which the obstacle is logged.
+    late: Instant,
+    /// Time at which the host gives up, if the control process has not done so.
+    deadline: Instant,
+    obstacle: RefCell<Option<String>>,
 }
 
-/// Waits until the server of `connector` accepts a client.
-pub(super) async fn log_in(connector: &dyn Connector, deadline: Instant) -> Result<()> {
-    loop {
-        let cause = match timeout(LOGIN_TIMEOUT, connector.connect(0)).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(failure)) => failure.to_string(),
-            Err(elapsed) => elapsed.to_string(),
-        };
-        if Instant::now() >= deadline {
-            bail!("the server accepts no client ({cause}): see its log, and check the url in [deploy.client]");
+impl Wait {
+    pub fn new(timeout: Duration) -> Wait {
+        Wait {
+            late: Instant::now() + timeout,
+            deadline: Instant::now() + timeout * (START_PATIENCE + 1),
+            obstacle: RefCell::default(),
         }
-        sleep(CONNECT_TIMEOUT).await;
     }
-}
 
-/// Repeats `command` until it succeeds, and returns its output.
-pub(super) async fn repeat(key: &str, command: &str, deadline: Instant) -> Result<String> {
-    let mut cause = None;
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let error = match shell::output(shell::script(command), left).await {
-            Ok(output) => return Ok(output),
-            Err(error) => error,
+    /// Executes the steps of a start, and logs their obstacles when they are late.
+    pub async fn watch<T>(&self, steps: impl Future<Output = T>) -> T {
+        let log_obstacles = async {
+            sleep(self.late.saturating_duration_since(Instant::now())).await;
+            loop {
+                if let Some(obstacle) = self.obstacle.take() {
+                    eprintln!("{START_OBSTACLE_LINE}{}", obstacle.replace('\n', " "));
+                }
+                sleep(LOG_INTERVAL).await;
+            }
         };
-        if Instant::now() + RETRY >= deadline {
-            // The deadline may have cut the last attempt short.
-            bail!("the command {key} never succeeded: {}", cause.unwrap_or(error));
+        tokio::select! {
+            result = steps => result,
+            never = log_obstacles => never,
         }
-        cause = Some(error);
-        sleep(RETRY).await;
+    }
+
+    /// Notes why a step has not succeeded yet. Returns this reason as an error if the time is over.
+    fn note(&self, obstacle: String) -> Result<()> {
+        if Instant::now() + RETRY >= self.deadline {
+            bail!(obstacle);
+        }
+        self.obstacle.replace(Some(obstacle));
+        Ok(())
+    }
+
+    pub async fn connect(&self, address: SocketAddr) -> Result<()> {
+        while !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
+            // The host behind a gate knows the cause of the delay.
+            match address.port() {
+                GATE_PORT => drop(self.obstacle.take()),
+                _ => self.note(format!(
+                    "the server at {address} accepts no connections: see its log, and check the key ports"
+                ))?,
+            }
+            sleep(RETRY).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until the server of `connector` accepts a client.
+    pub async fn log_in(&self, connector: &dyn Connector) -> Result<()> {
+        loop {
+            let cause = match timeout(LOGIN_TIMEOUT, connector.connect(0)).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(failure)) => failure.to_string(),
+                Err(elapsed) => elapsed.to_string(),
+            };
+            self.note(format!(
+                "the server accepts no client ({cause}): see its log, and check the url in [deploy.client]"
+            ))?;
+            sleep(CONNECT_TIMEOUT).await;
+        }
+    }
+
+    /// Repeats `command` until it succeeds, and returns its output.
+    pub async fn repeat(&self, key: &str, command: &str) -> Result<String> {
+        self.note(format!("the command {key} never succeeded: it has not ended"))?;
+        loop {
+            let left = self.deadline.saturating_duration_since(Instant::now());
+            match shell::output(shell::script(command), left).await {
+                Ok(output) => return Ok(output),
+                Err(error) => self.note(format!("the command {key} never succeeded: {error}"))?,
+            }
+            sleep(RETRY).await;
+        }
     }
 }

@@ -1,9 +1,8 @@
 //! Reads the variables of the tested program to which a URL refers, so that no plan needs their values.
-use super::startup;
+use super::startup::Wait;
 use anyhow::Result;
 use splitbrain_drivers::{references, with_variables};
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 /// The variables that have a value.
 #[derive(Default)]
@@ -11,14 +10,14 @@ pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
     /// A variable `NAME_FILE` can name a file with the value, as in the official images of databases.
-    pub async fn read(urls: impl IntoIterator<Item = &String>, deadline: Instant) -> Result<Variables> {
+    pub async fn read(urls: impl IntoIterator<Item = &String>, wait: &Wait) -> Result<Variables> {
         let names = BTreeSet::from_iter(urls.into_iter().flat_map(|url| references(url)));
         if names.is_empty() {
             return Ok(Variables::default());
         }
         let print = |name| format!(r#"printf '%s\0' "${{{name}:-${{{name}_FILE:+$(cat "${name}_FILE")}}}}";"#);
         let script = String::from_iter(names.iter().map(print));
-        let output = startup::repeat("that reads the variables of the url", &script, deadline).await?;
+        let output = wait.repeat("that reads the variables of the url", &script).await?;
         let values = names
             .into_iter()
             .zip(output.split('\0'))

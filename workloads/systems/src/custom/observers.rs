@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 /// Shortest time limit of the setup phase. A longer recovery time extends the limit to twice this recovery time.
 const SETUP_TIMEOUT: Nanos = Nanos::secs(30);
-/// An observer gives up this long before the setup phase ends, so that its error names the cause.
+/// An observer logs what it waits for this long before the setup phase ends, so that the error can name the cause.
 const SETUP_MARGIN: Nanos = Nanos::secs(3);
 
 impl Deployment<'_> {

@@ -59,10 +59,6 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
              of their own",
         ),
         (
-            !shape.is_single() && plan.check_standbys == Some(true),
-            "--check-standbys needs one leader for the whole cluster: remove it",
-        ),
-        (
             !shape.is_single() && (plan.stonith.is_some() || plan.workload != Workload::Leadership),
             "keys, holders and jobs work only with the workload leadership, and without --stonith",
         ),

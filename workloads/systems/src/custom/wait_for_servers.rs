@@ -4,6 +4,7 @@
 //! After a successful wait, the helper creates a marker file. If the marker file exists, the helper ends immediately.
 //! If a server does not accept connections in time, the run ends with an error that contains the address of the server.
 use anyhow::{Context, Result, bail};
+use splitbrain_core::world::{START_OBSTACLE_LINE, START_PATIENCE};
 use splitbrain_frame::{Helper, helper};
 use std::fs::File;
 use std::net::{SocketAddr, TcpStream};
@@ -20,8 +21,7 @@ pub(super) const HELPER: Helper = Helper {
     },
 };
 const MARKER: &str = ".splitbrain-awaited";
-/// Maximum total time to wait for the servers. The timeout must be less than 30 s, because a candidate must be ready
-/// within 30 s.
+/// Time after which the helper logs which server it waits for. It is less than the shortest limit of the setup phase.
 const TIMEOUT: Duration = Duration::from_secs(25);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Delay between two connection attempts.
@@ -31,11 +31,15 @@ fn wait_once(servers: &[SocketAddr], marker: &Path, within: Duration) -> Result<
     if marker.exists() {
         return Ok(());
     }
-    let deadline = Instant::now() + within;
+    let began = Instant::now();
     for server in servers {
+        let mut is_logged = false;
         while let Err(error) = TcpStream::connect_timeout(server, CONNECT_TIMEOUT) {
-            if Instant::now() >= deadline {
-                bail!("failed to connect to the server at {server} within {within:?}: {error}: see the servers' logs");
+            let obstacle = format!("failed to connect to the server at {server}: {error}: see the servers' logs");
+            if began.elapsed() >= within * (START_PATIENCE + 2) {
+                bail!(obstacle);
+            } else if began.elapsed() >= within && !std::mem::replace(&mut is_logged, true) {
+                eprintln!("{START_OBSTACLE_LINE}{obstacle}");
             }
             sleep(RETRY);
         }

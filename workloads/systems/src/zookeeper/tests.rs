@@ -89,7 +89,7 @@ fn a_bad_plan_is_refused_with_a_remedy() {
     }
     refuses(&ZookeeperSystem, &Plan { nodes: 1, ..plan(&[]) }, "2 or more");
     refuses(&SEQUENTIAL, &plan(&[("on-disconnect", "panic")]), "step-down or stay");
-    refuses(&SEQUENTIAL, &plan(&[("session-timeout", "5s")]), "400.000ms to 4.000s");
+    refuses(&SEQUENTIAL, &plan(&[("session-timeout", "5s")]), "400ms to 4s");
     refuses(&EPHEMERAL, &plan(&[("session-timeout", "soon")]), "session-timeout");
     assert_eq!(
         EPHEMERAL.check_plan(&plan(&[("session-timeout", "5s"), ("tick-time", "500ms")])),
