@@ -20,11 +20,14 @@ macro_rules! embedded {
 
 /// Names and texts of the built-in scenarios, in the order in which they run.
 pub const BUILT_IN: &[(&str, &str)] = embedded![
+    "no-fault",
     "leader-is-isolated",
     "leader-crashes",
     "leader-freezes",
     "leader-is-redeployed",
     "leaders-fail-in-turn",
+    "leader-fails-after-long-reign",
+    "main-lock-server-freezes",
     "leader-restarts-quickly",
     "leader-process-crashes",
     "leader-process-freezes",
@@ -52,6 +55,16 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "standby-crashes",
     "standby-is-redeployed",
     "all-start-at-once",
+    "worker-crashes-in-job",
+    "worker-freezes-in-job",
+    "worker-is-isolated-in-job",
+    "worker-is-redeployed-in-job",
+    "scheduler-wakes-late",
+    "scheduler-clock-is-late",
+    "two-leaders-crash",
+    "rebalance-without-leader",
+    "leader-dies-unreplicated",
+    "leader-crashes-beside-stale-standby",
 ];
 
 /// Reason why a scenario gives no script.
@@ -79,9 +92,24 @@ pub struct Scenario {
     pub excuse: Option<FaultKind>,
     #[serde(default)]
     needs_servers: bool,
+    only_for: Option<Shape>,
+    /// Duration of a scenario without a script.
+    lasting: Option<String>,
     #[serde(default)]
     times: BTreeMap<String, Range>,
+    #[serde(default)]
     script: Vec<toml::Table>,
+}
+
+/// Kind of system that has weaknesses of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Shape {
+    /// The log shows the start of each job.
+    Jobs,
+    /// Leaders have keys, or there are several holders.
+    Keys,
+    Clients,
 }
 
 impl Scenario {
@@ -98,11 +126,16 @@ impl Scenario {
             return Err(invalid(
                 "rename the file: expected 1 to 60 of a-z, 0-9 and '-', and not 'all'",
             ));
-        } else if scenario.script.is_empty() {
+        } else if scenario.script.is_empty() && scenario.lasting.is_none() {
             return Err(invalid("the script is empty: add a table [[script]]"));
+        } else if !scenario.script.is_empty() && scenario.lasting.is_some() {
+            return Err(invalid(
+                "only a scenario without a script has the key lasting: move it to an entry",
+            ));
         }
         let (stage, mut rng) = (Stage::example(), splitbrain_core::seed::rng_for_label(0, name));
         for case in scenario.cases(&stage)? {
+            case.time_without_faults(&stage)?;
             case.usual_script(&stage, &mut rng)?;
             case.varied_script(&stage, &mut rng)?;
         }

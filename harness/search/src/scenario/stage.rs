@@ -1,9 +1,10 @@
 //! Fits a scenario to a cluster.
 use super::times::Times;
-use super::{Scenario, ScenarioError};
+use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
 use splitbrain_core::fault::Target;
+use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Guarantee, Header, HostRole, HostSpec, Name, Nanos};
@@ -15,6 +16,12 @@ const SERVERS: &str = "servers";
 const MAIN_SERVER: &str = "server";
 const OTHER_SERVERS: &str = "other-servers";
 const EACH_PROCESS: &str = "process:*@leader";
+/// Value of the key `when` for the start of a job.
+const JOB: &str = "job";
+/// Value of the key `clocks` for the clocks with which the servers measure leases.
+const LEASE_CLOCKS: &str = "of-leases";
+/// Servers that keep times of the wall clock. Others may use the monotonic clock, which only a restart can set back.
+const WALL_CLOCK_SERVERS: [&str; 5] = ["redis", "valkey", "postgres", "mysql", "mariadb"];
 /// A system without a bound for the step-down would otherwise wait for its whole recovery time.
 const MAX_NOTICE: Nanos = Nanos::secs(60);
 
@@ -43,6 +50,11 @@ pub struct Stage {
     /// Processes or units of a candidate that a fault can target.
     pub processes: Vec<String>,
     hosts: Vec<HostSpec>,
+    shapes: Vec<Shape>,
+    /// Pattern of the line at the start of a job.
+    job_line: Option<String>,
+    /// Name or command of the servers, if the plan starts them.
+    server_program: String,
 }
 
 impl Stage {
@@ -64,7 +76,20 @@ impl Stage {
             header.failure_timeout(),
             header.guarantee_time_bound(Guarantee::StepDown),
         );
+        let (deploy, shape) = (&header.plan.deploy, LeaderShape::of(&header.plan.deploy));
+        let shapes = [
+            (Shape::Jobs, shape.has_job_lines),
+            (Shape::Keys, shape.has_leaders && !shape.is_single()),
+            (Shape::Clients, deploy.has_clients()),
+        ];
+        let command = deploy.server.as_ref().map(|server| server.command.clone());
         Stage {
+            shapes: shapes
+                .into_iter()
+                .filter_map(|(shape, has)| has.then_some(shape))
+                .collect(),
+            job_line: deploy.added().judged_signal(deploy).job.clone(),
+            server_program: deploy.server_system.clone().or(command).unwrap_or_default(),
             timeout,
             notice: (timeout + Nanos::secs(1)).max(step_down.unwrap_or_default().min(MAX_NOTICE)),
             candidates,
@@ -94,6 +119,9 @@ impl Stage {
             knows_main_server: false,
             processes: vec!["agent".into(), "db".into()],
             hosts: hosts("c").into_iter().map(spec).collect(),
+            shapes: vec![Shape::Jobs, Shape::Keys, Shape::Clients],
+            job_line: Some("job".into()),
+            server_program: String::new(),
         }
     }
 
@@ -146,11 +174,30 @@ impl Scenario {
         })
     }
 
+    /// Returns `true` if the scenario is only for another kind of system.
+    #[doc(hidden)]
+    pub fn is_foreign(&self, stage: &Stage) -> bool {
+        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
+    }
+
+    /// Returns `true` if the scenario injects no fault.
+    #[doc(hidden)]
+    pub fn is_calm(&self) -> bool {
+        self.script.is_empty()
+    }
+
     /// Returns the cases of this scenario in a cluster.
     ///
     /// # Errors
     /// Returns [`ScenarioError::Needs`] if there is none.
     pub fn cases(&self, stage: &Stage) -> Result<Vec<Case>, ScenarioError> {
+        if let Some(shape) = self.only_for.filter(|_| self.is_foreign(stage)) {
+            return Err(ScenarioError::Needs(match shape {
+                Shape::Jobs => "the key job in the table observe",
+                Shape::Keys => "keys or several holders",
+                Shape::Clients => "the table [deploy.client]",
+            }));
+        }
         let (has_pairs, has_main) = (self.uses(OTHER_SERVERS), self.uses(MAIN_SERVER));
         let mut roles = vec![(None, None)];
         if has_pairs || has_main || self.uses(SERVERS) {
@@ -208,6 +255,17 @@ impl Case {
         self.script(stage, &times, rng)
     }
 
+    /// Returns the duration of a scenario without a script.
+    #[doc(hidden)]
+    pub fn time_without_faults(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
+        let times = Times::new(stage.timeout, stage.notice, &self.scenario.times, None)?;
+        self.scenario
+            .lasting
+            .as_ref()
+            .map(|time| times.evaluate(time))
+            .transpose()
+    }
+
     /// Like [`Case::usual_script`], with times that are drawn from their ranges.
     ///
     /// # Errors
@@ -224,6 +282,7 @@ impl Case {
             let mut entry = entry.clone();
             times.apply(&mut entry)?;
             self.name_hosts(&mut entry, stage)?;
+            self.name_events_and_clocks(&mut entry, stage)?;
             let invalid = |e: toml::de::Error| format!("script entry {}: {}", index + 1, e.to_string().trim_end());
             let mut fault: ScheduledFault = entry.try_into().map_err(invalid).map_err(ScenarioError::Invalid)?;
             fault.at += wait;
@@ -252,6 +311,30 @@ impl Case {
             OTHER_SERVERS => role(&self.other_servers)?,
             _ => return Ok(None),
         }))
+    }
+
+    fn name_events_and_clocks(&self, entry: &mut Table, stage: &Stage) -> Result<(), ScenarioError> {
+        if let Some(when) = entry.get_mut("when").filter(|when| when.as_str() == Some(JOB)) {
+            let line = stage.job_line.as_ref();
+            *when = format!(
+                "log:{}",
+                line.ok_or(ScenarioError::Needs("the key job in the table observe"))?
+            )
+            .into();
+        }
+        let clocks = entry.get_mut("clock").and_then(|clock| clock.get_mut("clocks"));
+        if let Some(clocks) = clocks.filter(|clocks| clocks.as_str() == Some(LEASE_CLOCKS)) {
+            let names = format!(
+                "{} {}",
+                stage.server_program,
+                self.servers.as_deref().unwrap_or_default()
+            );
+            let has_wall_clock = WALL_CLOCK_SERVERS
+                .iter()
+                .any(|name| names.to_lowercase().contains(name));
+            *clocks = if has_wall_clock { "realtime" } else { "both" }.into();
+        }
+        Ok(())
     }
 
     fn name_hosts(&self, entry: &mut Table, stage: &Stage) -> Result<(), ScenarioError> {

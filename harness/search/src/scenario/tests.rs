@@ -91,3 +91,21 @@ fn a_wrong_file_is_refused_with_a_remedy() {
     }
     assert!(Scenario::parse("My Scenario", valid).is_err());
 }
+
+#[test]
+fn only_a_server_with_leases_on_the_wall_clock_is_spared_the_restart() {
+    let mut stage = Stage::example();
+    stage.roles[0].name = "Redis-Main".into();
+    let cases = built_in("lock-server-forgets").cases(&stage).unwrap().into_iter();
+    let clocks = |case: Case| {
+        case.usual_script(&stage, &mut rng_for_label(1, "")).unwrap()[0]
+            .clock
+            .unwrap()
+            .clocks
+    };
+    let expected = [
+        splitbrain_core::SkewedClocks::Realtime,
+        splitbrain_core::SkewedClocks::Both,
+    ];
+    assert_eq!(Vec::from_iter(cases.map(clocks)), expected);
+}

@@ -57,7 +57,7 @@ impl<'a> Times<'a> {
         Ok(Times(times))
     }
 
-    fn evaluate(&self, expression: &str) -> Result<Nanos, ScenarioError> {
+    pub fn evaluate(&self, expression: &str) -> Result<Nanos, ScenarioError> {
         let seconds: Option<f64> = expression.split('+').map(|term| self.term(term.trim())).sum();
         let seconds = seconds.filter(|seconds| *seconds <= MAX_TIME.as_secs_f64());
         seconds
