@@ -7,10 +7,15 @@ use crate::exit::Failure;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::plan::{Faults, Storage};
 use splitbrain_core::{Environment, Plan};
-use splitbrain_experiment::plan_file::{WrittenPlan, read_without_kinds, read_written};
+use splitbrain_experiment::plan_file::{WrittenPlan, read_without_kinds, read_written, shell_quote};
 use splitbrain_experiment::{Harness, Scenarios, backends};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
+use splitbrain_runner::run_store::find_history_file;
 use splitbrain_systems::custom::SYSTEM_NAME as CUSTOM;
+use std::path::Path;
+
+/// Names of plan files that say nothing about the system.
+const GENERAL_NAMES: [&str; 6] = ["plan", "splitbrain", "draft", "compose", "docker-compose", CUSTOM];
 
 /// Creates a plan from the arguments of `splitbrain run`. The harness completes and checks the plan.
 pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
@@ -21,11 +26,42 @@ pub fn plan_from_args(args: &RunArgs) -> Result<Plan, Failure> {
 pub fn plan_for_run(args: &RunArgs, scenario: &ScenarioArgs, harness: &Harness) -> Result<Plan, Failure> {
     match (&scenario.scenario, &scenario.folders.folders[..]) {
         (Some(name), folders) => harness.scenario_plan(&written_plan(args)?.plan, &Scenarios::read(folders)?, name),
-        (None, []) => plan_from_args(args),
+        (None, []) => plan_from_args(args).inspect(|plan| note_missing_faults(plan, args)),
         (None, _) => Err(Failure::usage_error(
             "--scenarios only names a folder: add --scenario NAME",
         )),
     }
+}
+
+/// A plan without faults passes easily, so the user hears of it before the run.
+fn note_missing_faults(plan: &Plan, args: &RunArgs) {
+    if let Some(file) = args
+        .plan
+        .as_ref()
+        .filter(|_| plan.fault_kinds().is_empty() && args.faults.is_none())
+    {
+        let file = shell_quote(&file.display().to_string());
+        let command = match plan.environment {
+            Environment::Sim => format!("splitbrain run {file} --faults partition,kill,pause"),
+            _ => format!("splitbrain search {file} --only-scorecard"),
+        };
+        splitbrain_host::stderr_note!("this plan has no fault, so the run injects none: `{command}` has some");
+    }
+}
+
+/// Returns the name of a plan file, or of its folder if the name is a general one. The plans of the store have none.
+fn title_of(file: &Path, store: &Path) -> Option<String> {
+    let file = file.canonicalize().ok().filter(|file| file.is_file())?;
+    let (stem, folder) = (file.file_stem()?.to_str()?, file.parent()?);
+    if store.canonicalize().is_ok_and(|store| folder.starts_with(store)) || find_history_file(folder).is_ok() {
+        return None;
+    }
+    let name = if GENERAL_NAMES.contains(&stem) {
+        folder.file_name()?.to_str()?
+    } else {
+        stem
+    };
+    Some(name.to_string()).filter(|name| !name.starts_with('.'))
 }
 
 /// Like [`plan_from_args`], for a command that can select the faults itself.
@@ -42,8 +78,12 @@ pub fn written_plan(args: &RunArgs) -> Result<WrittenPlan, Failure> {
         }),
     };
     apply(&mut written, args)?;
-    if args.plan.is_none() {
-        written.scale_times();
+    match &args.plan {
+        None => written.scale_times(),
+        Some(file) if written.plan.system == CUSTOM && written.plan.deploy.added().title.is_none() => {
+            written.plan = written.plan.with_title(title_of(file, &args.store));
+        }
+        Some(_) => {}
     }
     if args.failure_timeout.is_some() && written.plan.definition.is_some() {
         return Err(Failure::usage_error(
@@ -177,7 +217,6 @@ mod tests {
     use crate::args::{Args, Command};
     use clap::Parser;
     use splitbrain_experiment::plan_file::{complete, parse, replay_command, to_toml};
-    use std::path::Path;
 
     fn from_line(line: &str) -> Plan {
         let Command::Run { flags: args, .. } = Args::parse_from(line.split_whitespace()).command else {

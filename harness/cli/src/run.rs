@@ -10,6 +10,7 @@ use crate::{interrupts, plan_flags};
 use splitbrain_core::Nanos;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_experiment::{Experiment, Harness, Progress, Run, RunFolder, RunOptions, TerminalOptions};
+use splitbrain_runner::RunOutcome;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -54,6 +55,7 @@ pub fn run(args: &RunArgs, scenario: &ScenarioArgs, single: &SingleRunArgs) -> R
     let mut terminal = terminal_options(single.verbose, &args.fail_on.to_fail_on());
     // These lines of progress have already shown the faults and the leaders.
     terminal.timeline = style != ProgressStyle::Lines;
+    terminal.precedes_error = run.error().is_some() && matches!(run.ending, Some(RunOutcome::Failed(_)));
     let code = print_result(args, terminal, &ci, &mut run)?;
     if code == 0 && !single.keep_hosts {
         run.remove_host_disks();
@@ -70,7 +72,7 @@ fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progre
         let mut line = line.lock().expect("no thread panics while it holds the lock");
         match (progress, line.as_mut()) {
             (Progress::RunStarted { plan, seed, dir }, _) => {
-                let (system, environment, dir) = (plan.subject(), plan.environment, dir.display());
+                let (system, environment, dir) = (plan.title(), plan.environment, dir.display());
                 // If standard output is broken, the output of the result reports it.
                 let _ = prints_folder.then(|| print(&format!("{system} in {environment}, seed {seed}: {dir}\n")));
                 *line = Some(RunProgress::new(plan, style));

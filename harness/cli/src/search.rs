@@ -59,7 +59,7 @@ pub fn search(flags: &RunArgs, args: &SearchArgs) -> Result<ExitCode, Failure> {
     let (outcome, style) = (&search.outcome, text::Style::of(flags, args.verbose));
     match is_printed.load(Ordering::Relaxed) {
         _ if flags.json => print_json(&search)?,
-        true => print(&text::format_shrunk(outcome, &style))?,
+        true => print(&text::format_shrunk(&search, &style))?,
         false => print(&text::format_search(&search, &style))?,
     }
     // The result was printed, so these errors do not change the exit code.
@@ -111,7 +111,11 @@ pub fn run_repeatedly(
     })?;
     match flags.json {
         true => print_json(&outcome)?,
-        false => print(&text::format_outcome(&outcome, &text::Style::of(flags, verbose), &[]))?,
+        false => print(&text::format_repeated(
+            &outcome,
+            &plan.title(),
+            &text::Style::of(flags, verbose),
+        ))?,
     }
     Ok(ExitCode::from(outcome.exit_code))
 }
@@ -174,7 +178,7 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
                 0 => String::new(),
                 n => format!(", continuing a corpus of {n} schedules"),
             };
-            let (system, environment, seed) = (plan.subject(), plan.environment, plan.seed.unwrap_or(0));
+            let (system, environment, seed) = (plan.title(), plan.environment, plan.seed.unwrap_or(0));
             line.print_permanent_line(&format!(
                 "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{more}{continued}"
             ));
@@ -217,6 +221,9 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
         Progress::Restoring { why, .. } => {
             line.print_permanent_line(&format!("restoring the cluster, which has not recovered: {why}"));
         }
+        Progress::Throttled { jobs, .. } => line.print_permanent_line(&format!(
+            "a run has failed on this busy machine: trying it again; concurrent runs: {jobs}"
+        )),
         Progress::Reproducing => line.print_permanent_line("reproducing the anomaly"),
         Progress::ShrinkStarted { kind, faults } => {
             line.print_permanent_line(&format!("shrinking the {kind}; faults: {faults}"));

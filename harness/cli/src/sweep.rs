@@ -57,7 +57,7 @@ fn show(line: &StatusLine, progress: Progress<'_>) {
     match progress {
         Progress::SweepStarted { plan, jobs } => line.print_permanent_line(&format!(
             "{} in {}, workload {}, seed {}, concurrent runs: {jobs}",
-            plan.system,
+            plan.title(),
             plan.environment,
             plan.workload.name(),
             plan.seed.unwrap_or(0)

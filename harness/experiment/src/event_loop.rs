@@ -59,7 +59,7 @@ pub(crate) fn run_with_faults_of(
         record_event,
         stop_reason,
     };
-    execute_run_of_plan(inputs, &header.plan)
+    execute_run_of_plan(inputs, &header.plan, splitbrain_elections::lookout(header))
 }
 
 fn limits(header: &Header) -> Limits {

@@ -1,5 +1,6 @@
 //! Some faults need extra inputs, for example the log pattern that triggers the fault. This module derives these inputs
 //! from the plan.
+use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
@@ -104,9 +105,14 @@ pub fn obstacle_to_points(plan: &Plan) -> Option<&'static str> {
 
 /// Returns why a run cannot check that each candidate takes over, or `None` if it can.
 pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'static str> {
-    let has_role = |role| system.hosts(plan).iter().any(|host| host.role == role);
-    if !has_role(HostRole::Candidate) || !has_role(HostRole::Server) {
+    let hosts = system.hosts(plan);
+    let has_candidates = (hosts.iter()).any(|host| host.role == HostRole::Candidate && host.accepts_operations);
+    if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
+    } else if !LeaderShape::of(&plan.deploy).is_single() {
+        Some("it needs one leader for the whole cluster, and this plan has keys, holders or only jobs")
+    } else if plan.deploy.leads_by_writes() {
+        Some("only the clients show who leads, and they have stopped by then")
     } else if matches!(plan.workload, Workload::Lock | Workload::Register) {
         Some("the candidates of this workload do not campaign by themselves")
     } else if plan.stonith.is_some() {

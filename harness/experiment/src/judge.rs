@@ -168,14 +168,17 @@ impl Run {
         let History { header, events, .. } = &self.history;
         let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
         let has_other_cause = |event: &Event| {
-            matches!(
-                event.body,
-                Body::Elected { .. }
-                    | Body::Exited { .. }
-                    | Body::Phase {
-                        phase: RunPhase::Faults
-                    }
-            )
+            let is_long_stall =
+                matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
+            is_long_stall
+                || matches!(
+                    event.body,
+                    Body::Elected { .. }
+                        | Body::Exited { .. }
+                        | Body::Phase {
+                            phase: RunPhase::Faults
+                        }
+                )
         };
         header.plan.deploy.judged_signal().is_some()
             && (header.hosts.iter()).all(|host| !host.accepts_operations || is_ready(host.name))

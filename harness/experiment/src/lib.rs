@@ -56,6 +56,7 @@ mod run;
 mod run_steps;
 mod search;
 mod shard;
+mod stalls;
 mod steering;
 mod sweep;
 pub mod text_file;

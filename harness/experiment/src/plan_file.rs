@@ -341,7 +341,7 @@ fn fits_in_flags(plan: &Plan) -> bool {
     };
     plan.script.is_empty()
         && plan.definition.is_none()
-        && plan.deploy == deploy
+        && plan.clone().with_title(None).deploy == deploy
         && plan.docker.mounts.is_empty()
         && !plan.uses_containers_of_user()
 }

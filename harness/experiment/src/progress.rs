@@ -163,6 +163,12 @@ pub enum Progress<'a> {
         /// Why a run without faults has failed.
         why: &'a str,
     },
+    /// A run has failed on a crowded machine. It is repeated, and fewer runs are active from now on.
+    #[non_exhaustive]
+    Throttled {
+        /// New maximum number of concurrent runs.
+        jobs: usize,
+    },
     /// Runs of an earlier process still hold the lock of the matrix.
     WaitingForMatrix,
     /// The store already contains this shard, in the given folder. Its results are used.

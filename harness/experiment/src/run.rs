@@ -11,6 +11,7 @@ use crate::placement::Placement;
 use crate::progress::Progress;
 use crate::resolved_plan::ResolvedPlan;
 use crate::run_steps::RunSteps;
+use crate::stalls::watch_start;
 use crate::steering::{Orders, Steered};
 use crate::uploads::Uploads;
 use crate::{compose_plan, debug_log, fault_inputs, plan_file};
@@ -133,9 +134,9 @@ impl Harness {
         }
         let mut trial = self.prepare(&plan, RunOptions::default())?;
         let folder = trial.create_folder()?;
-        let started = trial.start_project(&folder.dir);
+        let started = watch_start(plan.environment, || trial.start_project(&folder.dir));
         folder.remove_if_unused();
-        started.map_err(Error::at_startup)?;
+        started?;
         Ok(Plan {
             compose: trial.resolved.plan.compose,
             ..plan
@@ -273,16 +274,13 @@ impl Experiment<'_> {
         let (harness, dir, was_cancelled) = (self.harness, &folder.dir, self.is_cancelled);
         let _active = dir.mark_as_active();
         let is_cancelled = || was_cancelled(&harness.cancellation);
-        let started = self
-            .start_project(dir)
-            .and_then(|project| start(&self.launch(dir), project));
+        let started = watch_start(self.resolved.plan.environment, || {
+            let project = self.start_project(dir)?;
+            start(&self.launch(dir), project)
+        });
         let (world, recorder) = started.map_err(|error| {
             dir.remove(&folder.new_parents);
-            if is_cancelled() {
-                Error::interrupted()
-            } else {
-                error.at_startup()
-            }
+            if is_cancelled() { Error::interrupted() } else { error }
         })?;
         let (
             options,

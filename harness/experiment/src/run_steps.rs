@@ -1,5 +1,6 @@
 //! Writes the phases and the faults of a run to the debug log, with what the run waits for.
 use splitbrain_core::event::{Body, Event, RunPhase};
+use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::{Header, Name};
 use tracing::debug;
 
@@ -7,6 +8,8 @@ pub(crate) struct RunSteps {
     /// Hosts that the setup still waits for.
     unready: Vec<Name>,
     cause: &'static str,
+    /// What the first leader and the recovery are for this system.
+    goals: [&'static str; 2],
 }
 
 impl RunSteps {
@@ -18,6 +21,17 @@ impl RunSteps {
         let mut programs = deploy.server.iter().chain([&deploy.candidate]);
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),
+            goals: match (
+                LeaderShape::of(deploy).has_leaders,
+                deploy.judged_signal().and_then(|it| it.work.as_ref()),
+            ) {
+                (false, _) => ["the first jobs", "the next job"],
+                (true, Some(_)) => [
+                    "the first leader",
+                    "a leader on which all hosts agree, and that works alone",
+                ],
+                (true, None) => ["the first leader", "a leader on which all hosts agree"],
+            },
             cause: match programs.any(|program| program.setup.is_some() || program.ready.is_some()) {
                 true => ", which needs the success of the commands setup and ready",
                 false => "",
@@ -33,7 +47,7 @@ impl RunSteps {
                     RunPhase::Setup => &self.awaited_in_setup(),
                     RunPhase::Faults => "",
                     RunPhase::Heal => "the healing of all faults",
-                    RunPhase::Recovery => "a leader on which all hosts agree",
+                    RunPhase::Recovery => self.goals[1],
                     RunPhase::Final => "the last operations",
                     RunPhase::End => "the end of the hosts",
                 };
@@ -52,7 +66,7 @@ impl RunSteps {
 
     fn awaited_in_setup(&self) -> String {
         match Vec::from_iter(self.unready.iter().map(|host| host.as_str())).join(", ") {
-            hosts if hosts.is_empty() => "the first leader".to_string(),
+            hosts if hosts.is_empty() => self.goals[0].to_string(),
             hosts => format!("the start of {hosts}{}", self.cause),
         }
     }

@@ -16,19 +16,17 @@ pub struct ClientTable {
 }
 
 fn seconds(time: Nanos) -> String {
-    format!("{:.2} s", time.as_secs_f64())
+    let seconds = time.as_secs_f64();
+    let decimals = usize::from(seconds < 10.0) + usize::from(seconds < 100.0);
+    format!("{seconds:.decimals$} s")
+}
+
+fn is_lasting(gap: Gap) -> bool {
+    !gap.ended && gap.duration >= Nanos::secs(1)
 }
 
 fn outage(gap: Gap) -> String {
-    format!(
-        "{}{}",
-        if gap.ended || gap.duration < Nanos::secs(1) {
-            ""
-        } else {
-            "> "
-        },
-        seconds(gap.duration)
-    )
+    format!("{}{}", if is_lasting(gap) { "> " } else { "" }, seconds(gap.duration))
 }
 
 fn row(figures: &FaultFigures) -> [String; 6] {
@@ -70,6 +68,11 @@ impl ClientTable {
         let hidden = faults
             .iter()
             .filter(|it| it.durable_write_outage.duration > it.write_outage.duration + Nanos::secs(1));
+        let lasting = faults.iter().find(|it| is_lasting(it.write_outage));
+        notes.extend(lasting.map(|it| {
+            let from = format_time(it.write_outage.from);
+            format!("No write was acknowledged from {from} s until the end of the run.")
+        }));
         notes.extend(hidden.filter_map(|it| {
             Some(format!(
                 "Around fault {}, no write survived for {}.",

@@ -4,7 +4,7 @@ use crate::text::{format_duration, truncate_text};
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::fault_log::FaultLog;
 use splitbrain_core::keys::LeaderShape;
-use splitbrain_core::keys::jobs::longest_gap;
+use splitbrain_core::keys::jobs::gaps_by_fault;
 use splitbrain_core::{Event, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 
@@ -43,15 +43,16 @@ pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
     );
     run.events.iter().for_each(|event| log.apply_event(event));
     let end = run.events.last().map_or(Nanos::ZERO, |event| event.time);
-    let faults = log.faults().iter().filter(|_| !starts.is_empty());
-    let mut gaps =
-        Vec::from_iter(faults.filter_map(|fault| Some((fault.id?, fault, longest_gap(&starts, fault, end)))));
-    gaps.sort_by_key(|(.., gap)| Reverse(*gap));
-    gaps.truncate(MAX_FAULTS);
-    gaps.sort_by_key(|(id, ..)| *id);
-    let label = |id, description| truncate_text(&format!("{id}: {description}"), 50);
-    Vec::from_iter(
-        gaps.iter()
-            .map(|(id, fault, gap)| [label(id, &fault.description), format_duration(*gap)]),
-    )
+    let mut gaps = gaps_by_fault(&starts, &log, end);
+    gaps.sort_by_key(|(_, gap)| Reverse(gap.duration));
+    gaps.truncate(if starts.is_empty() { 0 } else { MAX_FAULTS });
+    gaps.sort_by_key(|(fault, _)| fault.id);
+    Vec::from_iter(gaps.iter().map(|(fault, gap)| {
+        let label = format!("{}: {}", fault.id.unwrap_or_default(), fault.description);
+        let time = match gap.ended {
+            true => format_duration(gap.duration),
+            false => "until the end of the run".into(),
+        };
+        [truncate_text(&label, 50), time]
+    }))
 }

@@ -37,6 +37,8 @@ pub struct TerminalOptions {
     pub timeline: bool,
     /// Lowest severity of a finding that gets an account. Other findings get one line.
     pub explains: Severity,
+    /// Whether the caller prints the error of the run. The reasons of the unknown verdicts would only repeat it.
+    pub precedes_error: bool,
 }
 
 impl TerminalOptions {
@@ -48,6 +50,7 @@ impl TerminalOptions {
             verbose: false,
             timeline: true,
             explains: Severity::Violation,
+            precedes_error: false,
         }
     }
 }
@@ -103,7 +106,7 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     for verdict in run
         .verdicts
         .iter()
-        .filter(|v| v.validity == Validity::Unknown && !options.verbose)
+        .filter(|v| v.validity == Validity::Unknown && !options.verbose && !options.precedes_error)
     {
         let _ = writeln!(
             lines,
@@ -114,13 +117,17 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
     let paint = Some(table::color_of(validity))
         .filter(|_| options.color)
         .unwrap_or_default();
+    let summary = match validity {
+        Validity::Unknown if options.precedes_error => verdict_text::failure_summary(run.header),
+        _ => verdict_text::run_summary(run.header, run.verdicts),
+    };
     let mut end = format!(
         "{}{} {}:{} {}\n",
         paint.get_prefix(),
         verdict_text::validity_symbol(validity),
         verdict_text::validity_name(validity),
         paint.get_suffix(),
-        show_hidden_chars(&verdict_text::run_summary(run.header, run.verdicts))
+        show_hidden_chars(&summary)
     );
     end.extend(report.map(|report| format!("report: {}\n", show_hidden_chars(report))));
     blocks.extend([

@@ -110,6 +110,12 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     summary
 }
 
+/// Summarizes a run without a verdict for a reader who gets its error too.
+pub(crate) fn failure_summary(header: &Header) -> String {
+    let (system, seed) = (header.plan.title(), header.seed);
+    format!("No verdict for {system} (seed {seed}): the run was aborted.")
+}
+
 /// Names the promises that broke first, and counts their violations and the violations that follow from them.
 fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
     let firsts = group_anomalies(&header.promises, verdicts)
@@ -138,7 +144,7 @@ fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
 }
 
 fn result_sentence(header: &Header, verdicts: &[Verdict]) -> String {
-    let system = show_hidden_chars(header.plan.subject()).into_owned();
+    let system = show_hidden_chars(&header.plan.title()).into_owned();
     let system = match &header.plan.mutant {
         Some(mutant) => format!("{system} with the mutant {mutant}", mutant = show_hidden_chars(mutant)),
         None => system,

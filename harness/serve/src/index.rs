@@ -128,7 +128,7 @@ impl RunSummary {
             .map(|program| &program.command)
             .find(|command| !command.is_empty())
         {
-            Some(command) if plan.name == plan.system => shorten(&format!("{} ({command})", plan.name)),
+            Some(command) if plan.name == plan.system => shorten(&format!("{} ({command})", plan.title())),
             _ => shorten(&plan.name),
         };
         (self.environment, self.seed) = (plan.environment.to_string(), Some(header.seed));

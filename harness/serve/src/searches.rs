@@ -20,8 +20,10 @@ impl Search {
     }
 
     pub(crate) fn subject(&self) -> String {
+        let (name, system) = (&self.outcome.name, &self.outcome.system);
+        let is_titled = system == splitbrain_core::deploy::SYSTEM_NAME && !self.title.is_empty();
         truncate_text(
-            &label(&self.outcome.name, &self.outcome.system, self.system_label()),
+            &label(if is_titled { &self.title } else { name }, system, self.system_label()),
             200,
         )
     }

@@ -16,7 +16,7 @@ Examples:
   splitbrain corpus
   splitbrain corpus show pysyncobj-forgets-term
   splitbrain corpus run pysyncobj-forgets-term --runs 4
-  splitbrain corpus search --only tuning --time 5m";
+  splitbrain corpus search pysyncobj-forgets-term --time 5m";
 
 #[derive(Debug, Args)]
 pub struct CorpusArgs {

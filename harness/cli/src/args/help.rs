@@ -69,7 +69,7 @@ Exit codes (if several codes apply, the first one in this list is used):
   1    a run violated a promise, has a result that --fail-on lists, or is slower than --baseline
   130  interrupted; all faults were healed, and the corpus was stored
   4    the harness or a host failed in a run
-  3    all runs have an unknown verdict
+  3    all runs have an unknown verdict, or a requested scorecard is incomplete
   0    no run violated a promise
 
 Examples:

@@ -47,34 +47,44 @@ pub fn run_command(words: impl Iterator<Item = String>) -> String {
     kept.join(" ")
 }
 
-/// Formats the line of progress for a row.
+/// Formats the line of progress for a row. Many rows are often unknown for one reason, which the result states once.
 pub fn progress_line(row: &Row) -> String {
-    let summary = Some(&row.summary).filter(|summary| !summary.is_empty());
+    let summary = Some(&row.summary).filter(|summary| !summary.is_empty() && row.result != RowResult::Unknown);
     let summary = summary.map_or(String::new(), |summary| format!(": {}", truncate_text(summary, 200)));
     format!("{}: {}{summary}", row.scenario, row.result.name())
 }
 
-/// Formats the table, the details of the rows that the system has not simply survived, and the totals.
-pub fn format_scorecard(card: &Scorecard, store: &Path) -> String {
+/// Formats the table, the details of the rows that the system has not simply survived, and the totals. The caller
+/// prints `failure`, the error of the first failed run.
+pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path) -> String {
     let columns = card.used_columns();
     let head = Vec::from_iter(columns.iter().map(|column| COLUMNS[*column]));
     let cells = card.rows.iter().map(Row::cells);
     let cells = cells.map(|cells| Vec::from_iter(columns.iter().map(|column| cells[*column].clone())));
     let mut text = format!("\n{}", format_terminal_table(&head, cells));
-    let line = |text: &str| format!("{}\n", wrap(&truncate_text(text, 600), terminal_width()));
-    let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
-    for row in card.rows.iter().filter(|row| row.result == RowResult::NotRun) {
-        reasons.entry(&row.summary).or_default().push(&row.scenario);
+    let line = |text: &str| format!("{}\n", wrap(&truncate_text(text, 1500), terminal_width()));
+    let is_undecided = |row: &&Row| row.result == RowResult::NotRun || row.result == RowResult::Unknown;
+    let mut reasons = BTreeMap::<_, Vec<&Row>>::new();
+    for row in card.rows.iter().filter(is_undecided) {
+        reasons.entry((row.result, row.summary.as_str())).or_default().push(row);
     }
-    for (why, names) in reasons {
-        text += &line(&format!("not run ({why}): {}", names.join(", ")));
+    for ((result, why), rows) in reasons {
+        let why = if failure == Some(why) {
+            "see the error below"
+        } else {
+            why
+        };
+        let names = Vec::from_iter(rows.iter().map(|row| row.scenario.as_str())).join(", ");
+        text += &line(&format!("{} ({}): {names}", result.name(), truncate_text(why, 400)));
+        let run = rows.iter().find_map(|row| row.run.as_ref().filter(|_| !row.is_masked));
+        text.extend(run.map(|run| format!("  report: {}\n", run.join("report.html").display())));
     }
     let mut notable = Vec::from_iter(
         card.rows
             .iter()
-            .filter(|it| it.result != RowResult::NotRun && !it.summary.is_empty()),
+            .filter(|it| !is_undecided(it) && !it.summary.is_empty()),
     );
-    notable.sort_by_key(|row| (row.fails, row.result));
+    notable.sort_by_key(|row| (row.fails, row.is_calm, row.result));
     for row in notable {
         text += &format!(
             "\n{}",

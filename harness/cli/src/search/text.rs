@@ -3,6 +3,7 @@ use super::scorecard::format_scorecard;
 use crate::args::RunArgs;
 use crate::output::{coverage_table, format_terminal_table, terminal_width, wrap};
 use splitbrain_core::Severity;
+use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::{
     DistinctCrash, Doubt, FindingGroup, MinimalFault, ScoredSearch, SearchOutcome, ShrunkSchedule, StoredFinding,
@@ -32,14 +33,20 @@ impl Style {
 /// Formats the scorecard, and the findings that its rows do not show.
 pub fn format_search(search: &ScoredSearch, style: &Style) -> String {
     let Some(card) = &search.scorecard else {
-        return format_outcome(&search.outcome, style, &[]);
+        return format_outcome(&search.outcome, &search.title, style, &[]);
     };
     let in_rows = Vec::from_iter(card.rows.iter().filter_map(|row| row.run.as_ref()));
-    format_scorecard(card, &style.store) + &format_outcome(&search.outcome, style, &in_rows)
+    let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
+    format_scorecard(card, failure, &style.store) + &format_outcome(&search.outcome, &search.title, style, &in_rows)
+}
+
+/// Formats the result of `run --repeat`. `title` is what reports call the system.
+pub fn format_repeated(outcome: &SearchOutcome, title: &str, style: &Style) -> String {
+    format_outcome(outcome, title, style, &[])
 }
 
 /// Formats what the shrinking has added to a result that was printed before it.
-pub fn format_shrunk(outcome: &SearchOutcome, style: &Style) -> String {
+pub fn format_shrunk(ScoredSearch { outcome, title, .. }: &ScoredSearch, style: &Style) -> String {
     let mut findings = Vec::from_iter(outcome.findings.iter().filter(|finding| finding.minimal.is_some()));
     findings.sort_by_key(|finding| finding.group.kind.severity);
     let text = String::from_iter(findings.iter().map(|finding| format_finding(outcome, finding, style)));
@@ -51,7 +58,7 @@ pub fn format_shrunk(outcome: &SearchOutcome, style: &Style) -> String {
         true => text + "\nnot all findings were shrunk: use their commands above, or a longer --shrink-time\n",
         false => text,
     };
-    format!("{text}\n{}\n", conclusion(outcome))
+    format!("{text}\n{}\n", conclusion(outcome, title))
 }
 
 /// Formats the summary for a CI job.
@@ -64,13 +71,13 @@ pub fn format_markdown(search: &ScoredSearch) -> String {
     // The text has no newline, so it cannot end an indented code block.
     format!(
         "{card}Search:\n\n    {}\n\n",
-        show_hidden_chars(&conclusion(&search.outcome))
+        show_hidden_chars(&conclusion(&search.outcome, &search.title))
     )
 }
 
 /// Formats the result of a series, without the findings of the runs in `omitted`. The findings that fail it come last,
 /// each with its minimal schedule.
-pub fn format_outcome(outcome: &SearchOutcome, style: &Style, omitted: &[&PathBuf]) -> String {
+fn format_outcome(outcome: &SearchOutcome, title: &str, style: &Style, omitted: &[&PathBuf]) -> String {
     let mut text = String::new();
     if style.is_verbose {
         text += &coverage_table(&outcome.summary.coverage);
@@ -100,7 +107,7 @@ pub fn format_outcome(outcome: &SearchOutcome, style: &Style, omitted: &[&PathBu
         );
         text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
     }
-    format!("{text}\n{}\n", conclusion(outcome))
+    format!("{text}\n{}\n", conclusion(outcome, title))
 }
 
 /// A kind that follows from another one is folded, unless it was shrunk as the goal of the search.
@@ -144,7 +151,7 @@ fn format_finding(outcome: &SearchOutcome, finding: &StoredFinding, style: &Styl
     }
 }
 
-fn conclusion(outcome: &SearchOutcome) -> String {
+fn conclusion(outcome: &SearchOutcome, title: &str) -> String {
     let count = |severity| {
         outcome
             .findings
@@ -160,10 +167,11 @@ fn conclusion(outcome: &SearchOutcome) -> String {
     let (violations, hazards) = (count(Severity::Violation), count(Severity::Hazard));
     let mut text = format!(
         "{}: {} and {}",
-        match outcome.system == splitbrain_core::deploy::SYSTEM_NAME {
-            true => &outcome.name,
-            false => &outcome.system,
-        },
+        show_hidden_chars(match outcome.system.as_str() {
+            SYSTEM_NAME if outcome.name == SYSTEM_NAME => title,
+            SYSTEM_NAME => &outcome.name,
+            system => system,
+        }),
         kinds(violations, "violation"),
         kinds(hazards, "hazard")
     );

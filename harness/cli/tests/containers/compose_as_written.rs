@@ -267,6 +267,28 @@ fn a_running_project_keeps_its_files_and_its_names() {
     assert_eq!([during, state()], [before.as_str(); 2]);
 }
 
+/// `create` is the only service besides the candidates, and ends after the start.
+const ONE_SHOT: &str = r#"
+name: oneshot
+services:
+  a: { image: IMAGE, command: [bash, -c, 'echo won; exec sleep 600'] }
+  b: { image: IMAGE, command: [sleep, "600"] }
+  create: { image: IMAGE, command: "true", depends_on: [a, b] }
+x-splitbrain:
+  compose: { candidates: "a,b" }
+  deploy: { failure-timeout: 1s, candidate: { observe: { elected: won } } }
+"#;
+
+#[test]
+fn a_project_with_a_one_shot_service_has_scenarios() {
+    let (_one, bench) = (one_docker_run(), Bench::new());
+    write(&bench, &[("compose.yaml", ONE_SHOT)]);
+    let ran = bench
+        .run("run compose.yaml --scenario leader-crashes --dry-run")
+        .exits(0);
+    assert!(ran.out.contains("kill leader"), "{}", ran.out);
+}
+
 /// `pre_stop` creates a file, unless the signal ends the container first. The program waits until `post_start` has
 /// renamed it. The hooks need their user, folder and variable.
 #[test]

@@ -50,7 +50,8 @@ fn check_failed(change: &str, words: &[&str]) -> Bench {
     for word in words {
         assert!(ran.err.contains(word), "'{word}' is missing in: {}", ran.err);
     }
-    assert!(began.elapsed() < Duration::from_secs(60), "{:?}", began.elapsed());
+    // On a crowded machine, the setup gets five times its 30 s.
+    assert!(began.elapsed() < Duration::from_secs(180), "{:?}", began.elapsed());
     assert!(bench.history("candidate").is_complete());
     assert!(bench.latest("candidate").join("report.html").is_file());
     bench
@@ -136,7 +137,7 @@ fn answer_without_a_request_fails_the_run() {
 fn missing_ready_fails_the_run() {
     check_failed(
         r#"begin() { :; }; say() { [ "$SPLITBRAIN_HOST" = c2 ] || printf '%s\n' "$1"; }"#,
-        &["not ready within 30", "{c2}"],
+        &["not ready within 30s", "{c2}"],
     );
 }
 

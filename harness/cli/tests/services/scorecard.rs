@@ -36,7 +36,7 @@ fn each_row_has_its_own_finding_and_the_baseline_knows_it_by_scenario() {
     let names = "leader-is-isolated,leader-crashes,leader-loses-servers,lock-server-fails-over,\
                  lock-server-returns-errors";
     let ran = bench.run(&format!("{search} {names} --summary summary.md")).exits(1);
-    let found = rows(&bench);
+    let found = rows(&bench).split_off(1);
     let results = Vec::from_iter(found.iter().map(|row| row["result"].as_str().unwrap()));
     assert_eq!(
         results,
@@ -88,27 +88,59 @@ fn each_row_has_its_own_finding_and_the_baseline_knows_it_by_scenario() {
 }
 
 #[test]
-fn the_nightly_script_keeps_its_first_night_as_the_baseline() {
+fn the_nightly_script_fails_until_each_scenario_has_run_and_keeps_that_night_as_the_baseline() {
     let bench = bench("none");
     bench.run("export ci").exits(0);
     fs::create_dir(bench.dir.path().join("own")).unwrap();
-    let scenario = "incident = 'Ours.'\nscript = [{ fault = 'kill', target = 'leader', lasting = '2T' }]";
-    fs::write(bench.dir.path().join("own/leader-is-isolated.toml"), scenario).unwrap();
-    let folder = std::path::Path::new(PROGRAM).parent().unwrap();
-    let output = std::process::Command::new(bench.dir.path().join("ci/nightly"))
-        .args("plan.toml --runs 1 --no-shrink --scenarios own".split(' '))
-        .env(
-            "PATH",
-            format!("{}:{}", folder.display(), std::env::var("PATH").unwrap()),
+    // A scenario for another kind of system leaves the scorecard.
+    let own = "incident = 'Ours.'\nscript = [{ fault = 'kill', target = 'leader', lasting = '2T' }]";
+    for (name, _) in splitbrain_search::scenario::BUILT_IN
+        .iter()
+        .filter(|(name, _)| *name != "no-fault")
+    {
+        let shape = if *name == "leader-is-isolated" {
+            ""
+        } else {
+            "only-for = 'jobs'\n"
+        };
+        fs::write(
+            bench.dir.path().join(format!("own/{name}.toml")),
+            format!("{shape}{own}"),
         )
-        .current_dir(bench.dir.path())
-        .output();
-    crate::common::Ran::of(output.unwrap()).exits(0);
+        .unwrap();
+    }
+    let folder = std::path::Path::new(PROGRAM).parent().unwrap();
+    let night = |runs: u32| {
+        let output = std::process::Command::new(bench.dir.path().join("ci/nightly"))
+            .args(format!("plan.toml --runs {runs} --no-shrink --scenarios own").split(' '))
+            .env(
+                "PATH",
+                format!("{}:{}", folder.display(), std::env::var("PATH").unwrap()),
+            )
+            .current_dir(bench.dir.path())
+            .output();
+        crate::common::Ran::of(output.unwrap())
+    };
+    let short = night(1).exits(3);
+    assert!(short.out.contains("increase --time") && read(&bench, "store/nights/baseline.toml").is_empty());
+    assert_eq!(rows(&bench)[1]["summary"], "the search has ended before it");
+    night(2).exits(0);
     let found = rows(&bench);
-    assert_eq!([&found[0]["incident"], &found[0]["result"]], ["Ours.", "survived"]);
-    assert_eq!(found[1]["summary"], "the search has ended before it");
+    assert_eq!([&found[1]["incident"], &found[1]["result"]], ["Ours.", "survived"]);
     assert!(read(&bench, "store/nights/baseline.toml").contains("scenario = \"leader-is-isolated\"\nseconds = ["));
     assert!(read(&bench, "summary.md").contains("Covered combinations"));
+}
+
+#[test]
+fn a_run_outlasts_the_excuse_of_a_pause() {
+    let bench = bench("ignores-loss");
+    let ran = bench.run("run plan.toml --scenario leader-freezes --seed 1").exits(1);
+    assert!(
+        ran.out.contains("'did the work' until the end of the run"),
+        "{}",
+        ran.out
+    );
+    assert!(!bench.latest("mine").join("logs/c1-program.log").exists());
 }
 
 #[test]

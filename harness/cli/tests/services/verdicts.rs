@@ -52,7 +52,7 @@ fn a_later_kill_does_not_hide_a_stuck_election() {
     );
     let ran = bench.run("run plan.toml --time-limit 10s -o recovery=4s -v").exits(1);
     assert!(
-        ran.out.contains("within 4.000s, although no fault was active"),
+        ran.out.contains("within 4s, although no fault was active"),
         "{}",
         ran.out
     );
@@ -88,7 +88,7 @@ fn the_failure_timeout_decides_a_long_overlap() {
         ran.out
     );
     let ran = bench.run(&format!("{line} --failure-timeout 1s")).exits(1);
-    assert!(ran.out.contains("did not step down within 2.000s"), "{}", ran.out);
+    assert!(ran.out.contains("did not step down within 2s"), "{}", ran.out);
     assert!(!ran.out.contains("was not checked"), "{}", ran.out);
 }
 

@@ -76,6 +76,15 @@ impl Baseline {
         known.max().unwrap_or_else(|| self.lists(plan, kind))
     }
 
+    /// Like [`Baseline::knows_in_scenario`], for a scenario without faults. An older baseline lacks it, and has charged
+    /// its findings to the other scenarios.
+    pub(crate) fn knows_without_faults(&self, plan: &Plan, scenario: &str, kind: &FindingKind) -> bool {
+        match self.entries(&plan.name, Some(scenario)).next() {
+            Some(_) => self.knows_in_scenario(plan, scenario, kind),
+            None => self.knows_in_search(plan, kind),
+        }
+    }
+
     /// Returns whether this kind of anomaly is known in any run of a search.
     pub(crate) fn knows_in_search(&self, plan: &Plan, kind: &FindingKind) -> bool {
         self.lists(plan, kind) || (self.entries(&plan.name, None)).any(|it| it.anomalies.contains(&kind.to_string()))

@@ -11,7 +11,7 @@ use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
-use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity};
+use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
 use splitbrain_search::{Observation, Observer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -42,6 +42,10 @@ pub struct FinishedRun {
     pub has_step_down_line: bool,
     /// Whether the checker `signals` has no verdict.
     pub doubts_signals: bool,
+    /// Whether the run has no verdict because the system had no leader: at its start, or after the faults.
+    pub lacks_leader: bool,
+    /// Whether the machine had no processor time to spare, or the control process was stopped.
+    pub was_overloaded: bool,
     /// Verdict of an unknown run if its plan had lacked the kinds of fault that had no effect.
     pub validity_without_idle_kinds: Option<Validity>,
 }
@@ -69,6 +73,8 @@ impl FinishedRun {
             why_unknown: String::new(),
             has_step_down_line: false,
             doubts_signals: false,
+            lacks_leader: false,
+            was_overloaded: false,
             validity_without_idle_kinds: None,
             effects: BTreeMap::new(),
             crashes: Vec::new(),
@@ -108,7 +114,16 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         worst_validity(&verdicts)
     });
     let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
+    let has_begun = |phase| history.events.iter().any(|event| event.body == Body::Phase { phase });
+    let doubts_leader = |it: &Verdict| {
+        let is_liveness = matches!(it.checker.parse(), Ok(Guarantee::Recovery | Guarantee::FinalAgreement));
+        is_liveness && it.validity == Validity::Unknown
+    };
+    let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
     Ok(FinishedRun {
+        lacks_leader: !has_begun(RunPhase::Faults)
+            || (has_begun(RunPhase::Final) && verdicts.iter().any(doubts_leader)),
+        was_overloaded: was_overloaded || has_stalled,
         duration: Duration::ZERO,
         effective_faults: effects.effective_faults().map(|(id, _)| id).collect(),
         figures: figures.map(|figure| (figure.name.clone(), figure.value)).collect(),
@@ -131,11 +146,6 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         consequences: Consequences::of_run(&history.header, &verdicts),
         folder: None,
         ended: Instant::now(),
-        has_left_setup: (history.events.iter()).any(|event| {
-            event.body
-                == Body::Phase {
-                    phase: RunPhase::Faults,
-                }
-        }),
+        has_left_setup: has_begun(RunPhase::Faults),
     })
 }

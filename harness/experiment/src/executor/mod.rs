@@ -1,6 +1,7 @@
 //! Executes many runs, for each command that needs more than one. A command only proposes plans and reads results.
 //!
 //! - [`scheduler`] starts runs while the machine has room for them ([`admission`]).
+//! - [`throttle`] lowers their number when a run fails on a crowded machine.
 //! - [`repetition`] repeats a plan to confirm a finding, or to measure its rate.
 //!
 //! A simulated run executes in a thread and writes no files. A run on real hosts writes to a temporary folder. The
@@ -17,6 +18,7 @@ pub mod scheduler;
 pub mod scratch;
 mod shared_cluster;
 mod simulation;
+mod throttle;
 
 pub use finished_run::{FinishedRun, analyze_stored_run};
 pub use repetition::{FreshRuns, Tally};
@@ -28,19 +30,21 @@ use crate::exit_code::{self, FailOn};
 use crate::harness::Harness;
 use crate::judge::Run;
 use crate::plan_file;
+use crate::progress::Progress;
 use crate::run::RunOptions;
 use admission::{CpuDemand, available_cpu_count, cpu_demand};
 use child::ChildRun;
 use scheduler::{Queue, Room, schedule};
 use scratch::TempStore;
 use splitbrain_core::{Environment, Event, Plan, Validity, secrets};
-use splitbrain_host::load::MachineUsage;
+use splitbrain_host::load::{MachineUsage, is_crowded};
 use splitbrain_runner::run_store::RunDir;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use throttle::{Relief, Throttle};
 
 /// Share of idle processor time below which the machine was overloaded during a run.
 const SATURATED_BELOW: f64 = 0.05;
@@ -64,6 +68,7 @@ pub struct RunExecutor<'a> {
     has_started: AtomicBool,
     /// Why no further run can use an attached cluster.
     pub broken_cluster: OnceLock<String>,
+    throttle: Throttle,
 }
 
 impl<'a> RunExecutor<'a> {
@@ -103,6 +108,7 @@ impl<'a> RunExecutor<'a> {
             fail_on: fail_on.clone(),
             has_started: AtomicBool::new(false),
             broken_cluster: OnceLock::new(),
+            throttle: Throttle::default(),
         })
     }
 
@@ -178,7 +184,31 @@ impl<'a> RunExecutor<'a> {
     pub fn try_on_hosts(&self, plan: &Plan, stop: &Cancellation) -> Result<Option<FinishedRun>, Error> {
         match plan.attaches() {
             true => self.execute_on_shared_cluster(plan, stop),
-            false => self.execute_on_hosts(plan, stop),
+            false => self.execute_with_room(plan, stop),
+        }
+    }
+
+    /// Returns the number of concurrent runs to which a crowded machine has lowered this series.
+    pub fn lowered_jobs(&self) -> Option<usize> {
+        self.throttle.limit()
+    }
+
+    /// Repeats a run that has failed on a crowded machine, beside fewer other runs.
+    fn execute_with_room(&self, plan: &Plan, stop: &Cancellation) -> Result<Option<FinishedRun>, Error> {
+        loop {
+            let Some(turn) = self.throttle.enter(|| stop.was_interrupted() || self.was_interrupted()) else {
+                return Ok(None);
+            };
+            let run = self.execute_on_hosts(plan, stop)?;
+            let is_starved = |run: &FinishedRun| {
+                let has_failed = run.observation.failure.is_some() || !run.has_left_setup;
+                has_failed && run.observation.validity != Validity::Invalid && is_crowded()
+            };
+            match run.as_ref().is_some_and(is_starved).then(|| turn.relieve()) {
+                None | Some(Relief::None) => return Ok(run),
+                Some(Relief::Lowered(jobs)) => self.harness.report(Progress::Throttled { jobs }),
+                Some(Relief::AlreadyLowered) => {}
+            }
         }
     }
 

@@ -5,6 +5,8 @@
 //! `STORE/corpus/`, in one file for each plan. The summary of a search is stored in `STORE/searches/`.
 mod baseline;
 mod bisect;
+#[cfg(test)]
+mod combinations;
 mod confirmation;
 mod exploration;
 mod files;
@@ -177,7 +179,7 @@ impl Harness {
     /// # Errors
     /// Returns an error if the plan is invalid, or if the first run cannot start.
     pub fn repeat(&self, plan: &Plan, count: u64, options: &RepeatOptions) -> Result<SearchOutcome, Error> {
-        let mut plan = self.without_jobs(prepare_plan(&self.registry, plan, false)?)?;
+        let mut plan = self.prepare_series(plan, false)?;
         // In the simulator, the same seed would give the same run.
         let strategy = match plan.seed {
             Some(_) if plan.environment != Environment::Sim => Strategy::SameSeed,

@@ -4,7 +4,7 @@
 //! an anomaly. The guided search and random fault injection use the same kinds of fault. Clock faults are omitted,
 //! because many promises do not hold with skewed clocks.
 use super::baseline::MutantSearchResults;
-use super::session::{Budget, Recorded, SearchStrategy, prepare_plan, start_search};
+use super::session::{Budget, Recorded, SearchStrategy, start_search};
 use super::shrink::shrink_without_saving;
 use crate::error::Error;
 use crate::executor::RunExecutor;
@@ -56,7 +56,7 @@ impl Harness {
             environment: Environment::Sim,
             ..plan.clone()
         };
-        let mut plan = prepare_plan(&self.registry, &plan, true)?;
+        let mut plan = self.prepare_series(&plan, true)?;
         let runs = &mut RunExecutor::new(self, &plan, None, &Default::default())?;
         plan.faults.kinds.retain(|kind| *kind != FaultKind::Clock);
         let is_caught = |kind: &FindingKind| kind.checker == options.checker && kind.severity >= options.severity;

@@ -124,8 +124,9 @@ impl Queue for HostSearch<'_, '_, '_> {
         }
         let is_quick = self.next.is_some() && setting.header.plan.environment == splitbrain_core::Environment::Local;
         let max_delay = proposals.as_ref().map_or(Nanos::MAX, |it| it.max_scheduling_delay);
-        Some(match self.runs.follows_load {
-            true => Room::ByLoad {
+        Some(match self.runs.lowered_jobs() {
+            Some(jobs) => Room::Among(jobs),
+            None if self.runs.follows_load => Room::ByLoad {
                 among: self.runs.jobs,
                 cpu: self.runs.cpu_demand,
                 max_delay: max_delay.min(setting.header.max_scheduling_delay()),
@@ -135,7 +136,7 @@ impl Queue for HostSearch<'_, '_, '_> {
                     LOAD_INTERVAL
                 },
             },
-            false => Room::Among(self.runs.jobs),
+            None => Room::Among(self.runs.jobs),
         })
     }
 
@@ -192,9 +193,9 @@ impl Queue for HostSearch<'_, '_, '_> {
         if needs_folder {
             card.set_folder(index, folder);
         }
-        self.runs
-            .harness
-            .report(Progress::ScenarioEnded { row: card.row(index) });
+        for row in card.take_news() {
+            self.runs.harness.report(Progress::ScenarioEnded { row: &row });
+        }
         Ok(must_end)
     }
 

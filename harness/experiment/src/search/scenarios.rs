@@ -1,5 +1,4 @@
 //! Reads scenarios, and turns them into plans for a system.
-use super::session::prepare_plan;
 use crate::error::Error;
 use crate::event_loop::create_history_header;
 use crate::harness::Harness;
@@ -8,7 +7,7 @@ use crate::{run, text_file};
 use splitbrain_core::deploy::HoldsText;
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
-use splitbrain_search::scenario::{Case, Scenario, Stage};
+use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
 use splitbrain_systems::System;
 use std::path::{Path, PathBuf};
@@ -135,15 +134,17 @@ impl Setting {
     /// Returns the plan that runs `cases` one after the other, with their usual times.
     pub fn plan_of(&self, cases: &[&Case], seed: u64) -> Result<Plan, Error> {
         let (mut script, mut rng) = (Vec::new(), seed::rng_for_label(seed, "scenario"));
+        let (invalid, mut calm) = (|why: ScenarioError| Error::usage_error(why.to_string()), Nanos::ZERO);
         for case in cases {
-            let faults = case.usual_script(&self.stage, &mut rng);
-            append(
-                &mut script,
-                vec![faults.map_err(|why| Error::usage_error(why.to_string()))?],
-                &mut rng,
-            );
+            let faults = case.usual_script(&self.stage, &mut rng).map_err(invalid)?;
+            append(&mut script, vec![faults], &mut rng);
+            calm += case
+                .time_without_faults(&self.stage)
+                .map_err(invalid)?
+                .unwrap_or_default();
         }
         let mut plan = self.with_script(script);
+        plan.time_limit += calm;
         plan.seed = Some(seed);
         (plan.deploy.promises).extend(
             cases
@@ -203,7 +204,7 @@ impl Harness {
             },
             ..plan.clone()
         };
-        let plan = self.without_jobs(prepare_plan(&self.registry, &plain, true)?)?;
+        let plan = self.prepare_series(&plain, true)?;
         let setting = Setting::new(&plan, self.registry.system_of(&plan)?.as_ref());
         let find = |name: &str| setting.find_case(scenarios, &name.trim().to_lowercase());
         let cases: Vec<Case> = names.split(',').map(find).collect::<Result<_, _>>()?;

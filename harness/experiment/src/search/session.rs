@@ -2,6 +2,7 @@
 use super::confirmation::Confirmed;
 use crate::error::Error;
 use crate::executor::{FinishedRun, RunExecutor};
+use crate::harness::Harness;
 use crate::registry::Registry;
 use crate::resolved_plan::ResolvedPlan;
 use crate::uploads::{self, Uploads};
@@ -46,13 +47,23 @@ pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Resu
             (plan.faults.kinds).retain(|kind| !matches!(kind, FaultKind::Partition | FaultKind::Packet));
         }
     }
-    let system = registry.system_for_plan(&plan)?;
-    if adds_faults && crate::fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
-        plan.check_standbys.get_or_insert(true);
-    }
+    registry.system_for_plan(&plan)?;
     Uploads::read(&mut plan.clone())?;
     uploads::make_paths_absolute(&mut plan.deploy)?;
     Ok(plan)
+}
+
+impl Harness {
+    /// Like [`prepare_plan`], and without the hosts that are jobs. With `adds_faults`, the runs check the standbys if
+    /// the remaining hosts allow it.
+    pub(super) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
+        let mut plan = self.without_jobs(prepare_plan(&self.registry, plan, adds_faults)?)?;
+        let system = self.registry.system_of(&plan)?;
+        if adds_faults && fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
+            plan.check_standbys.get_or_insert(true);
+        }
+        Ok(plan)
+    }
 }
 
 /// Creates the search for a plan. The plan must already be validated, and must have a seed.

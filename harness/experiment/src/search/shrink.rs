@@ -1,5 +1,4 @@
 //! Looks for the fewest faults that still reproduce an anomaly. The result is written to `minimal.toml`.
-use super::session::prepare_plan;
 use crate::error::{Error, ErrorKind};
 use crate::executor::scratch::TempStore;
 use crate::executor::{FreshRuns, RunExecutor, Tally, analyze_stored_run};
@@ -98,7 +97,7 @@ impl Harness {
         let stored = path.is_dir().then_some(path);
         let mut plan = plan_file::read(&stored.map_or(path.into(), |dir| dir.join("plan.toml")))?;
         crate::replay::restore_recorded_faults(&mut plan, path)?;
-        let mut plan = prepare_plan(&self.registry, &plan, false)?;
+        let mut plan = self.prepare_series(&plan, false)?;
         plan.seed.get_or_insert_with(run::random_seed);
         let runs = RunExecutor::new(self, &plan, options.jobs, &Default::default())?;
         let select = |observation: &Observation| {

@@ -6,7 +6,7 @@ use super::pool::OnHosts;
 use super::proposals::Proposals;
 use super::scenarios::Setting;
 use super::scorecard::{Card, Permission, ScorecardOptions, save_latest};
-use super::session::{Budget, SearchStrategy, Sought, prepare_plan, start_search};
+use super::session::{Budget, SearchStrategy, Sought, start_search};
 use super::shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, build_shrink_settings, shrink_and_save};
 use super::summary::{ScoredSearch, SearchOutcome, StoredFinding};
 use super::timetable::Timetable;
@@ -83,7 +83,12 @@ pub fn search(
         proposals.for_each(|proposals| proposals.exploration.add_coverage(&mut scorecard));
         Some(scorecard)
     });
-    let mut result = ScoredSearch { outcome, scorecard };
+    let title = plan.title();
+    let mut result = ScoredSearch {
+        outcome,
+        scorecard,
+        title,
+    };
     let counted = compare_with_baseline(&mut result, &plan, card, options.fail_on.min_severity());
     let save = |result: &mut ScoredSearch| {
         let file = (harness.store.join(SEARCHES_FOLDER)).join(format!("{started}-{}.json", result.outcome.seed));
@@ -104,12 +109,20 @@ pub fn search(
     let outcome = &mut result.outcome;
     // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
     let is_unknown = (options.fail_on).lacks_verdicts(outcome.judged_runs(), outcome.summary.runs);
-    outcome.exit_code = exit_code_of_runs(outcome, counted, &runs, is_unknown);
+    // Who asks for scenarios must not get a success without their results.
+    let is_asked = card.is_alone || card.selected.is_some();
+    let is_incomplete = is_asked && result.scorecard.as_ref().is_some_and(|card| card.gaps().is_some());
+    outcome.exit_code = exit_code_of_runs(outcome, counted, &runs, is_unknown || is_incomplete);
     Ok(result)
 }
 
 /// Checks the settings, and returns the complete plan with the seed of the search.
-fn prepare(harness: &Harness, written: &Plan, options: &SearchOptions, card: &ScorecardOptions) -> Result<Plan, Error> {
+pub(super) fn prepare(
+    harness: &Harness,
+    written: &Plan,
+    options: &SearchOptions,
+    card: &ScorecardOptions,
+) -> Result<Plan, Error> {
     let mut plan = written.clone();
     if card.is_alone {
         plan.script.clear();
@@ -128,7 +141,7 @@ fn prepare(harness: &Harness, written: &Plan, options: &SearchOptions, card: &Sc
         if let Some(SearchGoal::Checker(name)) = &options.first {
             harness.registry.validate_checker_name(name)?;
         }
-        let mut plan = harness.without_jobs(prepare_plan(&harness.registry, &plan, options.adds_faults)?)?;
+        let mut plan = harness.prepare_series(&plan, options.adds_faults)?;
         let seed = plan.seed.unwrap_or_else(run::random_seed);
         plan.seed = Some((options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}"))));
         return Ok(plan);
@@ -136,7 +149,7 @@ fn prepare(harness: &Harness, written: &Plan, options: &SearchOptions, card: &Sc
     Err(Error::usage_error(problem))
 }
 
-fn prepare_hosts<'a>(
+pub(super) fn prepare_hosts<'a>(
     runs: &RunExecutor<'a>,
     written: &Plan,
     plan: &Plan,

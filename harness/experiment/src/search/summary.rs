@@ -111,6 +111,9 @@ pub struct ScoredSearch {
     /// Results of the scenarios. Only a guided search on real hosts has them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scorecard: Option<Scorecard>,
+    /// What reports call the system. It is empty in the results of earlier releases.
+    #[serde(default)]
+    pub title: String,
 }
 
 impl SearchOutcome {

@@ -15,6 +15,9 @@ use std::path::PathBuf;
 pub struct Scorecard {
     /// Name of the runs.
     pub name: String,
+    /// What readers call the system. It is empty in the scorecards of earlier releases.
+    #[serde(default)]
+    pub title: String,
     /// One row for each scenario, and for each role or process to which it applies.
     pub rows: Vec<Row>,
     /// Seconds from the start of the search to the end of the last run of a scenario.
@@ -86,6 +89,15 @@ pub struct Row {
     pub summary: String,
     /// Whether the row causes exit code 1.
     pub fails: bool,
+    /// Whether the scenario has no fault.
+    #[serde(rename = "calm")]
+    pub is_calm: bool,
+    /// Whether the row is unknown because it shows only what the system does without a fault.
+    #[serde(rename = "masked")]
+    pub is_masked: bool,
+    /// Whether the scenario applies, but the search has ended before it.
+    #[serde(rename = "pending")]
+    pub is_pending: bool,
     /// Relation to the baseline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<Change>,
@@ -95,10 +107,12 @@ pub struct Row {
     pub runs: u32,
     /// Longest failover of each run that had one, in seconds.
     pub failovers: Vec<f64>,
-    /// Longest time without an acknowledged write in each run with clients, in seconds.
+    /// Longest time without an acknowledged write or without a job in each run, in seconds.
     pub outages: Vec<f64>,
     /// Longest time in which two replicas worked, in seconds. Without work lines, the time in which both led and ran.
     pub double_work: Option<f64>,
+    /// Whether double work went on until the end of a run.
+    pub double_work_lasts: bool,
     /// Largest number of acknowledged writes that a run has lost.
     pub lost_writes: Option<u64>,
     /// Seconds of all runs.
@@ -170,13 +184,42 @@ impl Row {
                 .map_or(String::new(), |runs| runs.to_string()),
             span(&self.failovers),
             span(&self.outages),
-            span(self.double_work.as_slice()),
+            match self.double_work_lasts {
+                true => "until the end".into(),
+                false => span(self.double_work.as_slice()),
+            },
             self.lost_writes.map_or(String::new(), format_count),
         ]
     }
 }
 
 impl Scorecard {
+    /// Returns what readers call the system.
+    pub fn subject(&self) -> &str {
+        if self.title.is_empty() { &self.name } else { &self.title }
+    }
+
+    /// Says which results are missing, with a remedy. Returns `None` if each scenario that applies has one.
+    pub fn gaps(&self) -> Option<String> {
+        let count = |pick: fn(&Row) -> bool| self.rows.iter().filter(|row| pick(row)).count() as u64;
+        let unknown = count(|row| row.result == RowResult::Unknown && !row.is_masked);
+        let has_faults = count(|row| !row.is_calm) > 0;
+        match count(|row| row.is_pending) {
+            0 if unknown > 0 => Some(format!(
+                "{} no verdict",
+                plural(unknown, "scenario has", "scenarios have")
+            )),
+            0 if has_faults && count(|row| !row.is_calm && row.runs > 0) == 0 => {
+                Some("no scenario with a fault has run".into())
+            }
+            0 => None,
+            pending => Some(format!(
+                "the search has ended before {}: increase --time or --runs",
+                plural(pending, "scenario", "scenarios")
+            )),
+        }
+    }
+
     /// Returns the indices of the [`COLUMNS`] that have content.
     pub fn used_columns(&self) -> Vec<usize> {
         let cells = Vec::from_iter(self.rows.iter().map(Row::cells));
@@ -198,7 +241,11 @@ impl Scorecard {
         let slower = count(&|row| row.change == Some(Change::Slower));
         parts.extend((slower > 0).then(|| format!("{slower} slower than the baseline")));
         let all = plural(self.rows.len() as u64, "scenario", "scenarios");
-        format!("{all} in {:.0} s: {}", self.seconds, parts.join(", "))
+        let mut summary = format!("{all} in {:.0} s: {}", self.seconds, parts.join(", "));
+        if count(&|row| row.is_calm && row.result > Survived) > 0 {
+            summary += "; a finding needs no fault";
+        }
+        summary + &self.gaps().map_or(String::new(), |gaps| format!("; {gaps}"))
     }
 
     /// States what the search has covered after the scenarios.
@@ -230,7 +277,7 @@ impl Scorecard {
         });
         let mut text = format!(
             "## Scorecard of {}\n\n{}.\n\n",
-            escape(&self.name),
+            escape(self.subject()),
             escape(&self.summary())
         );
         text += &table(head, rows);
@@ -243,7 +290,7 @@ impl Scorecard {
             .map_or(String::new(), |it| format!("Covered {}.\n\n", escape(&it)))
     }
 
-    /// Formats the scorecard as one test suite. A scenario that did not run is skipped.
+    /// Formats the scorecard as one test suite. A scenario that does not apply is skipped.
     pub fn to_junit_xml(&self) -> String {
         let class = format!("splitbrain.{}", self.name);
         let case = |row: &Row| {
@@ -260,6 +307,8 @@ impl Scorecard {
                 status: match row.result {
                     _ if row.change == Some(Change::Slower) => CaseStatus::Failure("slower"),
                     result if row.fails => CaseStatus::Failure(result.name()),
+                    _ if row.is_masked => CaseStatus::Skipped,
+                    _ if row.is_pending => CaseStatus::Error("not run"),
                     RowResult::Unknown => CaseStatus::Error("unknown"),
                     RowResult::NotRun => CaseStatus::Skipped,
                     _ => CaseStatus::Passed,

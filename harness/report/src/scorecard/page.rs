@@ -26,6 +26,7 @@ pub fn render_html(card: &Scorecard, link: Link) -> String {
     let has = |result| card.rows.iter().any(|row| row.result == result);
     let (class, symbol, word) = match () {
         () if card.rows.iter().any(|row| row.fails) || !card.other_failures.is_empty() => ("invalid", "✗", "Failed"),
+        () if card.gaps().is_some() => ("unknown", "?", "Incomplete"),
         () if has(RowResult::Violation) => ("hazard", "!", "Known violations"),
         () if has(RowResult::Hazard) => ("hazard", "!", "Survived with hazards"),
         () if has(RowResult::Survived) => ("valid", "✓", "Survived"),
@@ -34,10 +35,10 @@ pub fn render_html(card: &Scorecard, link: Link) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
-            (head(&format!("{symbol} {word}: scorecard of {}", card.name), PAGE_STYLE, None))
+            (head(&format!("{symbol} {word}: scorecard of {}", card.subject()), PAGE_STYLE, None))
             body {
                 header.top { div class={ "verdict " (class) } {
-                    p.kicker { "splitbrain · scorecard of " (show_hidden_chars(&card.name)) }
+                    p.kicker { "splitbrain · scorecard of " (show_hidden_chars(card.subject())) }
                     h1 { span.symbol aria-hidden="true" { (symbol) } span.word { (word) } }
                     p.sentence { (card.summary()) "." }
                 } }

@@ -3,14 +3,18 @@
 //! No scenario can therefore spoil another one, and each row has its own findings. A run without a verdict is repeated
 //! once. A row that is slower than the baseline is repeated until it has three times.
 //!
+//! Each scorecard has a scenario without faults. What it finds is not charged to the other rows.
+//!
 //! If an old leader never logs its step-down, a run cannot tell a split brain from a wrong pattern. Such a scenario is
 //! repeated after a *prologue*: another scenario in which the pattern has matched.
 mod files;
+mod permission;
 mod rows;
 #[cfg(test)]
 mod tests;
 
 pub use files::{read_search, save_latest};
+pub use permission::Permission;
 
 use super::scenarios::{Scenarios, Setting};
 use super::summary::ScoredSearch;
@@ -20,11 +24,9 @@ use crate::executor::FinishedRun;
 use crate::plan_file::shell_quote;
 use crate::registry::Registry;
 use crate::shard::Shard;
-use rows::Attempt;
-use splitbrain_core::fault::Target;
-use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Environment, FaultKind, Nanos, Plan, Severity, seed};
-use splitbrain_report::scorecard::{Change, Row, RowResult, Scorecard};
+use rows::{Attempt, Charges, Standing};
+use splitbrain_core::{Nanos, Plan, Severity, seed};
+use splitbrain_report::scorecard::{Change, Row, Scorecard};
 use splitbrain_search::FindingKind;
 use splitbrain_search::scenario::Case;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -71,74 +73,11 @@ impl Default for ScorecardOptions {
     }
 }
 
-/// The faults that the user permits.
-#[derive(Clone, Default)]
-pub struct Permission {
-    /// An empty list permits all.
-    kinds: Vec<FaultKind>,
-    targets: Vec<Target>,
-    /// Kinds that could harm the user's machines, so that only the plan can ask for them.
-    risky: Vec<FaultKind>,
-}
-
-impl Permission {
-    /// Reads the plan as the user has written it.
-    pub fn of(plan: &Plan) -> Permission {
-        let has_own_clocks = matches!(plan.environment, Environment::Ssh | Environment::Vagrant);
-        let risky = [
-            (FaultKind::Clock, has_own_clocks),
-            (FaultKind::Disk, plan.attaches_to_machines()),
-        ];
-        let risky = risky
-            .into_iter()
-            .filter_map(|(kind, is_risky)| is_risky.then_some(kind));
-        Permission {
-            kinds: plan.faults.kinds.clone(),
-            targets: plan.faults.targets.clone(),
-            risky: risky.filter(|kind| !plan.faults.kinds.contains(kind)).collect(),
-        }
-    }
-
-    /// Returns why `fault` may not be injected.
-    pub fn objection(&self, fault: &ScheduledFault) -> Option<String> {
-        let (kind, target) = (fault.fault, fault.target.unwrap_or(Target::One));
-        let has_several = matches!(
-            target,
-            Target::All | Target::Role(_) | Target::Majority | Target::Minority
-        );
-        let is_one = fault.cut().is_some() || !(has_several || target == Target::standbys() || fault.hosts.len() > 1);
-        let is_aimed = self.targets.contains(&target) || (is_one && self.targets.contains(&Target::One));
-        if self.risky.contains(&kind) {
-            Some(format!(
-                "a {} changes your machines: name the scenario with --scenario",
-                kind.display_name()
-            ))
-        } else if !self.kinds.is_empty() && !self.kinds.contains(&kind) {
-            Some("the plan permits only other kinds of fault: add --scenario all".into())
-        } else if !self.targets.is_empty() && !is_aimed {
-            Some("the plan permits only other targets: add --scenario all".into())
-        } else {
-            None
-        }
-    }
-
-    fn for_selection(&self, selected: Option<&[String]>, scenario: &str) -> Permission {
-        match selected {
-            None => self.clone(),
-            Some(names) if names.iter().any(|name| name.split('/').next() == Some(scenario)) => Permission::default(),
-            Some(_) => Permission {
-                risky: self.risky.clone(),
-                ..Permission::default()
-            },
-        }
-    }
-}
-
 struct Entry {
+    /// The row with its figures, but without its result.
     row: Row,
     case: Option<Case>,
-    /// Kinds of anomaly that count as failures, and that follow from no other one.
-    failing: BTreeSet<FindingKind>,
+    attempts: Vec<Attempt>,
     started: u32,
     repeats: usize,
     needs_prologue: bool,
@@ -154,6 +93,10 @@ pub struct Card<'a> {
     /// The next run of each of these entries.
     waiting: VecDeque<(usize, Plan)>,
     prologue: Option<Case>,
+    /// Kinds of finding that need no fault.
+    calm: Vec<FindingKind>,
+    /// Entries whose newest result is not reported yet.
+    news: BTreeSet<usize>,
     /// Value of `--scenario` for each run, by its seed.
     names: BTreeMap<u64, String>,
     began: Instant,
@@ -173,14 +116,16 @@ impl<'a> Card<'a> {
         let selected = options.selected.as_deref();
         let names = selected.filter(|names| names.iter().all(|name| name != "all"));
         let mut entries = Vec::new();
-        for scenario in &options.scenarios.0 {
-            let entry = |name: &str, case, why: String| {
+        let is_named = |scenario: &str| names.into_iter().flatten().any(|name| name == scenario);
+        for scenario in (options.scenarios.0.iter()).filter(|it| !it.is_foreign(&setting.stage) || is_named(&it.name)) {
+            let entry = |name: &str, case: Option<Case>, why: String| {
                 let mut row = Row::default();
+                (row.is_calm, row.is_pending) = (scenario.is_calm(), case.is_some());
                 (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
                 Entry {
                     row,
                     case,
-                    failing: BTreeSet::new(),
+                    attempts: Vec::new(),
                     started: 0,
                     repeats: 0,
                     needs_prologue: false,
@@ -215,8 +160,10 @@ impl<'a> Card<'a> {
                 )));
             }
         }
-        entries.retain(|it| names.is_none_or(|names| names.iter().any(|name| selects(name, &it.row.scenario))));
-        let own = entries
+        let is_selected = |row: &str| names.is_none_or(|names| names.iter().any(|name| selects(name, row)));
+        let (calm, mut others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|it| it.row.is_calm);
+        others.retain(|it| is_selected(&it.row.scenario));
+        let own = others
             .into_iter()
             .enumerate()
             .filter(|(index, _)| shard.contains(*index));
@@ -225,9 +172,11 @@ impl<'a> Card<'a> {
             name: setting.header.plan.name.clone(),
             seed: setting.header.seed,
             fails_from,
-            entries: own.map(|(_, entry)| entry).collect(),
+            entries: calm.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
             waiting: VecDeque::new(),
             prologue: None,
+            calm: Vec::new(),
+            news: BTreeSet::new(),
             names: BTreeMap::new(),
             began: Instant::now(),
             seconds: 0.0,
@@ -272,32 +221,46 @@ impl<'a> Card<'a> {
 
     /// Notes that the runs of a row cannot start or have no effect, and drops the waiting ones.
     pub fn give_up(&mut self, index: usize, why: &str) {
-        let row = &mut self.entries[index].row;
-        if row.result == RowResult::NotRun {
-            row.summary = why.to_string();
+        let Entry { row, attempts, .. } = &mut self.entries[index];
+        if attempts.is_empty() {
+            (row.summary, row.is_pending) = (why.to_string(), false);
             self.waiting.retain(|(other, _)| *other != index);
+            self.news.insert(index);
+        }
+    }
+
+    fn charges(&self, index: usize) -> Charges<'_> {
+        Charges {
+            calm: if self.entries[index].row.is_calm {
+                &[]
+            } else {
+                &self.calm
+            },
+            fails_from: self.fails_from,
         }
     }
 
     /// Adds a run to its row. Returns whether the row needs the folder of the run.
     pub fn record(&mut self, index: usize, plan: &Plan, run: &FinishedRun, setting: &Setting) -> bool {
         self.seconds = self.began.elapsed().as_secs_f64();
-        let attempt = Attempt::of(plan, run, self.fails_from);
-        if attempt.result == RowResult::NotRun {
-            self.give_up(index, &attempt.summary);
-            return false;
-        }
         let seed = plan.seed.unwrap_or(0);
-        let command = format!(
-            "{} --scenario {} --seed {seed}",
-            self.options.command,
-            shell_quote(&self.names[&seed])
-        );
-        if self.prologue.is_none() && run.has_step_down_line && attempt.result == RowResult::Survived {
-            self.prologue = self.entries[index]
-                .case
-                .clone()
-                .filter(|case| case.scenario.excuse.is_none());
+        let (command, names) = (&self.options.command, shell_quote(&self.names[&seed]));
+        let attempt = match Attempt::of(
+            plan,
+            run,
+            self.fails_from,
+            format!("{command} --scenario {names} --seed {seed}"),
+        ) {
+            Ok(attempt) => attempt,
+            Err(why) => {
+                self.give_up(index, &why);
+                return false;
+            }
+        };
+        let is_survived = attempt.judge(self.charges(index)).0 == Standing::Survived;
+        if self.prologue.is_none() && run.has_step_down_line && is_survived {
+            let case = self.entries[index].case.clone();
+            self.prologue = case.filter(|case| case.scenario.excuse.is_none() && !case.scenario.is_calm());
             for other in 0..self.entries.len() {
                 if self.prologue.is_some() && self.entries[other].needs_prologue {
                     self.repeat(other, setting);
@@ -306,37 +269,63 @@ impl<'a> Card<'a> {
         }
         let entry = &mut self.entries[index];
         entry.needs_prologue |= run.doubts_signals && !run.has_step_down_line;
-        entry.failing.extend(attempt.failing.iter().cloned());
-        let is_worst = attempt.add_to(&mut entry.row, run, command);
+        attempt.measure(run, &mut entry.row);
+        if entry.row.is_calm {
+            self.calm
+                .extend(attempt.findings.iter().map(|found| found.kind.clone()));
+        }
+        entry.attempts.push(attempt);
+        self.news.insert(index);
+        let entry = &self.entries[index];
+        let (decisive, standing) = rows::decisive(&entry.attempts, self.charges(index)).expect("the row has a run");
         let limit = self.options.baseline.time_limit(&self.name, &entry.row.scenario);
         let times = entry.row.times();
         let is_slow = limit.is_some_and(|limit| !times.is_empty() && times.iter().all(|time| *time > limit));
-        let wanted_repeats = match entry.row.result {
+        let wanted_repeats = match standing {
             _ if entry.needs_prologue => usize::from(self.prologue.is_some()),
-            RowResult::Unknown => 1,
+            Standing::Spoiled | Standing::Leaderless => 1,
             _ if is_slow && times.len() < SLOW_RUNS => SLOW_RUNS,
             _ => 0,
         };
-        let needs_folder = is_worst && entry.row.result != RowResult::Survived;
+        let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
         if entry.repeats < wanted_repeats && entry.row.runs == entry.started {
             self.repeat(index, setting);
         }
         needs_folder
     }
 
+    /// Sets the folder of the newest run of a row.
     pub fn set_folder(&mut self, index: usize, folder: Option<PathBuf>) {
-        self.entries[index].row.run = folder;
+        if let Some(attempt) = self.entries[index].attempts.last_mut() {
+            attempt.folder = folder;
+        }
     }
 
-    pub fn row(&self, index: usize) -> &Row {
-        &self.entries[index].row
+    fn row(&self, index: usize) -> Row {
+        let Entry { row, attempts, .. } = &self.entries[index];
+        rows::with_result(row, attempts, self.charges(index))
+    }
+
+    /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.
+    pub fn take_news(&mut self) -> Vec<Row> {
+        let awaits_calm = (self.entries.iter()).any(|it| it.row.is_calm && it.row.is_pending && it.attempts.is_empty());
+        let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
+        let (later, now): (BTreeSet<usize>, _) =
+            (self.news.iter()).partition(|index| awaits_calm && has_findings(index));
+        self.news = later;
+        now.into_iter().map(|index| self.row(index)).collect()
     }
 
     /// Compares the rows with the baseline.
     pub fn finish(self, plan: &Plan) -> Scorecard {
         let (baseline, mut card) = (&self.options.baseline, Scorecard::default());
-        for Entry { mut row, failing, .. } in self.entries {
-            let is_new = |kind| !baseline.knows_in_scenario(plan, &row.scenario, kind);
+        for (index, entry) in self.entries.iter().enumerate() {
+            let (mut row, charges) = (self.row(index), self.charges(index));
+            let failing = Vec::from_iter(entry.attempts.iter().flat_map(|attempt| attempt.failing(charges)));
+            let is_new = |kind: &&FindingKind| match row.is_calm {
+                true => !baseline.knows_without_faults(plan, &row.scenario, kind),
+                false => !baseline.knows_in_scenario(plan, &row.scenario, kind),
+            };
             let limit = baseline.time_limit(&self.name, &row.scenario);
             let fastest = row
                 .times()
@@ -354,7 +343,7 @@ impl<'a> Card<'a> {
             }
             card.rows.push(row);
         }
-        (card.name, card.seconds) = (self.name, self.seconds);
+        (card.name, card.title, card.seconds) = (self.name, plan.title(), self.seconds);
         card
     }
 }

@@ -1,8 +1,8 @@
 use super::*;
 use crate::executor::consequences::Consequences;
-use crate::search::session::prepare_plan;
 use crate::{Harness, plan_file};
-use splitbrain_core::Validity;
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::{Environment, FaultKind, Validity};
 use splitbrain_search::{Finding, Observation};
 
 const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.command = 'true'\n\
@@ -11,7 +11,7 @@ const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.comm
 
 fn setting(text: &str) -> (Harness, Setting, Plan, Permission) {
     let (harness, written) = (Harness::new("unused"), plan_file::plan_from_text(text).unwrap());
-    let plan = prepare_plan(&harness.registry, &written, true).unwrap();
+    let plan = harness.prepare_series(&written, true).unwrap();
     let setting = Setting::new(&plan, &*harness.registry.system_of(&plan).unwrap());
     (harness, setting, plan, Permission::of(&written))
 }
@@ -22,6 +22,8 @@ enum Shows {
     Failover(f64),
     Violation(&'static str),
     Unknown,
+    /// No leader, and whether the machine was overloaded.
+    Leaderless(bool),
     NoEffect,
 }
 
@@ -45,13 +47,16 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
             to: Nanos::ZERO,
         }),
         Shows::Unknown => run.observation.validity = Validity::Unknown,
+        Shows::Leaderless(was_overloaded) => {
+            (run.observation.validity, run.lacks_leader, run.was_overloaded) = (Validity::Unknown, true, was_overloaded)
+        }
         Shows::NoEffect => {}
     }
     run
 }
 
-/// Executes the scorecard of `leader-crashes`, whose runs show `series`. Returns the verdict, the runs and the failure.
-fn score(baseline: &str, series: &[Shows]) -> (String, u32, bool) {
+/// Executes the scorecard of `leader-crashes`, whose runs show `series`. The run without faults ends last.
+fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
     let (harness, setting, plan, permission) = setting(PLAN);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, baseline).unwrap();
@@ -69,18 +74,66 @@ fn score(baseline: &str, series: &[Shows]) -> (String, u32, bool) {
         Severity::Violation,
     )
     .unwrap();
+    let without_faults = card.take(|_| true).unwrap();
     for shows in series {
         let (index, plan) = card.take(|_| true).expect("the row needs another run");
         card.record(index, &plan, &run(&plan, *shows), &setting);
     }
-    assert!(card.take(|_| true).is_none(), "the row needs no more runs");
-    let row = card.finish(&plan).rows.remove(0);
+    assert!(card.take_news().iter().all(|row| row.anomalies.is_empty()));
+    card.record(
+        without_faults.0,
+        &without_faults.1,
+        &run(&without_faults.1, calm),
+        &setting,
+    );
+    assert!(
+        series.is_empty() || card.take(|_| true).is_none(),
+        "the row needs no more runs"
+    );
+    card.finish(&plan)
+}
+
+const CALM: Shows = Shows::Failover(0.0);
+
+/// Returns the verdict, the runs and the failure of the row `leader-crashes`.
+fn score(baseline: &str, series: &[Shows]) -> (String, u32, bool) {
+    let row = scorecard(baseline, series, CALM).rows.remove(1);
     (row.verdict(), row.runs, row.fails)
 }
 
 #[test]
+fn what_needs_no_fault_is_charged_only_to_the_first_row() {
+    let verdicts = |baseline, checker| {
+        let card = scorecard(baseline, &[Shows::Violation(checker)], Shows::Violation("exactly-once"));
+        assert_eq!(card.gaps(), None);
+        Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)))
+    };
+    let row = |verdict: &str, fails| (verdict.to_string(), fails);
+    assert_eq!(
+        verdicts("", "exactly-once"),
+        [row("violation", true), row("unknown", false)]
+    );
+    assert_eq!(
+        verdicts("", "recovery"),
+        [row("violation", true), row("violation", true)]
+    );
+    let older = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nanomalies = ['exactly-once violation']";
+    assert_eq!(verdicts(older, "exactly-once")[0], row("violation, known", false));
+}
+
+#[test]
+fn a_scorecard_without_a_result_for_a_fault_has_a_gap() {
+    use Shows::{NoEffect, Unknown};
+    let gaps = |series| scorecard("", series, CALM).gaps().unwrap_or_default();
+    assert_eq!(gaps(&[CALM]), "");
+    assert!(gaps(&[]).contains("ended before 1 scenario"));
+    assert!(gaps(&[Unknown, Unknown]).contains("no verdict"));
+    assert!(gaps(&[NoEffect]).contains("no scenario with a fault"));
+}
+
+#[test]
 fn a_row_fails_if_it_is_new_or_stays_slower() {
-    use Shows::{Failover, NoEffect, Unknown, Violation};
+    use Shows::{Failover, Leaderless, NoEffect, Unknown, Violation};
     let known = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nseconds = [2.0]\n\
                  anomalies = ['recovery violation']";
     let elsewhere = &known.replace("leader-crashes", "leader-freezes");
@@ -90,6 +143,8 @@ fn a_row_fails_if_it_is_new_or_stays_slower() {
         ("", &[Violation("recovery")], "violation", 1, true),
         ("", &[Unknown, Failover(2.0)], "survived", 2, false),
         ("", &[Unknown, Unknown], "unknown", 2, false),
+        ("", &[Leaderless(false), Failover(2.0)], "unknown", 2, false),
+        ("", &[Leaderless(true), Failover(2.0)], "survived", 2, false),
         ("", &[NoEffect], "not run", 0, false),
         (known, &[Violation("recovery")], "violation, known", 1, false),
         (known, &[Violation("exclusion")], "violation, new", 1, true),
@@ -136,15 +191,19 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
         card.map(|card| Vec::from_iter(card.cases().map(|case| case.name.clone())))
     };
     let kills = [
+        "no-fault",
         "leader-crashes",
         "leader-restarts-quickly",
         "lock-server-fails-over",
         "standby-crashes",
     ];
     assert_eq!(names(None).unwrap(), kills);
-    assert_eq!(names(Some("dns-fails")).unwrap(), ["dns-fails"]);
-    // Only the two scenarios for single processes do not apply.
-    assert_eq!(names(Some("all")).unwrap().len(), Scenarios::default().0.len() - 2);
+    assert_eq!(names(Some("dns-fails")).unwrap(), ["no-fault", "dns-fails"]);
+    // Of the scenarios for one leader, only the two for single processes do not apply.
+    let of_one_leader = (Scenarios::default().0.iter())
+        .filter(|it| !it.is_foreign(&setting.stage))
+        .count();
+    assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);
     assert!(names(Some("dns")).unwrap_err().message().contains("list scenarios"));
     assert!(
         names(Some("dns-fails/x"))
@@ -203,14 +262,14 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
     .unwrap();
     let mut last = None;
     for shows in [Shows::Unknown, Shows::Failover(2.0), Shows::Violation("step-down")] {
-        let (index, plan) = card.take(|_| true).unwrap();
+        let (index, plan) = card.take(Plan::has_episodes).unwrap();
         let mut run = run(&plan, shows);
         run.doubts_signals = matches!(shows, Shows::Unknown);
         run.has_step_down_line = !run.doubts_signals;
         card.record(index, &plan, &run, &setting);
         last = Some(plan);
     }
-    let (last, row) = (last.unwrap(), card.finish(&plan).rows.remove(0));
+    let (last, row) = (last.unwrap(), card.finish(&plan).rows.remove(1));
     let names = "leader-freezes,leader-is-isolated";
     assert!(row.fails && row.command.unwrap().contains(names));
     let repeated = harness.scenario_plan(

@@ -1,0 +1,99 @@
+//! Lowers the number of concurrent runs when a run has failed on a crowded machine.
+use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// Time between two tests for an interrupt.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct Throttle {
+    state: Mutex<State>,
+    has_room: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    active: usize,
+    limit: Option<usize>,
+}
+
+/// The right of one run to be active.
+pub(super) struct Turn<'a> {
+    throttle: &'a Throttle,
+    /// The limit when the run began.
+    limit: Option<usize>,
+}
+
+/// What follows from the failure of a run.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Relief {
+    /// The limit is now this.
+    Lowered(usize),
+    /// Another run has lowered the limit since this one began.
+    AlreadyLowered,
+    /// The run had the machine for itself.
+    None,
+}
+
+impl Throttle {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no thread panics while it holds the lock")
+    }
+
+    pub fn limit(&self) -> Option<usize> {
+        self.state().limit
+    }
+
+    /// Waits until a run may start. Returns `None` if `is_cancelled` returns `true` before.
+    pub fn enter(&self, is_cancelled: impl Fn() -> bool) -> Option<Turn<'_>> {
+        let mut state = self.state();
+        while state.limit.is_some_and(|limit| state.active >= limit) {
+            if is_cancelled() {
+                return None;
+            }
+            let woken = self.has_room.wait_timeout(state, POLL_INTERVAL);
+            state = woken.expect("no thread panics while it holds the lock").0;
+        }
+        state.active += 1;
+        let (throttle, limit) = (self, state.limit);
+        Some(Turn { throttle, limit })
+    }
+}
+
+impl Turn<'_> {
+    /// Halves the number of concurrent runs. Runs that fail together halve it only once.
+    pub fn relieve(self) -> Relief {
+        let mut state = self.throttle.state();
+        match state.active.min(state.limit.unwrap_or(usize::MAX)) / 2 {
+            _ if state.limit != self.limit => Relief::AlreadyLowered,
+            0 => Relief::None,
+            half => Relief::Lowered(*state.limit.insert(half)),
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.throttle.state().active -= 1;
+        self.throttle.has_room.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_that_fail_together_halve_the_limit_once() {
+        let throttle = Throttle::default();
+        let enter = || throttle.enter(|| true);
+        let mut turns = Vec::from_iter((0..4).filter_map(|_| enter()));
+        let reliefs = [0, 1].map(|_| turns.pop().unwrap().relieve());
+        assert_eq!(reliefs, [Relief::Lowered(2), Relief::AlreadyLowered]);
+        assert!(enter().is_none());
+        turns.pop();
+        assert_eq!(enter().unwrap().relieve(), Relief::Lowered(1));
+        turns.pop();
+        assert_eq!(enter().unwrap().relieve(), Relief::None);
+    }
+}
