@@ -3,7 +3,8 @@
 Usage: python3 workloads/definitions/benches/mistakes/scorecard.py target/release/splitbrain SERIES [OPTIONS]
 
 mistakes  The scorecard alone, without a script, must find each mistake. The sources take turns.
-correct   Both correct modes must pass, and at most 5 % of the rows may be unknown. The sources take turns.
+each_row  Each row must fail if the service's own log shows the mistake, and no other row may fail.
+correct   Both correct modes must have no violation, and at most 2 % of unknown rows. The sources take turns.
 nights    Each night must pass with the night before as its baseline, and have the same results. Then the lease is
           doubled, which must fail. The lines also give the duration of each scorecard.
 deadline  Each search must end within its time plus one episode.
@@ -12,8 +13,10 @@ The exit code is 1 if the series misses its condition. Needs redis-server.
 """
 
 import argparse
+import concurrent.futures
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -22,6 +25,7 @@ import time
 from pathlib import Path
 
 from matrix import ALL, CORRECT, MISTAKES, plan
+from own_log import damage
 
 
 def write_plan(folder, mode, source, timeout=2, lease=None):
@@ -39,6 +43,7 @@ def splitbrain(options, folder, *words):
 def scorecard(options, folder, name, seed, *flags):
     """Returns the exit code, and the rows of the scenarios that ran."""
     began = time.monotonic()
+    flags += ("--jobs", options.jobs) if options.jobs else ()
     ran = splitbrain(options, folder, "search", "plan.toml", "--only-scorecard", "--json", "--seed", seed, *flags)
     rows = [row for row in json.loads(ran.stdout)["scorecard"]["rows"] if row["result"] != "not-run"]
     notable = [f"{row['scenario']} ({row.get('change', row['result'])})" for row in rows if row["summary"]]
@@ -59,6 +64,34 @@ def mistakes(options, folder):
     return all(found)
 
 
+def compare(options, folder: str, row: dict) -> tuple[bool, bool]:
+    """Returns whether the log of a row shows damage, and whether its run fails. Repeats a run that was not stored."""
+    run, fails = row["run"], row["result"] == "violation"
+    if run is None:
+        store = tempfile.mkdtemp(dir=folder)
+        fails = splitbrain(options, folder, *shlex.split(row["command"])[1:], "--store", store).returncode == 1
+        run = Path(store, "run/latest")
+    shown = damage(Path(folder, run, "logs"))
+    if bool(shown) != fails:
+        print(f"  {row['scenario']}: {row['result']} ({row['summary']}), but {run} shows {shown or 'nothing'}")
+    return bool(shown), fails
+
+
+def each_row(options, folder: str) -> bool:
+    pairs = []
+    for seed, name in enumerate(MISTAKES, options.seed):
+        if options.only in name:
+            source = "effects" if "token" in name else "work"
+            write_plan(folder, name, source)
+            _, ran = scorecard(options, folder, f"{name}.{source}", seed)
+            with concurrent.futures.ThreadPoolExecutor(options.jobs or 12) as pool:
+                own = [job.result() for job in [pool.submit(compare, options, folder, row) for row in ran]]
+            found, missed, wrong = (own.count(pair) for pair in [(True, True), (True, False), (False, True)])
+            print(f"{name}: {found} of {found + missed} rows with damage fail, and {wrong} others", flush=True)
+            pairs += own
+    return all(shown == fails for shown, fails in pairs)
+
+
 def correct(options, folder):
     codes, results = [], []
     for seed in range(options.seed, options.seed + options.runs):
@@ -67,8 +100,9 @@ def correct(options, folder):
         code, rows = scorecard(options, folder, f"{mode}.{source}", seed)
         codes.append(code)
         results += [row["result"] for row in rows]
-    print(f"passed: {codes.count(0)} of {len(codes)}; unknown rows: {results.count('unknown')} of {len(results)}")
-    return not any(codes) and results.count("unknown") <= 0.05 * len(results)
+    unknown, hazards = results.count("unknown"), results.count("hazard")
+    print(f"passed: {codes.count(0)} of {len(codes)}; of {len(results)} rows, {unknown} unknown, {hazards} hazards")
+    return 1 not in codes and unknown <= 0.02 * len(results)
 
 
 def nights(options, folder):
@@ -106,13 +140,14 @@ def deadline(options, folder):
 
 
 def main():
-    series = {function.__name__: function for function in (mistakes, correct, nights, deadline)}
+    series = {function.__name__: function for function in (mistakes, each_row, correct, nights, deadline)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("splitbrain", type=Path)
     parser.add_argument("series", choices=series)
     parser.add_argument("--runs", type=int, default=10, help="number of trials")
     parser.add_argument("--seed", type=int, default=1, help="seed of the first search")
     parser.add_argument("--timeout", type=int, default=2, help="lease of the correct service in seconds")
+    parser.add_argument("--jobs", type=int, help="runs at the same time")
     parser.add_argument("--only", default="", help="part of the names of the mistakes to run")
     parser.add_argument("--keep", type=Path, help="folder for the plan and the store, which then remains")
     options = parser.parse_args()

@@ -41,7 +41,7 @@ token = 0
 
 
 def log(line):
-    os.write(1, f"{line}\n".encode())
+    os.write(1, f"{time.monotonic():.3f} {line}\n".encode())
 
 
 def ask(host, command, timeout=TIMEOUT):
@@ -59,7 +59,7 @@ def work():
         # The token is read first, so that a late row keeps the token of its reign.
         own = token
         if now() < works_until:
-            log("did the work")
+            log(f"did the work with token {own}")
             if "ROWS" in os.environ:
                 row = f"{HOST} {own}" if "TOKENS" in os.environ else HOST
                 ask(os.environ["ROWS"], f'RPUSH rows "{row}"')
