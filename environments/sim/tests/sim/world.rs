@@ -1,9 +1,5 @@
 //! Tests of the simulator. The hosts run the test protocol of the module `heartbeat`.
-mod heartbeat;
-#[path = "heartbeat/shapes.rs"]
-mod shapes;
-
-use heartbeat::{CORRUPT, MS, RECEIVED, RECOVERED, STORE, TestWorld, hosts, link, name};
+use crate::heartbeat::{CORRUPT, MS, RECEIVED, RECOVERED, STORE, TestWorld, hosts, link, name};
 use splitbrain_core::{
     Action, HostRole, HostSpec, LinkSet, Nanos, Op, Outcome, TrafficShape, UnsolicitedEvent, World, WorldEvent,
 };
@@ -14,7 +10,7 @@ fn one(host: &str) -> Vec<splitbrain_core::Name> {
     vec![name(host)]
 }
 
-fn saw(result: Result<Vec<splitbrain_core::Proof>, String>) -> Vec<String> {
+pub fn saw(result: Result<Vec<splitbrain_core::Proof>, String>) -> Vec<String> {
     let show = |proof: splitbrain_core::Proof| format!("{}: {}", proof.host_or_link, proof.observed);
     result.unwrap().into_iter().map(show).collect()
 }

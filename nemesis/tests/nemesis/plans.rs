@@ -1,7 +1,5 @@
 //! Tests the error messages for invalid plans. A plan is also invalid if its faults are not possible on the hosts.
-mod hosts;
-
-use hosts::{clients, members, name, scripted};
+use crate::hosts::{clients, members, name, scripted};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Disk, Environment, HostRole, HostSpec, Nanos, Plan, Skew, TrafficShape, UnsyncedWrites};

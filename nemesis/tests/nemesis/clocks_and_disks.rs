@@ -1,9 +1,6 @@
 //! Tests of clock and disk faults: their random parameters, their descriptions, and the actions that heal them.
-mod hosts;
-mod rig;
-
-use hosts::{clients, members, name, scripted};
-use rig::{Behaviour, Rig, plan};
+use crate::hosts::{clients, members, name, scripted};
+use crate::rig::{Behaviour, Rig, plan};
 use splitbrain_core::event::Kind;
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::script::ScheduledFault;

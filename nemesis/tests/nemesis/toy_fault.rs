@@ -5,7 +5,10 @@ use std::path::Path;
 #[test]
 fn the_toy_fault_still_applies() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let files: Vec<&str> = include_str!("toy_fault.diff").split("diff --git a/").skip(1).collect();
+    let files: Vec<&str> = include_str!("../toy_fault.diff")
+        .split("diff --git a/")
+        .skip(1)
+        .collect();
     assert_eq!(files.len(), 3, "files to touch for a new kind of fault");
     for file in files {
         let path = file.split(' ').next().unwrap();

@@ -1,9 +1,5 @@
 //! Tests of clock and disk faults in the simulator. The hosts run the test protocol of the module `heartbeat`.
-// Some functions of `heartbeat` are used only by other tests.
-#[allow(dead_code)]
-mod heartbeat;
-
-use heartbeat::{RECEIVED, RECOVERED, TestWorld, hosts, name};
+use crate::heartbeat::{RECEIVED, RECOVERED, TestWorld, hosts, name};
 use splitbrain_core::{
     Action, Disk, Name, Nanos, Op, Outcome, Proof, Skew, SkewedClocks, UnsyncedWrites, World, WorldEvent,
 };

@@ -1,6 +1,6 @@
 //! Tests that the simulator verifies the effects of packet faults.
 use crate::heartbeat::{TestWorld, hosts, link};
-use crate::saw;
+use crate::world::saw;
 use splitbrain_core::{Action, Nanos, TrafficShape};
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_sim::SimConfig;

@@ -1,10 +1,7 @@
 //! Tests of the nemesis in complete runs with a simulated environment.
-mod hosts;
-mod rig;
-
-use hosts::{clients, members, name, scripted};
+use crate::hosts::{clients, host, members, name, scripted};
+use crate::rig::{Behaviour, Rig, plan};
 use proptest::prelude::*;
-use rig::{Behaviour, Rig, plan};
 use splitbrain_core::event::Kind;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::{Action, Body, HostRole, HostSpec, Link, Nanos};
@@ -326,7 +323,7 @@ fn topologies() -> impl Strategy<Value = Vec<HostSpec>> {
         (3usize..=5).prop_map(|n| {
             let server = |i| HostSpec {
                 accepts_operations: true,
-                ..hosts::host(&format!("s{i}"), HostRole::Server)
+                ..host(&format!("s{i}"), HostRole::Server)
             };
             (1..=n).map(server).collect()
         }),
