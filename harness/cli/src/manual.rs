@@ -3,8 +3,6 @@
 //! The folder `reference` of this crate is a symbolic link to `docs/reference`, so that a package contains the pages.
 #[cfg(test)]
 mod generated_tests;
-#[cfg(test)]
-mod key_tables;
 
 use crate::output::{format_terminal_table, terminal_width, wrap};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};

@@ -34,7 +34,7 @@ fn generated_pages_are_current() {
         (file, format!("{before}{BEGIN}\n{}\n\n{END}{after}", generated.trim()))
     });
     let mut stale = Vec::new();
-    for (file, current) in pages.into_iter().chain(super::key_tables::files()) {
+    for (file, current) in pages {
         if current != read(&file) {
             match std::env::var_os("UPDATE") {
                 Some(_) => std::fs::write(in_crate(&file), current).unwrap(),

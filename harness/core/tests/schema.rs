@@ -1,9 +1,11 @@
-//! Generates the published schema of plans, and the tables of keys in the reference.
+//! Generates the published schema of plans, and the tables of keys in the reference. The test fails if a file is
+//! stale. With `UPDATE=1`, it rewrites the files.
 //!
 //! A table follows the line `<!-- keys of NAME -->`, in which NAME is `plan` or an entry of `$defs` in the schema.
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const PAGES: [&str; 4] = ["plan", "deploy", "clients", "definitions"];
 const MARKER: &str = "<!-- keys of ";
 /// Types whose keys the reference shows by examples, or in the row of their table.
@@ -17,15 +19,34 @@ const WITHOUT_TABLE: [&str; 7] = [
     "shared",
 ];
 
-/// Returns each generated file, relative to this crate, with its current content.
-pub(super) fn files() -> Vec<(String, String)> {
+#[test]
+fn generated_files_are_current() {
+    let mut stale = Vec::new();
+    for (file, current) in files().into_iter().filter(|(file, current)| *current != read(file)) {
+        match std::env::var_os("UPDATE") {
+            Some(_) => std::fs::write(format!("{ROOT}/{file}"), current).unwrap(),
+            None => stale.push(file),
+        }
+    }
+    assert!(
+        stale.is_empty(),
+        "these files are stale: {stale:?}; run this test with UPDATE=1"
+    );
+}
+
+fn read(file: &str) -> String {
+    std::fs::read_to_string(format!("{ROOT}/{file}")).unwrap()
+}
+
+/// Returns each generated file, relative to the repository, with its current content.
+fn files() -> Vec<(String, String)> {
     let schema = splitbrain_core::schema::plan_schema();
     let types = schema["$defs"].as_object().unwrap().iter();
     let tables = types.filter(|(name, it)| it["properties"].is_object() && !WITHOUT_TABLE.contains(&name.as_str()));
     let mut missing = BTreeSet::from_iter(tables.map(|(name, _)| name.as_str()).chain(["plan"]));
     let mut files = Vec::from(PAGES.map(|page| {
-        let path = format!("reference/{page}.md");
-        let old = std::fs::read_to_string(format!("{}/{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        let path = format!("docs/reference/{page}.md");
+        let old = read(&path);
         let mut parts = old.split(MARKER);
         let mut new = parts.next().unwrap().to_string();
         for part in parts {
@@ -51,7 +72,7 @@ pub(super) fn files() -> Vec<(String, String)> {
         missing.is_empty(),
         "add a line `{MARKER}NAME -->` to the reference for each of {missing:?}"
     );
-    files.push(("../docs/schemas/plan.v1.json".into(), format!("{schema:#}\n")));
+    files.push(("harness/docs/schemas/plan.v1.json".into(), format!("{schema:#}\n")));
     files
 }
 
@@ -59,9 +80,7 @@ pub(super) fn files() -> Vec<(String, String)> {
 fn the_schema_has_each_type_that_a_schema_refers_to() {
     let (schema, own) = (splitbrain_core::schema::plan_schema(), "\"#");
     let plan = schema.to_string();
-    let others = ["result", "history"].map(|name| {
-        std::fs::read_to_string(format!("{}/../docs/schemas/{name}.v1.json", env!("CARGO_MANIFEST_DIR"))).unwrap()
-    });
+    let others = ["result", "history"].map(|name| read(&format!("harness/docs/schemas/{name}.v1.json")));
     for rest in (plan.split(own).skip(1)).chain(others.iter().flat_map(|text| text.split("plan.v1.json#").skip(1))) {
         let pointer = rest.split('"').next().unwrap();
         assert!(schema.pointer(pointer).is_some(), "{pointer}");
