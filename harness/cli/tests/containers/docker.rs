@@ -193,6 +193,18 @@ fn a_protocol_with_a_server_runs_with_stonith() {
 }
 
 #[test]
+fn a_fetched_program_is_mounted() {
+    let _one = one_docker_run();
+    let bench = Bench::new();
+    let flags = "--system hashicorp-raft --nodes 1 --faults none --time-limit 1s";
+    bench
+        .run(&format!("run --env docker --image {} {flags}", base_image()))
+        .exits(0);
+    assert!(elections(&bench.history("hashicorp-raft")) >= 1);
+}
+
+#[test]
+#[ignore = "nightly: needs etcd and its library"]
 fn fetched_programs_are_mounted() {
     let _one = one_docker_run();
     let bench = Bench::new();

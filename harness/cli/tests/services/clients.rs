@@ -1,4 +1,4 @@
-//! Short runs of all client libraries and of Consul. `environments/versions/fetch --clients` installs the programs.
+//! Short runs of all client libraries and of Consul. `splitbrain fetch --clients` installs the programs.
 use crate::common::{self, Bench, elections, faults, one_large_cluster, verdict};
 
 /// The kill guarantees a second election. The other faults have fixed targets, so they need no leader.
@@ -27,6 +27,7 @@ fn check(system: &str, version: &str, flags: &str) {
 }
 
 #[test]
+#[ignore = "nightly: needs etcd and its libraries"]
 fn etcd_libraries() {
     check("etcd-election-go", "3.6.16", "");
     check("etcd-mutex-go", "3.6.16", "--workload sequence --servers etcd@3.6.16");
@@ -34,6 +35,7 @@ fn etcd_libraries() {
 }
 
 #[test]
+#[ignore = "nightly: needs all libraries of ZooKeeper"]
 fn zookeeper_libraries() {
     check("curator-latch", "5.9.0", "");
     check("curator-selector", "5.9.0", "--workload sequence");
@@ -47,18 +49,21 @@ fn redis_libraries() {
 }
 
 #[test]
+#[ignore = "nightly: needs Consul"]
 fn consul_and_its_library() {
     check("consul", "1.14.11", "");
     check("consul-lock-go", "1.34.5", "-o lock-delay=1s");
 }
 
 #[test]
+#[ignore = "nightly: needs Hazelcast"]
 fn hazelcast_library() {
     let _one = one_large_cluster();
     check("hazelcast-lock", "5.4.0", "");
 }
 
 #[test]
+#[ignore = "nightly: needs client-go and Kubernetes"]
 fn client_go_steps_down_without_its_api_server() {
     let (_one, bench, system) = (one_large_cluster(), Bench::new(), "k8s-lease-go");
     bench

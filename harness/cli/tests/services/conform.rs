@@ -240,30 +240,37 @@ fn the_servers_and_the_candidate_of_a_plan_are_used() {
     );
 }
 
+fn fetched(name: &str, version: &str) -> String {
+    let program = splitbrain_systems::download_cache_folder().join(format!("{name}/{version}/bin/{name}"));
+    program.display().to_string()
+}
+
+#[track_caller]
+fn assert_example_conforms(servers: &str, command: &str) {
+    let mut conform = Command::new(PROGRAM);
+    conform
+        .args(["conform", "--servers", servers, "--"])
+        .args(command.split(' '))
+        .current_dir(examples());
+    conform
+        .env("PYTHONPATH", "../clients/protocol/python")
+        .env("PYTHONDONTWRITEBYTECODE", "1");
+    conform.env("SESSION_TIMEOUT_MS", "4000").env("TTL_MS", "10000");
+    let ran = Ran::of(conform.output().unwrap()).exits(0);
+    assert!(!ran.out.contains("not tried"), "{}", ran.out);
+}
+
 #[test]
 fn examples_conform() {
-    let fetched = |name: &str, version| {
-        let program = splitbrain_systems::download_cache_folder().join(format!("{name}/{version}/bin/{name}"));
-        program.display().to_string()
-    };
-    for (servers, command) in [
-        ("etcd", format!("{} etcd_lease.py", python())),
-        ("etcd:1", "bash etcd_lease.sh".to_string()),
-        ("zookeeper:1", fetched("kazoo-election", "2.11.0")),
-        ("consul:1", fetched("consul-lock-go", "1.34.5")),
-    ] {
-        let mut conform = Command::new(PROGRAM);
-        conform
-            .args(["conform", "--servers", servers, "--"])
-            .args(command.split(' '))
-            .current_dir(examples());
-        conform
-            .env("PYTHONPATH", "../clients/protocol/python")
-            .env("PYTHONDONTWRITEBYTECODE", "1");
-        conform.env("SESSION_TIMEOUT_MS", "4000").env("TTL_MS", "10000");
-        let ran = Ran::of(conform.output().unwrap()).exits(0);
-        assert!(!ran.out.contains("not tried"), "{}", ran.out);
-    }
+    assert_example_conforms("etcd", &format!("{} etcd_lease.py", python()));
+    assert_example_conforms("etcd:1", "bash etcd_lease.sh");
+    assert_example_conforms("zookeeper:1", &fetched("kazoo-election", "2.11.0"));
+}
+
+#[test]
+#[ignore = "nightly: needs Consul"]
+fn the_candidate_of_consul_conforms() {
+    assert_example_conforms("consul:1", &fetched("consul-lock-go", "1.34.5"));
 }
 
 #[test]

@@ -16,6 +16,7 @@ fn only_the_old_pysyncobj_forgets_its_term() {
 }
 
 #[test]
+#[ignore = "nightly: needs Kubernetes"]
 fn the_python_client_of_kubernetes_ignores_its_deadline() {
     let _one = one_large_cluster();
     assert_eq!(reproduce("k8s-python-ignores-deadline --runs 1")["affected"]["hits"], 1);

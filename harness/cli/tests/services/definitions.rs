@@ -89,6 +89,7 @@ fn a_stored_run_is_checked_and_repeated_without_its_files() {
 }
 
 #[test]
+#[ignore = "nightly: needs MongoDB"]
 fn mongodb_loses_acknowledged_writes_only_without_a_majority() {
     let _alone = one_large_cluster();
     for (w, summary) in [("1", "were lost"), ("majority", "has all")] {
@@ -110,6 +111,7 @@ fn mongodb_loses_acknowledged_writes_only_without_a_majority() {
 }
 
 #[test]
+#[ignore = "nightly: needs controller-runtime and Kubernetes"]
 fn an_operator_stops_its_work_when_it_is_cut_off() {
     let _alone = one_large_cluster();
     let bench = Bench::new();

@@ -26,16 +26,25 @@ fn target_and_logger(events: &[Event], kind: FaultKind, name: &str) -> (Name, Na
     panic!("no fault of the kind {kind:?} was injected")
 }
 
+fn check_election_of_servers(system: &str) {
+    let script = "{ at = '1s', lasting = '14s', fault = 'kill', target = 'raft-leader' },\
+                  { at = '1s', when = 'server-elected', lasting = '1s', fault = 'packet', target = 'follower' }";
+    let events = run_script(system, script);
+    let (killed, first_leader) = target_and_logger(&events, FaultKind::Kill, "server-elected");
+    let (follower, second_leader) = target_and_logger(&events, FaultKind::Packet, "server-elected");
+    assert!(killed == first_leader && second_leader != first_leader && follower != second_leader);
+}
+
 #[test]
 fn faults_follow_the_election_of_the_servers() {
-    for system in ["etcd-election", "zk-sequential", "consul-lock-go"] {
-        let script = "{ at = '1s', lasting = '14s', fault = 'kill', target = 'raft-leader' },\
-                      { at = '1s', when = 'server-elected', lasting = '1s', fault = 'packet', target = 'follower' }";
-        let events = run_script(system, script);
-        let (killed, first_leader) = target_and_logger(&events, FaultKind::Kill, "server-elected");
-        let (follower, second_leader) = target_and_logger(&events, FaultKind::Packet, "server-elected");
-        assert!(killed == first_leader && second_leader != first_leader && follower != second_leader);
-    }
+    check_election_of_servers("etcd-election");
+    check_election_of_servers("zk-sequential");
+}
+
+#[test]
+#[ignore = "nightly: needs Consul"]
+fn faults_follow_the_election_of_consul() {
+    check_election_of_servers("consul-lock-go");
 }
 
 #[test]

@@ -38,6 +38,7 @@ fn a_leader_is_replaced_during_a_partition() {
 }
 
 #[test]
+#[ignore = "nightly: needs Kafka"]
 fn a_kafka_controller_is_added_after_its_start() {
     let _one = one_large_cluster();
     let bench = Bench::new();

@@ -115,6 +115,7 @@ fn keys_that_do_not_fit_are_refused_with_a_remedy() {
 }
 
 #[test]
+#[ignore = "nightly: needs Kafka"]
 fn kafka_loses_acknowledged_records_in_an_unclean_election() {
     let _alone = one_large_cluster();
     let plan = "system = 'kafka-partitions'\nnodes = 1\nrate = 4\ntime-limit = '38s'

@@ -1,4 +1,4 @@
-//! Short runs of the Raft libraries, and of the systems that only this file tests. `.ci/run` installs the programs.
+//! Short runs of the Raft libraries, and of the systems that only this file tests. The CI installs the programs.
 use crate::common::{Bench, elections, faults, one_large_cluster, verdict};
 use splitbrain_core::Body;
 use splitbrain_core::event::StonithStep;
@@ -52,6 +52,7 @@ fn assert_hazard(verdicts: &serde_json::Value, checker: &str) {
 }
 
 #[test]
+#[ignore = "nightly: needs all Raft libraries"]
 fn raft_libraries_replicate_a_register() {
     for system in [
         "hashicorp-raft",
@@ -68,6 +69,7 @@ fn raft_libraries_replicate_a_register() {
 }
 
 #[test]
+#[ignore = "nightly: needs Kafka, OpenSearch and Elasticsearch"]
 fn servers_on_the_jvm_elect_a_new_leader() {
     let _one = one_large_cluster();
     for system in ["kafka", "opensearch", "elasticsearch"] {
@@ -95,6 +97,7 @@ fn an_adopted_failover_bound_is_a_promise() {
 }
 
 #[test]
+#[ignore = "nightly: needs the newest NATS"]
 fn the_newest_nats_keeps_its_term() {
     let flags = format!("-o nats-bin={}", fetched("nats", "2.15.3", "nats-server"));
     let verdicts = run_three_faults("nats", &flags).verdicts("nats");

@@ -39,45 +39,43 @@ fn check_recorded(run: &Path, program: &str) -> String {
     version.to_string()
 }
 
+/// `vary` selects the program of Debian, and then its version `fetched`.
+fn check_matrix(system: &str, program: &str, vary: &str, fetched: &str) {
+    let bench = Bench::new();
+    std::os::unix::fs::symlink(
+        splitbrain_systems::download_cache_folder(),
+        bench.dir.path().join("cache"),
+    )
+    .unwrap();
+    let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 2");
+    assert!(bench.run(&line).exits(0).out.contains(fetched));
+    let runs = glob::glob(&format!("{}/cells/*/{system}/latest", bench.latest("matrix").display()));
+    let runs: Vec<_> = runs.unwrap().flatten().collect();
+    let [debian, newer] = [0, 1].map(|n| check_recorded(&runs[n], program));
+    assert!(newer == fetched && debian != fetched, "{debian} {newer}");
+    let seed = |run| {
+        splitbrain_runner::run_store::read_history(run)
+            .ok()
+            .unwrap()
+            .header
+            .seed
+    };
+    assert_eq!(seed(&runs[0]), seed(&runs[1]));
+}
+
 #[test]
 fn a_matrix_records_the_version_that_ran() {
+    let vary = "nats-bin=nats-server,cache/nats/2.12.*/bin/nats-server";
+    check_matrix("nats", "nats-server", vary, "2.12.3");
     let debian_jars = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar";
-    for (system, program, vary, fetched) in [
-        ("etcd", "etcd", "etcd-bin=etcd,cache/etcd/3.6.1*/bin/etcd", "3.6.16"),
-        (
-            "nats",
-            "nats-server",
-            "nats-bin=nats-server,cache/nats/2.12.3/bin/nats-server",
-            "2.12.3",
-        ),
-        (
-            "zookeeper",
-            "zookeeper",
-            &format!("zookeeper-classpath={debian_jars},cache/zookeeper/3.9.5/lib/*"),
-            "3.9.5",
-        ),
-    ] {
-        let bench = Bench::new();
-        std::os::unix::fs::symlink(
-            splitbrain_systems::download_cache_folder(),
-            bench.dir.path().join("cache"),
-        )
-        .unwrap();
-        let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 2");
-        assert!(bench.run(&line).exits(0).out.contains(fetched));
-        let runs = glob::glob(&format!("{}/cells/*/{system}/latest", bench.latest("matrix").display()));
-        let runs: Vec<_> = runs.unwrap().flatten().collect();
-        let [debian, newer] = [0, 1].map(|n| check_recorded(&runs[n], program));
-        assert!(newer == fetched && debian != fetched, "{debian} {newer}");
-        let seed = |run| {
-            splitbrain_runner::run_store::read_history(run)
-                .ok()
-                .unwrap()
-                .header
-                .seed
-        };
-        assert_eq!(seed(&runs[0]), seed(&runs[1]));
-    }
+    let vary = format!("zookeeper-classpath={debian_jars},cache/zookeeper/3.9.5/lib/*");
+    check_matrix("zookeeper", "zookeeper", &vary, "3.9.5");
+}
+
+#[test]
+#[ignore = "nightly: needs a build of etcd"]
+fn a_matrix_records_the_version_of_etcd() {
+    check_matrix("etcd", "etcd", "etcd-bin=etcd,cache/etcd/3.6.1*/bin/etcd", "3.6.16");
 }
 
 #[test]
@@ -163,6 +161,26 @@ fn fetch_runs_no_install_script_and_follows_changes() {
 }
 
 #[test]
+fn fetch_builds_a_candidate_with_cargo() {
+    let script = r#"
+        mkdir toy
+        printf '%s\n' '[package]' 'name = "toy"' 'edition = "2024"' '[[bin]]' 'name = "toy"' 'path = "main.rs"' \
+            >toy/Cargo.toml
+        echo 'fn main() { println!("built"); }' >toy/main.rs
+        cargo generate-lockfile --manifest-path toy/Cargo.toml
+        printf '%s\n' 'version = "1.0"' '[build]' 'builder = "cargo"' 'packages = ["toy@{version}"]' \
+            'main = "main.rs"' 'licence = "MIT"' 'megabytes = 1' >toy/client.toml
+        "$($PROGRAM fetch ./toy)""#;
+    assert_eq!(shell(&Bench::new(), script).exits(0).out, "built\n");
+}
+
+#[test]
+fn fetch_installs_a_server_from_conda_forge() {
+    let ran = shell(&Bench::new(), r#""$($PROGRAM fetch valkey 9.1.0)" --version"#).exits(0);
+    assert!(ran.out.contains("v=9.1.0"), "{}", ran.out);
+}
+
+#[test]
 fn an_unlisted_version_is_pinned_by_its_first_installation() {
     let bench = Bench::new();
     let script = r#"
@@ -204,6 +222,7 @@ fn an_interrupt_ends_the_build_and_removes_the_program() {
 }
 
 #[test]
+#[ignore = "nightly: needs a second build of `fetch`"]
 fn the_script_of_the_checkout_lists_the_same_programs() {
     let bench = Bench::new();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../environments/versions/fetch");

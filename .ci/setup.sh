@@ -1,0 +1,133 @@
+# shellcheck shell=bash
+# The set-up of .ci/run and .ci/nightly, which source this file in the root of the repository. It installs packages,
+# starts a docker engine, and defines the functions for stages and jobs.
+
+begun=$SECONDS
+stage_begun=$SECONDS
+# Prints the duration of the previous stage, and the name of the next stage.
+stage() {
+    [ -z "${name:-}" ] || echo "== $name took $((SECONDS - stage_begun)) s"
+    name=$1
+    stage_begun=$SECONDS
+    echo "== $name"
+}
+
+sudo=""
+[ "$(id -u)" = 0 ] || sudo="sudo"
+
+stage "packages"
+need() { command -v "$1" >/dev/null 2>&1; }
+packages=()
+need etcd || packages+=(etcd-server)
+need redis-server || packages+=(redis-server)
+need nats-server || packages+=(nats-server)
+need python3 || packages+=(python3)
+need curl || packages+=(curl)
+need xmllint || packages+=(libxml2-utils)
+need unzip || packages+=(unzip)
+need zstd || packages+=(zstd)
+need mvn || packages+=(maven)
+/usr/bin/python3 -m pip --version >/dev/null 2>&1 || packages+=(python3-pip)
+[ -x /usr/sbin/ovsdb-server ] || packages+=(openvswitch-common)
+[ -e /usr/share/java/zookeeper.jar ] || packages+=(zookeeper)
+[ -e /usr/share/java/slf4j-simple.jar ] || packages+=(libslf4j-java)
+/usr/bin/python3 -c 'import jsonschema' 2>/dev/null || packages+=(python3-jsonschema)
+/usr/bin/python3 -c 'import kazoo' 2>/dev/null || packages+=(python3-kazoo)
+compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || packages+=(postgresql)
+/usr/bin/python3 -c 'import pytest' 2>/dev/null || packages+=(python3-pytest)
+[ -x /usr/sbin/mariadbd ] || packages+=(mariadb-server-core mariadb-client-core)
+need openssl || packages+=(openssl)
+need patroni || packages+=(patroni python3-etcd python3-psycopg2)
+[ -x /usr/sbin/pacemakerd ] || packages+=(pacemaker corosync)
+[ -x /usr/sbin/keepalived ] || packages+=(keepalived)
+need chromium || packages+=(chromium)
+need zsh || packages+=(zsh)
+need fish || packages+=(fish)
+need pgrep || packages+=(procps)
+need setpriv || packages+=(util-linux)
+need cc || packages+=(gcc libc6-dev)
+need make || packages+=(make)
+need perl || packages+=(perl)
+[ -e /usr/include/openssl/crypto.h ] || packages+=(libssl-dev)
+need iptables || packages+=(iptables)
+need ip || packages+=(iproute2)
+need sshd || packages+=(openssh-server)
+need sudo || packages+=(sudo)
+need ssh-agent || packages+=(openssh-client)
+need mmdebstrap || packages+=(mmdebstrap)
+need javac || packages+=(default-jdk-headless)
+need vagrant || packages+=(vagrant)
+need ansible-inventory || packages+=(ansible-core)
+need dockerd || packages+=(docker.io)
+[ -e /usr/lib/cni/bridge ] || packages+=(containernetworking-plugins)
+need aarch64-linux-gnu-gcc || packages+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross)
+need qemu-aarch64-static || packages+=(qemu-user-static)
+if [ "${#packages[@]}" -gt 0 ]; then
+    $sudo apt-get update -qq
+    DEBIAN_FRONTEND=noninteractive $sudo apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+fi
+
+stage "docker engine"
+if ! docker info >/dev/null 2>&1; then
+    $sudo sh -c 'setsid dockerd >/tmp/splitbrain-ci-dockerd.log 2>&1 </dev/null &'
+    for _ in $(seq 300); do
+        docker info >/dev/null 2>&1 && break
+        sleep 0.2
+    done
+    docker info >/dev/null || { tail -20 /tmp/splitbrain-ci-dockerd.log; exit 1; }
+fi
+
+# The static library of libssl-dev saves the build of the vendored OpenSSL.
+OPENSSL_LIB_DIR=$(dirname "$(cc -print-file-name=libssl.a)")
+export OPENSSL_NO_VENDOR=1 OPENSSL_STATIC=1 OPENSSL_LIB_DIR OPENSSL_INCLUDE_DIR=/usr/include
+[ ! -d ../shared/programs ] || export SPLITBRAIN_MIRROR=${SPLITBRAIN_MIRROR:-$PWD/../shared/programs}
+
+# Without user namespaces, the tests of the local environment would be ignored.
+unshare --user --map-root-user --net true || { echo "user namespaces are forbidden on this machine"; exit 1; }
+
+logs=$(mktemp -d)
+splitbrain=${CARGO_TARGET_DIR:-$PWD/target}/release/splitbrain
+tools=$PWD/target/tools
+export PATH=$PATH:$tools/bin
+clean_up() {
+    rm -rf "$logs"
+    for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done
+}
+trap clean_up EXIT
+
+declare -A pids
+# Starts a script in its own session. The arguments are the name of the job, its nice value and the script. Linux
+# compares the priorities of sessions before those of processes (sched(7), autogroup), so both are set.
+start() {
+    : >"$logs/$1"
+    setsid nice -n "$2" bash -ec "echo $2 2>/dev/null >/proc/self/autogroup || true; $3" >>"$logs/$1" 2>&1 &
+    pids[$1]=$!
+}
+
+# Shows the output of a job until the job ends. Returns its exit code.
+finish() {
+    tail --lines=+1 --follow --pid="${pids[$1]}" "$logs/$1"
+    wait "${pids[$1]}"
+}
+
+# Waits until the first test of a job has started. Cargo locks its folder until then.
+await_tests() {
+    until grep -q '^running ' "$logs/$1" || ! kill -0 "${pids[$1]}" 2>/dev/null; do sleep 0.2; done
+}
+
+# Starts the job `fetch`, which installs programs with the result of `cargo build --release`. Each argument is one list
+# of arguments for `splitbrain fetch`.
+start_fetch() {
+    local arguments script=
+    for arguments in "$@"; do script+="'$splitbrain' fetch $arguments; "; done
+    start fetch 0 "$script"
+}
+
+# Ends the last stage, and repeats the results and the errors of all jobs.
+summarize() {
+    stage "summary"
+    awk '/^test result:/ { passed += $4; failed += $6; ignored += $8 }
+         END { print passed + 0 " passed, " failed + 0 " failed, " ignored + 0 " ignored" }' "$logs"/*
+    grep -hE -A3 '^error|^thread .* panicked' "$logs"/* || true
+    echo "== everything took $((SECONDS - begun)) s"
+}
