@@ -122,7 +122,7 @@ pub(crate) fn named(links: &BTreeSet<Link>) -> Cut {
     Cut {
         links: links.clone(),
         targets: ends.into_iter().collect(),
-        words: splitbrain_core::script::format_cut(links).join(" "),
+        words: splitbrain_core::script::Cut(links.clone()).to_string(),
     }
 }
 

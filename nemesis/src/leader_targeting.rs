@@ -10,8 +10,9 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Kind, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::keys::Holders;
+use splitbrain_core::model::{Model, Subject, TypedEvent};
 use splitbrain_core::op::{Role, Status};
-use splitbrain_core::{Action, Body, Epoch, Event, FaultKind, Name, Plan, Reign, SmallMap};
+use splitbrain_core::{Action, Body, Epoch, Event, FaultKind, Name, Reign, SmallMap};
 
 /// Leadership that a host has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +55,8 @@ pub(crate) struct LeaderTargeting {
 
 impl LeaderTargeting {
     /// Returns an error if a fault of the plan names a key, but reigns have no keys.
-    pub(crate) fn new(plan: &Plan) -> Result<LeaderTargeting, String> {
-        let holders = Holders::new(&plan.deploy);
+    pub(crate) fn new(plan: &Model) -> Result<LeaderTargeting, String> {
+        let holders = Holders::new(plan);
         let mut targets = plan
             .fault_targets()
             .chain(plan.script.iter().filter_map(|fault| fault.of));
@@ -65,7 +66,7 @@ impl LeaderTargeting {
                  elected = 'acquired (?P<key>\\S+)'"
             )),
             None => Ok(LeaderTargeting {
-                can_all_lead: !holders.shape().is_single() || plan.deploy.leads_by_writes(),
+                can_all_lead: !holders.shape().is_single() || plan.subject == Subject::Database,
                 holders,
                 ..LeaderTargeting::default()
             }),
@@ -181,6 +182,7 @@ impl LeaderTargeting {
     /// Processes `event` to keep track of which hosts claim to lead. Returns an `aim` event if `event` confirms a fault
     /// that was passed to `watch`. The `aim` event records whether the target still had the intended role.
     pub(crate) fn notify(&mut self, event: &Event) -> Option<Body> {
+        let event = &TypedEvent::of(event);
         self.expected_exits.apply_event(event);
         self.holders.apply_event(event);
         match (&event.body, event.kind) {
@@ -201,7 +203,7 @@ impl LeaderTargeting {
                 }
                 self.lost(*host, |claim| claim.reign <= *reign, "was deposed");
             }
-            (body, _) if body.is_added() => {
+            _ if event.added.is_some() => {
                 for watched in self.watched.iter_mut().filter(|watched| !watched.is_power_cut) {
                     let host = watched.host;
                     if let Some(key) = (watched.key).filter(|key| self.holders.of(key).all(|(other, _)| other != host))

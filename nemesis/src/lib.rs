@@ -65,6 +65,7 @@ pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
+use splitbrain_core::model::Model;
 use splitbrain_core::script::{Injection, ScheduledFault};
 use splitbrain_core::{Body, ClientKind, Command, Event, Generator, HostSpec, Nanos, NextCommand, Op, Plan, RunView};
 use std::collections::{BTreeMap, VecDeque};
@@ -109,6 +110,7 @@ pub struct Nemesis {
 impl Nemesis {
     /// Creates a nemesis for the faults of `plan`. Returns an error if a fault is not possible on `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
+        let plan = &Model::decode(plan)?;
         let topology = Topology::of_plan(plan, hosts);
         let (mut schedule, mut script) = Schedule::new(plan, seed, &topology)?;
         let episodes = Episodes::extract(&mut script, plan)?;

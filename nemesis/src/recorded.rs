@@ -15,6 +15,7 @@ use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::added::machines::ALL_UNITS;
 use splitbrain_core::event::{FaultStep, Kind, RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, Body, Command, Environment, History, Nanos};
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub fn faults_that_seed_lost(history: &History) -> Option<Vec<ScheduledFault>> {
 /// election has a different winner in each run, so a fault that hit the leader targets the leader again.
 pub fn recorded_faults(history: &History) -> Vec<ScheduledFault> {
     let header = &history.header;
-    let topology = Topology::of_plan(&header.plan, &header.hosts);
+    let topology = Topology::of_plan(&Model::of(&header.plan), &header.hosts);
     let (mut start, mut script, mut healed) = (Nanos::ZERO, BTreeMap::new(), Vec::new());
     for event in &history.events {
         let at = event.time.since(start);

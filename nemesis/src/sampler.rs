@@ -4,6 +4,7 @@ use crate::faults::{self, Streams};
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_core::fault::{FaultKind, Target};
+use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{HostSpec, Nanos, Plan};
 
@@ -19,7 +20,7 @@ impl FaultSampler {
     /// Creates a sampler. Returns an error if `plan` requests faults that cannot be injected in a cluster of these
     /// `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
-        let topology = Topology::of_plan(plan, hosts);
+        let topology = Topology::of_plan(&Model::decode(plan)?, hosts);
         Ok(FaultSampler {
             catalog: Catalog::new(&plan.faults, &topology)?,
             topology,

@@ -57,8 +57,7 @@ impl PlannedFault {
     ) -> Result<PlannedFault, String> {
         check_keys(entry)?;
         check_trigger(entry, topology)?;
-        let mut fault = faults::draw(entry.fault, streams, topology.units.is_some());
-        fault.configure(entry)?;
+        let fault = faults::of_entry(entry, streams, topology.units.is_some())?;
         let scope = fault.possible_targets(&[entry.shape.unwrap_or(Grudge::IsolateOne)])[0];
         let target = entry.target.unwrap_or(scope.default_target);
         scope.check_target(topology, target)?;
@@ -364,7 +363,7 @@ fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topol
 fn check_keys(script: &ScheduledFault) -> Result<(), String> {
     for kind in FaultKind::ALL.into_iter().filter(|kind| *kind != script.fault) {
         if let Some(key) = faults::of_kind(kind).used_key(script) {
-            let (own, other) = (script.fault.display_name(), kind.display_name());
+            let (own, other) = (script.own_kind().display_name(), kind.display_name());
             return Err(format!("{key} is not a key of a {own}, only of a {other}"));
         }
     }

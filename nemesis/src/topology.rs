@@ -1,7 +1,8 @@
 //! Lists of the hosts of a run, selected by role.
 use splitbrain_core::added::machines::{ALL_UNITS, process_of_unit};
 use splitbrain_core::deploy::OBSERVED_PROCESS;
-use splitbrain_core::{HostRole, HostSpec, Name, Plan};
+use splitbrain_core::model::Model;
+use splitbrain_core::{HostRole, HostSpec, Name};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
@@ -36,13 +37,12 @@ impl Topology {
         Topology { hosts, units }
     }
 
-    pub(crate) fn of_plan(plan: &Plan, hosts: &[HostSpec]) -> Topology {
-        let units = plan.attaches_to_machines().then(|| {
-            let added = plan.deploy.added();
-            let observed = added.candidate.units.iter().chain(&added.server.units).next();
+    pub(crate) fn of_plan(plan: &Model, hosts: &[HostSpec]) -> Topology {
+        let units = plan.deploy.has_units().then(|| {
+            let observed = plan.deploy.programs().flat_map(|program| &program.units).next();
             Units {
                 observed: observed.map(|unit| process_of_unit(unit)),
-                are_restarted_by_systemd: added.systemd_restarts,
+                are_restarted_by_systemd: plan.deploy.systemd_restarts,
             }
         });
         Topology {

@@ -6,6 +6,7 @@ use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_core::fault::Target;
 use splitbrain_core::keys::Holders;
+use splitbrain_core::model::TypedEvent;
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Body, Event, HostRole, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
@@ -70,8 +71,8 @@ fn leader_of_key(
     holders: &Holders,
 ) -> Option<Name> {
     if let Condition::Event(Trigger::Elected | Trigger::Deposed) = condition {
-        let (host, added) = event.body.added()?;
-        let (_, body) = added.without_key(host).filter(|(own, _)| own == key)?;
+        let typed = TypedEvent::of(event);
+        let (_, body) = typed.without_key().filter(|(own, _)| *own == key)?;
         let own = Event {
             body,
             error: None,

@@ -3,6 +3,7 @@ use crate::findings::Findings;
 use crate::keys;
 use crate::state::{State, StrongEvidence};
 use splitbrain_core::keys::KeyedHistory;
+use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Header, Verdict};
 
 /// Category of events to which a checker can subscribe. Only events that occur often belong to a category.
@@ -81,7 +82,7 @@ pub struct CheckerInfo {
     /// Property that the checker verifies, in one sentence.
     pub about: &'static str,
     /// Whether the checker applies to a history with this header.
-    pub(crate) applies: fn(&Header) -> bool,
+    pub(crate) applies: fn(&TypedHeader) -> bool,
     pub(crate) new: fn() -> Box<dyn Checker>,
 }
 
@@ -98,9 +99,12 @@ pub struct Judge {
 impl Judge {
     /// Creates a judge with all checkers that apply to a history with this header.
     pub fn new(header: &Header) -> Judge {
-        let mut judge = Judge::with(State::new(header), &crate::checkers_of(header));
-        judge.keyed = (judge.state.shape.is_keyed).then(|| Box::new(KeyedHistory::new(header)));
-        judge
+        let state = State::new(header);
+        let checkers = crate::checkers_of(&state.header);
+        Judge {
+            keyed: (state.shape.is_keyed).then(|| Box::new(KeyedHistory::new(&state.header))),
+            ..Judge::with(state, &checkers)
+        }
     }
 
     pub(crate) fn with(state: State, checkers: &[CheckerInfo]) -> Judge {
@@ -128,6 +132,7 @@ impl Judge {
 
     /// Passes the next event to the checkers that need it.
     pub fn process_event(&mut self, event: &Event) {
+        let event = &TypedEvent::of(event);
         self.state.apply_event(event);
         let Judge {
             state,
@@ -186,9 +191,9 @@ impl Judge {
         if let Some(keyed) = keyed {
             let checkers = self.checkers[..verdicts.len()].iter().map(|(info, _)| *info);
             let checkers = Vec::from_iter(checkers.filter(|info| keys::scope(info.name).is_some()));
-            let (header, shape) = (keys::header_of_a_key(&self.state.header), self.state.shape.of_one_key());
+            let (header, shape) = (&self.state.header, self.state.shape.of_one_key());
             keys::merge(&keyed, &self.state, &mut verdicts, |key| {
-                let mut judge = Judge::with(State::of_shape(&header, shape), &checkers);
+                let mut judge = Judge::with(State::of_shape(header.clone(), shape), &checkers);
                 keyed.replay(key, |event| judge.process_event(event));
                 judge.finish_checkers()
             });

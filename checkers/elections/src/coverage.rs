@@ -20,6 +20,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
+use splitbrain_core::model::Subject;
 use splitbrain_core::{Body, Event, Kind, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +84,7 @@ impl Coverage {
             why.push("the history is incomplete: it ends before the end of the run".to_string());
         }
         // Acknowledged writes need not show an election. The checker `clients` asks for the writes themselves.
-        let shows_elections = state.shape.has_leaders && !state.header.plan.deploy.leads_by_writes();
+        let shows_elections = state.shape.has_leaders && state.header.plan.subject != Subject::Database;
         if shows_elections && elections(state) == 0 {
             why.push("no leader was elected".to_string());
         }
@@ -208,7 +209,7 @@ impl Checker for Coverage {
             // A restart policy is how this host waits for other hosts.
             Body::Exited { host, .. }
                 if !state.phases.contains_key(&RunPhase::Faults)
-                    && state.header.plan.compose.options().restarting.contains(host) => {}
+                    && state.header.plan.compose.restarting.contains(host) => {}
             Body::Exited {
                 host,
                 how,

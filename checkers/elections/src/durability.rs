@@ -11,7 +11,8 @@ use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, SmallMap, Verdict};
+use splitbrain_core::model::TypedHeader;
+use splitbrain_core::{Epoch, Event, Guarantee, HostRole, Name, SmallMap, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const REIGNS: CheckerInfo = CheckerInfo {
@@ -28,7 +29,7 @@ pub(crate) const EPOCHS: CheckerInfo = CheckerInfo {
     new: || Box::<DurableEpochs>::default(),
 };
 
-fn applies(header: &Header, guarantee: Guarantee) -> bool {
+fn applies(header: &TypedHeader, guarantee: Guarantee) -> bool {
     crate::is_promised(header, guarantee) && header.hosts.len() > 1
 }
 

@@ -28,9 +28,10 @@ use crate::keys::MIN_ROWS;
 use crate::state::{State, StrongEvidence};
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::deploy::{Observe, WriterRun};
+use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::fault_log::LoggedFault;
+use splitbrain_core::model::Observe;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Severity, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
 //! Estimates of time bounds. The reader of an anomaly learns when the exceeded bound is no figure of the system.
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Guarantee, Header, Nanos, Verdict};
 
@@ -20,7 +21,8 @@ pub(crate) fn lease_bound(header: &Header) -> Option<Nanos> {
 /// Adds a sentence to each anomaly whose guarantee has an estimated bound.
 pub(crate) fn label(mut verdict: Verdict, header: &Header) -> Verdict {
     for anomaly in &mut verdict.anomalies {
-        let promise = header.promises.iter().find(|p| p.guarantee == anomaly.guarantee);
+        let guarantee = OwnGuarantee::of(&verdict.checker, anomaly);
+        let promise = header.promises.iter().find(|p| guarantee == p.guarantee.into());
         let Some(bound) = promise.filter(|p| p.is_estimate).and_then(|p| p.time_bound) else {
             continue;
         };

@@ -8,7 +8,6 @@ use crate::excuses::notice_time;
 use crate::findings::{anomaly, count};
 use crate::state::State;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
 
 /// Shortest gap that counts. Waiting replicas often ask the server only this often.
@@ -28,13 +27,13 @@ struct Gap {
 }
 
 fn applies(state: &State) -> bool {
-    let (deploy, shape) = (&state.header.plan.deploy, LeaderShape::of(&state.header.plan.deploy));
+    let (deploy, shape) = (&state.header.plan.deploy, state.header.plan.shape);
     deploy
         .judged_signal()
         .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())
         && deploy.failure_timeout.is_some()
         && !shape.has_jobs()
-        && (!shape.is_keyed || deploy.added().keys.is_some())
+        && (!shape.is_keyed || deploy.keys.is_some())
 }
 
 /// Returns the long gaps that no fault can have caused.

@@ -11,14 +11,13 @@ use crate::job_log::JobLog;
 use crate::jobs::AtTheEnd;
 use crate::state::State;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::keys::jobs::{gaps_by_fault, usual_gap};
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "jobs resume within the promised time whenever all faults are healed",
-    applies: |header| LeaderShape::of(&header.plan.deploy).has_job_lines,
+    applies: |header| header.plan.shape.has_job_lines,
     new: || Box::new(AtTheEnd(judge)),
 };
 

@@ -5,7 +5,8 @@
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Body, Event, Header, Kind, Name, Nanos, Process};
+use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::{Body, Kind, Name, Nanos, Process};
 use std::collections::BTreeMap;
 
 /// A line, and the earliest time at which it can have happened.
@@ -47,7 +48,7 @@ pub(crate) struct JobLog {
 }
 
 impl JobLog {
-    pub fn new(header: &Header) -> JobLog {
+    pub fn new(header: &TypedHeader) -> JobLog {
         let deploy = &header.plan.deploy;
         JobLog {
             reader: deploy.effects.as_ref().and_then(|effects| effects.host(&header.hosts)),
@@ -59,7 +60,7 @@ impl JobLog {
         }
     }
 
-    pub fn apply_event(&mut self, event: &Event) {
+    pub fn apply_event(&mut self, event: &TypedEvent) {
         match (&event.body, event.kind, event.process) {
             (Body::Observe { .. }, Kind::Invoke, Process::Client(client)) => {
                 _ = self.requests.insert(client, event.time)
@@ -76,8 +77,8 @@ impl JobLog {
                     _ => event.error.clone().map(Err).or(self.scan.take()),
                 }
             }
-            (body, ..) => {
-                if let Some((host, added)) = body.added() {
+            _ => {
+                if let Some((host, added)) = event.added.clone() {
                     self.add(host, added, event.position());
                 }
             }

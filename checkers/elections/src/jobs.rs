@@ -17,21 +17,20 @@ use crate::job_log::{JobLog, JobRun};
 use crate::keys::name_others;
 use crate::state::State;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::keys::jobs::{missed_ticks, usual_gap};
 use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, Severity, Verdict, name};
 
 pub(crate) const ONCE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExactlyOnce.name(),
     about: "no job runs twice",
-    applies: |header| LeaderShape::of(&header.plan.deploy).has_jobs(),
+    applies: |header| header.plan.shape.has_jobs(),
     new: || Box::new(AtTheEnd(once)),
 };
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no job runs on two hosts at the same time",
-    applies: |header| LeaderShape::of(&header.plan.deploy).has_job_ends,
+    applies: |header| header.plan.shape.has_job_ends,
     new: || Box::new(AtTheEnd(alone)),
 };
 

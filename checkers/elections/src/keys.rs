@@ -9,11 +9,11 @@
 use crate::excuses::notice_time;
 use crate::findings::count;
 use crate::state::State;
-use splitbrain_core::added::KeyList;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::keys::{KeyedHistory, too_many_keys};
+use splitbrain_core::keys::KeyedHistory;
+use splitbrain_core::model::too_many_keys;
 use splitbrain_core::verdict::Measurement;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Header, Severity, Validity, Verdict};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Severity, Validity, Verdict};
 use std::collections::BTreeSet;
 
 /// Number of further keys that an anomaly names.
@@ -41,14 +41,6 @@ pub(crate) fn scope(checker: &str) -> Option<Scope> {
         Ok(Progress | Stability | Recovery | FinalAgreement) => Some(Scope::RequiredKeys),
         _ => (checker == "signals").then_some(Scope::EveryKey),
     }
-}
-
-/// Returns the header for the history of one key. It lacks the list of all keys, because each key gets a copy.
-pub(crate) fn header_of_a_key(header: &Header) -> Header {
-    let (mut header, mut added) = (header.clone(), header.plan.deploy.added());
-    added.keys = added.keys.map(|_| KeyList::Names(Vec::new()));
-    header.plan.deploy.set_added(&added);
-    header
 }
 
 /// Replaces the verdicts of the checkers with a [`Scope`], which have judged whether hosts lead any key. `judge` must

@@ -82,7 +82,7 @@ mod tests;
 pub use checker::{CheckerInfo, Judge, judge};
 #[doc(hidden)]
 pub use lookout::lookout;
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::TypedHeader;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
 pub use unjudged::check_promises;
@@ -135,9 +135,9 @@ pub const CHECKERS: &[CheckerInfo] = &[
 const JOB_CHECKERS: &[CheckerInfo] = &[jobs::ONCE, jobs::ALONE, job_gaps::CHECKER, work_gaps::CHECKER];
 
 /// Returns the checkers that judge a history with this header.
-fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
+fn checkers_of(header: &TypedHeader) -> Vec<CheckerInfo> {
     use Guarantee::*;
-    let (shape, signal) = (LeaderShape::of(&header.plan.deploy), header.plan.deploy.judged_signal());
+    let (shape, signal) = (header.plan.shape, header.plan.deploy.judged_signal());
     let has_only_work = signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled());
     let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
         Ok(OrderedEffects) if shape.has_job_rows => false,
@@ -170,8 +170,8 @@ fn is_declared(header: &Header, guarantee: Guarantee) -> bool {
     header.promises.iter().any(|promise| promise.guarantee == guarantee)
 }
 
-fn writes_to_storage(header: &Header) -> bool {
+fn writes_to_storage(header: &TypedHeader) -> bool {
     let storage = header.hosts.iter().any(|host| host.role == HostRole::Storage);
     let has_writes = header.plan.rate > 0.0 && header.plan.workload != Workload::Register;
-    storage && has_writes && LeaderShape::of(&header.plan.deploy).is_single()
+    storage && has_writes && header.plan.shape.is_single()
 }

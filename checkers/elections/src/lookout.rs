@@ -18,6 +18,7 @@ use crate::state::State;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::keys::Holders;
+use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Body, Event, Guarantee, Header, Nanos};
 
 /// Number of jobs that show a rhythm.
@@ -34,11 +35,12 @@ const JOB_INTERVAL: Nanos = Nanos::millis(200);
 /// Returns the lookout for a run, or `None` if the run observes no program.
 #[doc(hidden)]
 pub fn lookout(header: &Header) -> Option<Box<dyn Lookout>> {
-    let signal = header.plan.deploy.judged_signal()?;
+    let line_delay = header.plan.deploy.judged_signal()?.line_delay();
+    let state = State::new(header);
     Some(Box::new(OpenAnomalies {
-        state: State::new(header),
-        holders: Holders::new(&header.plan.deploy),
-        line_delay: signal.line_delay(),
+        holders: Holders::new(&state.header.plan),
+        state,
+        line_delay,
         first_asked: None,
         lines_since_change: 0,
         last_stray: None,
@@ -136,12 +138,13 @@ impl OpenAnomalies {
 
 impl Lookout for OpenAnomalies {
     fn notify(&mut self, event: &Event) {
+        let event = &TypedEvent::of(event);
         self.state.apply_event(event);
         self.holders.apply_event(event);
         match &event.body {
             Body::Fault(_) | Body::Heal(_) => (self.lines_since_change, self.unexcused) = (0, None),
-            body => match body.added().and_then(|(host, added)| added.without_key(host)) {
-                Some((key, body)) => self.note_work(&key, &body, event.time),
+            body => match event.without_key() {
+                Some((key, body)) => self.note_work(key, &body, event.time),
                 None => self.note_work("", body, event.time),
             },
         }

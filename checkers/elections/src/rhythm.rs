@@ -2,14 +2,15 @@
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::event::Position;
 use splitbrain_core::fault_log::FaultLog;
-use splitbrain_core::{Body, Event, Header, Name, Nanos};
+use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::{Body, Name, Nanos};
 
 /// Fewest lines of steady work.
 pub(crate) const STEADY_LINES: u64 = 3;
 /// Shortest time of steady work, and the shortest silence that interrupts it.
 const MIN_TIME: Nanos = Nanos::millis(500);
 
-pub(crate) fn has_work_lines(header: &Header) -> bool {
+pub(crate) fn has_work_lines(header: &TypedHeader) -> bool {
     (header.plan.deploy.judged_signal()).is_some_and(|signal| signal.work.is_some())
 }
 
@@ -25,10 +26,9 @@ pub(crate) struct Rhythm {
 
 impl Rhythm {
     /// `is_calm` is `true` until the first fault.
-    pub fn apply_event(&mut self, event: &Event, is_calm: bool) {
-        let host = match (&event.body, event.body.added()) {
-            (Body::Worked { host, .. }, _) => *host,
-            (_, Some((host, AddedEvent::KeyWorked { .. }))) => host,
+    pub fn apply_event(&mut self, event: &TypedEvent, is_calm: bool) {
+        let host = match (&event.body, &event.added) {
+            (Body::Worked { host, .. }, _) | (_, Some((host, AddedEvent::KeyWorked { .. }))) => *host,
             _ => return,
         };
         self.last = Some((event.position(), host));

@@ -15,8 +15,9 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::state::State;
 use splitbrain_core::added::machines::UNREACHABLE;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::deploy::{Observe, SignalKey};
+use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::model::Observe;
 use splitbrain_core::{Body, Event, Verdict};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,9 +63,8 @@ impl Signals {
             let pattern = pattern.as_ref().filter(|_| !self.matched.contains(&key))?;
             Some(self.unmatched_line(key, key.name(), pattern, observe))
         };
-        let deploy = &state.header.plan.deploy;
         if state.jobs.as_ref().is_some_and(|jobs| jobs.starts.is_empty())
-            && let Some(job) = &deploy.added().judged_signal(deploy).job
+            && let Some(job) = &observe.job
         {
             // Without the key `work`, the observer reports the lines that resemble `job` in its place.
             return Some(self.unmatched_line(SignalKey::Work, "job", job, observe));

@@ -14,7 +14,6 @@ use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Epoch, Event, Guarantee, Name, Nanos, Verdict};
 
@@ -74,7 +73,7 @@ impl Checker for Stability {
         // The history of a key can have no event for long, also around the end of the time for a failover.
         if let Some(end) = state.faults.last_change.map(|healed| healed.time + bound)
             && (event.time - elapsed..event.time).contains(&end)
-            && LeaderShape::of(&state.header.plan.deploy).is_keyed
+            && state.header.plan.shape.is_keyed
         {
             self.after_healing.duration += elapsed - (event.time - end);
             elapsed = event.time - end;

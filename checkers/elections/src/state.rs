@@ -11,13 +11,15 @@ use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::fault_log::FaultLog;
-use splitbrain_core::keys::{Holders, LeaderShape};
+use splitbrain_core::keys::Holders;
+use splitbrain_core::model::{LeaderShape, OwnGuarantee, TypedEvent, TypedHeader};
 use splitbrain_core::promise::{self, Holds};
 use splitbrain_core::{
-    Anomaly, Body, Event, Guarantee, Header, HostRole, Kind, Name, Nanos, Promise, Severity, SmallMap, Verdict,
+    Anomaly, Body, Guarantee, Header, HostRole, Kind, Name, Nanos, Promise, Severity, SmallMap, Verdict,
 };
 use splitbrain_core::{deploy, name};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 /// What work and data have proven. It is known only at the end of the history.
 #[derive(Default)]
@@ -31,7 +33,8 @@ pub(crate) struct StrongEvidence {
 }
 
 pub(crate) struct State {
-    pub header: Header,
+    /// The states of all keys share the header.
+    pub header: Rc<TypedHeader>,
     pub shape: LeaderShape,
     pub beliefs: Beliefs,
     holders: Holders,
@@ -83,18 +86,21 @@ pub(crate) struct State {
 
 impl State {
     pub fn new(header: &Header) -> State {
-        State::of_shape(header, LeaderShape::of(&header.plan.deploy))
+        let header = Rc::new(TypedHeader::of(header));
+        let shape = header.plan.shape;
+        State::of_shape(header, shape)
     }
 
-    pub fn of_shape(header: &Header, shape: LeaderShape) -> State {
+    pub fn of_shape(shared: Rc<TypedHeader>, shape: LeaderShape) -> State {
+        let header = &*shared;
         let storage = header.hosts.iter().find(|host| host.role == HostRole::Storage);
         State {
             storage: storage.map(|host| host.name),
-            header: header.clone(),
+            header: shared.clone(),
             shape,
             beliefs: Beliefs::default(),
             holders: match shape.has_leaders && !shape.is_keyed {
-                true => Holders::of_shape(shape, &header.plan.deploy),
+                true => Holders::of_shape(shape, &header.plan),
                 false => Holders::default(),
             },
             key_elections: None,
@@ -129,7 +135,7 @@ impl State {
         }
     }
 
-    pub fn apply_event(&mut self, event: &Event) {
+    pub fn apply_event(&mut self, event: &TypedEvent) {
         self.last_position = Some(event.position());
         if let Some(jobs) = &mut self.jobs {
             jobs.apply_event(event);
@@ -165,7 +171,7 @@ impl State {
     }
 
     /// Applies an event that can change the phase, a fault or a process.
-    fn apply_change(&mut self, event: &Event) {
+    fn apply_change(&mut self, event: &TypedEvent) {
         let at = event.position();
         self.step_downs.apply_event(event, &self.beliefs, &self.faults);
         self.faults.apply_event(event, &self.beliefs, &self.header.hosts);
@@ -253,6 +259,14 @@ impl State {
     pub fn promise_for(&self, guarantee: Guarantee) -> Option<&Promise> {
         let mut promises = self.header.promises.iter();
         promises.find(|p| p.guarantee == guarantee && p.holds != Holds::Never)
+    }
+
+    /// Returns the severity of an anomaly of an added guarantee. Only the plan can withdraw such a promise.
+    pub fn severity_of_added(&self, guarantee: OwnGuarantee) -> Severity {
+        match self.header.plan.deploy.promises.get(&guarantee) {
+            Some(holds) if holds.0 == Holds::Never => Severity::Hazard,
+            _ => Severity::Violation,
+        }
     }
 
     pub fn has_steady_work(&self) -> bool {
@@ -364,7 +378,7 @@ impl State {
     /// `None` if epochs are expected, because a built-in system or the user's plan promises the guarantee.
     pub fn verdict_without_epochs(&self, guarantee: Guarantee) -> Option<Verdict> {
         let (plan, reigns) = (&self.header.plan, self.beliefs.reigns());
-        let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee);
+        let is_assumed = plan.system == deploy::SYSTEM_NAME && !plan.deploy.promises.contains_key(&guarantee.into());
         let is_optional = is_assumed || self.promise_for(guarantee).is_none();
         (is_optional && !reigns.is_empty() && reigns.iter().all(|reign| reign.claim.epoch.is_none()))
             .then(|| Verdict::not_applicable(guarantee.name(), "the election has no epochs"))

@@ -3,7 +3,8 @@ use crate::active_faults::ActiveFaults;
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::SignalKey;
-use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
+use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::{Body, Guarantee, Name, Nanos};
 use std::collections::BTreeSet;
 
 /// Longest time between a fault or a step-down, and an exit that it explains.
@@ -27,7 +28,7 @@ pub(crate) struct StepDownEvidence {
 }
 
 impl StepDownEvidence {
-    pub fn new(header: &Header) -> StepDownEvidence {
+    pub fn new(header: &TypedHeader) -> StepDownEvidence {
         let deploy = &header.plan.deploy;
         StepDownEvidence {
             is_missing: (deploy.judged_signal()).is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
@@ -38,7 +39,7 @@ impl StepDownEvidence {
     }
 
     /// Call this method before `event` is applied to `beliefs` and `faults`.
-    pub fn apply_event(&mut self, event: &Event, beliefs: &Beliefs, faults: &ActiveFaults) {
+    pub fn apply_event(&mut self, event: &TypedEvent, beliefs: &Beliefs, faults: &ActiveFaults) {
         match event.body {
             Body::Pattern {
                 key: SignalKey::Deposed,
@@ -64,12 +65,11 @@ impl StepDownEvidence {
             Body::Started { host, .. } if !faults.has_injections() => drop(self.outcasts.remove(&host)),
             Body::Elected { host, .. } => drop(self.outcasts.remove(&host)),
             Body::Fault(_) if !faults.has_injections() => self.outcasts.clear(),
-            Body::Surveyed { .. } => {
-                if let Some((host, AddedEvent::Contradicted { line })) = event.body.added() {
-                    self.contradiction.get_or_insert((host, line));
+            _ => {
+                if let Some((host, AddedEvent::Contradicted { line })) = &event.added {
+                    self.contradiction.get_or_insert((*host, line.clone()));
                 }
             }
-            _ => {}
         }
     }
 

@@ -1,4 +1,5 @@
 //! Finds the promises of a plan that no checker of the run can judge. Such a promise could never fail.
+use splitbrain_core::model::{OwnGuarantee, TypedHeader};
 use splitbrain_core::{Guarantee, Header, Holds};
 
 /// Returns an error if `[deploy.promises]` has a promise that no built-in checker can judge in a run with this header.
@@ -7,9 +8,15 @@ use splitbrain_core::{Guarantee, Header, Holds};
 /// The message names the promise, and what its checker needs.
 #[doc(hidden)]
 pub fn check_promises(header: &Header) -> Result<(), String> {
-    let deploy = &header.plan.deploy;
-    let promised = deploy.promises.iter().filter(|(_, holds)| holds.0 != Holds::Never);
-    for (&guarantee, _) in promised {
+    let header = &TypedHeader::of(header);
+    let promised = (header.plan.deploy.promises.iter()).filter(|(_, holds)| holds.0 != Holds::Never);
+    for (&guarantee, holds) in promised {
+        if guarantee != guarantee.nearest().into() && holds.0 != Holds::Always {
+            return Err(format!(
+                "no fault excuses a breach of {}: set this promise to always or never",
+                guarantee.name()
+            ));
+        }
         let has_checker = (crate::checkers_of(header).iter()).any(|checker| checker.name == guarantee.name());
         if !has_checker || !has_evidence(guarantee, header) {
             return Err(format!(
@@ -24,9 +31,14 @@ pub fn check_promises(header: &Header) -> Result<(), String> {
 }
 
 /// Returns `false` if the program cannot produce the events that the checker of `guarantee` reads.
-fn has_evidence(guarantee: Guarantee, header: &Header) -> bool {
+fn has_evidence(guarantee: OwnGuarantee, header: &TypedHeader) -> bool {
     use Guarantee::*;
     let deploy = &header.plan.deploy;
+    let guarantee = match guarantee {
+        OwnGuarantee::Released(released) => released,
+        OwnGuarantee::Outage => return deploy.client.iter().any(|client| client.max_outage.is_some()),
+        OwnGuarantee::WrittenValues => return true,
+    };
     let signal = deploy.judged_signal();
     match guarantee {
         DurableWrites | ReplicaAgreement if deploy.has_clients() => true,
@@ -48,8 +60,13 @@ fn has_evidence(guarantee: Guarantee, header: &Header) -> bool {
     }
 }
 
-fn requirement(guarantee: Guarantee) -> &'static str {
+fn requirement(guarantee: OwnGuarantee) -> &'static str {
     use Guarantee::*;
+    let guarantee = match guarantee {
+        OwnGuarantee::Released(released) => released,
+        OwnGuarantee::Outage => return "the key max-outage in [deploy.client]",
+        OwnGuarantee::WrittenValues => return "[deploy.client], or the commands set and get",
+    };
     match guarantee {
         UniqueIds | RisingIds => "the candidate protocol and the workload sequence",
         ExactlyOnce => "the key job in the table observe, or the candidate protocol and the workload jobs",

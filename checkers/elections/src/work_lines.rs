@@ -12,8 +12,8 @@
 //! only after a step-down. If no replica has ever shown a step-down, an unusually long silence therefore ends a shift
 //! too.
 use crate::state::State;
-use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
+use splitbrain_core::model::Observe;
 use splitbrain_core::{Body, Event, Kind, Name, Nanos, Process};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -24,7 +24,8 @@ use help::{
 pub use init::InitArgs;
 pub use matrix::MatrixArgs;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::plan::{FencingDevice, Storage, Workload};
+use splitbrain_core::model::{OwnKind, OwnWorkload};
+use splitbrain_core::plan::{FencingDevice, Storage};
 use splitbrain_core::{Environment, Nanos};
 use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
@@ -255,7 +256,7 @@ pub struct RunArgs {
     pub seed: Option<u64>,
     /// Workload: leadership, sequence, jobs, lock or register, see `list workloads` [default: leadership]
     #[arg(long)]
-    pub workload: Option<Workload>,
+    pub workload: Option<OwnWorkload>,
     /// Storage that leaders write to: fenced (rejects old tokens), unfenced (accepts all writes) or guarded (leaders
     /// write to the tested service itself) [default: fenced]
     #[arg(long)]
@@ -483,7 +484,10 @@ pub struct DoctorArgs {
 fn fault_choice(name: &str) -> Result<FaultChoice, String> {
     match name.to_ascii_lowercase().as_str() {
         "none" => Ok(FaultChoice::None),
-        _ => name.parse().map(FaultChoice::Kind).map_err(|e| format!("{e}, or none")),
+        _ => {
+            let kind: OwnKind = name.parse().map_err(|e| format!("{e}, or none"))?;
+            kind.at_random().map(FaultChoice::Kind)
+        }
     }
 }
 

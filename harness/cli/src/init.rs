@@ -4,8 +4,9 @@ use crate::exit::{self, Failure};
 use crate::interrupts;
 use crate::output::print;
 use crate::status_line::StatusLine;
-use splitbrain_core::deploy::{DeployedProgram, SYSTEM_NAME};
+use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_core::escape::escape_lines;
+use splitbrain_core::model::{DeployedProgram, Model};
 use splitbrain_core::{Environment, Plan};
 use splitbrain_experiment::plan_file::{read_without_kinds, shell_quote};
 use splitbrain_experiment::{Discovery, Harness, Progress};
@@ -148,22 +149,22 @@ fn draft(args: &InitArgs) -> Result<Plan, Failure> {
     plan.environment = args.env.unwrap_or(plan.environment);
     args.hosts.apply_to_plan(&mut plan).map_err(Failure::usage_error)?;
     let has_folder = needs_folder(args, &plan);
-    let (mut added, has_containers) = (plan.deploy.added(), plan.uses_containers_of_user() || plan.attaches());
-    let deploy = &mut plan.deploy;
+    let has_containers = plan.uses_containers_of_user() || plan.attaches();
+    let mut deploy = Model::of(&plan).deploy;
     deploy.server_system = args.servers.clone().or(deploy.server_system.take());
     deploy.failure_timeout = args.failure_timeout.or(deploy.failure_timeout);
-    let has_servers = deploy.server_system.is_some() || (has_containers && added.server.units.is_empty());
-    let (program, keys) = match has_servers || !deploy.candidate.command.is_empty() || !added.candidate.units.is_empty()
-    {
-        true => (&mut deploy.candidate, &mut added.candidate),
-        false => (deploy.server.get_or_insert_default(), &mut added.server),
+    let has_server_units = deploy.server.iter().any(|server| !server.units.is_empty());
+    let has_servers = deploy.server_system.is_some() || (has_containers && !has_server_units);
+    let program = match has_servers || !deploy.candidate.command.is_empty() || !deploy.candidate.units.is_empty() {
+        true => &mut deploy.candidate,
+        false => deploy.server.get_or_insert_default(),
     };
-    keys.folder = keys.folder.take().or(has_folder.then(|| ".".into()));
+    program.folder = program.folder.take().or(has_folder.then(|| ".".into()));
     if let Some(file) = &args.probes {
         let unreadable = |error| Failure::usage_error(format!("failed to read {}: {error}", file.display()));
-        keys.observe.probes = Some(std::fs::read_to_string(file).map_err(unreadable)?);
+        program.observe.get_or_insert_default().probes = Some(std::fs::read_to_string(file).map_err(unreadable)?);
     }
-    set_command(program, &args.command, keys.folder.is_some());
+    set_command(program, &args.command);
     program.files.extend(args.files.iter().cloned());
     program.files.sort();
     program.files.dedup();
@@ -174,7 +175,7 @@ fn draft(args: &InitArgs) -> Result<Plan, Failure> {
         let (name, value) = variable.split_once('=').ok_or_else(invalid)?;
         program.env.insert(name.to_string(), value.to_string());
     }
-    plan.deploy.set_added(&added);
+    plan.deploy = deploy.encode();
     Ok(plan)
 }
 
@@ -199,7 +200,8 @@ fn needs_folder(args: &InitArgs, plan: &Plan) -> bool {
 
 /// Sets the command, and uploads each local file that it names. The copy of a file has no folder, so the files in the
 /// folders of a project stay where they are.
-fn set_command(program: &mut DeployedProgram, words: &[String], has_folder: bool) {
+fn set_command(program: &mut DeployedProgram, words: &[String]) {
+    let has_folder = program.folder.is_some();
     let mut upload = |word: &str| {
         let path = Path::new(word);
         let stays = has_folder && word.trim_start_matches("./").contains('/');

@@ -8,6 +8,7 @@ use crate::output::{format_terminal_table, print, print_json};
 use serde_json::{Value, json};
 use splitbrain_core::Severity;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::model::OwnKind;
 use splitbrain_core::plan::Workload;
 use splitbrain_experiment::Scenarios;
 use splitbrain_experiment::named_plans::{NAMED_PLANS, NamedPlan};
@@ -78,7 +79,7 @@ fn index() -> String {
 pub fn entries(kind: ListTopic) -> Vec<(String, &'static str)> {
     let entries = match kind {
         ListTopic::Workloads => Workload::ALL.map(|w| (w.name(), w.describe())).to_vec(),
-        ListTopic::Faults => FaultKind::ALL.map(|k| (k.name(), k.describe())).to_vec(),
+        ListTopic::Faults => OwnKind::all().map(|k| (k.name(), k.describe())).collect(),
         ListTopic::Checkers => splitbrain_elections::CHECKERS
             .iter()
             .map(|c| (c.name, c.about))

@@ -5,6 +5,7 @@ use crate::args::scenarios::ScenarioArgs;
 use crate::args::{FaultChoice, HealArgs, RunArgs};
 use crate::exit::Failure;
 use splitbrain_core::fault::FaultKind;
+use splitbrain_core::model::{Deploy, Written, WrittenFaults};
 use splitbrain_core::plan::{Faults, Storage};
 use splitbrain_core::{Environment, Plan};
 use splitbrain_experiment::plan_file::{WrittenPlan, read_without_kinds, read_written, shell_quote};
@@ -12,6 +13,7 @@ use splitbrain_experiment::{Harness, Scenarios, backends};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
 use splitbrain_runner::run_store::find_history_file;
 use splitbrain_systems::custom::SYSTEM_NAME as CUSTOM;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Names of plan files that say nothing about the system.
@@ -66,24 +68,34 @@ fn title_of(file: &Path, store: &Path) -> Option<String> {
 
 /// Like [`plan_from_args`], for a command that can select the faults itself.
 pub fn written_plan(args: &RunArgs) -> Result<WrittenPlan, Failure> {
-    let mut written = match &args.plan {
+    let file = match &args.plan {
         Some(path) => read_written(path, args.failure_timeout)?,
-        None => WrittenPlan::with_defaults(Plan {
-            name: String::new(),
-            faults: Faults {
-                kinds: vec![FaultKind::Partition, FaultKind::Kill, FaultKind::Pause],
-                ..Faults::default()
+        None => WrittenPlan::new(
+            Written::default(),
+            Plan {
+                name: String::new(),
+                faults: Faults {
+                    kinds: vec![FaultKind::Partition, FaultKind::Kill, FaultKind::Pause],
+                    ..Faults::default()
+                },
+                ..Plan::new(DEFAULT_PROTOCOL.name(), Environment::Local)
             },
-            ..Plan::new(DEFAULT_PROTOCOL.name(), Environment::Local)
-        }),
+        ),
     };
-    apply(&mut written, args)?;
-    match &args.plan {
-        None => written.scale_times(),
-        Some(file) if written.plan.system == CUSTOM && written.plan.deploy.added().title.is_none() => {
-            written.plan = written.plan.with_title(title_of(file, &args.store));
-        }
-        Some(_) => {}
+    let mut written = file.with_flags(keys_of_flags(args)?);
+    let mut deploy = Deploy::of(&written.plan.deploy);
+    deploy.candidate.command = args.candidate.clone().unwrap_or(deploy.candidate.command);
+    if !args.files.is_empty() {
+        deploy.candidate.files.clone_from(&args.files);
+    }
+    deploy.server_system = args.servers.clone().or(deploy.server_system);
+    deploy.failure_timeout = args.failure_timeout.or(deploy.failure_timeout);
+    if let Some(file) = args.plan.as_ref().filter(|_| written.plan.system == CUSTOM) {
+        deploy.title = deploy.title.or_else(|| title_of(file, &args.store));
+    }
+    written.plan.deploy = deploy.encode();
+    if args.plan.is_none() {
+        written.scale_times();
     }
     if args.failure_timeout.is_some() && written.plan.definition.is_some() {
         return Err(Failure::usage_error(
@@ -104,10 +116,10 @@ pub fn written_plan(args: &RunArgs) -> Result<WrittenPlan, Failure> {
 pub fn plan_for_search(args: &RunArgs, harness: &Harness, needs_hosts: bool) -> Result<WrittenPlan, Failure> {
     let mut written = written_plan(args)?;
     let is_protocol = harness.registry.protocol(&written.plan.system).is_some();
-    if args.plan.is_none() && !written.sets("environment") && is_protocol && !needs_hosts {
+    if args.plan.is_none() && !written.sets(|keys| &keys.environment) && is_protocol && !needs_hosts {
         written.plan.environment = Environment::Sim;
     }
-    if !written.sets("faults.kinds") {
+    if !written.sets(|keys| &keys.faults.kinds) {
         written.plan.faults.kinds.clear();
     }
     Ok(written)
@@ -130,48 +142,33 @@ pub fn plan_from_heal_args(args: &HealArgs) -> Result<Option<Plan>, Failure> {
     Ok(Some(plan))
 }
 
-fn apply(written: &mut WrittenPlan, args: &RunArgs) -> Result<(), Failure> {
-    let kinds = args.faults.as_deref().map(fault_kinds).transpose()?;
-    written.set("deploy.candidate.command", &args.candidate, |plan, it| {
-        (plan.system, plan.deploy.candidate.command) = (CUSTOM.to_string(), it);
-    });
-    written.set(
-        "deploy.candidate.files",
-        &(!args.files.is_empty()).then_some(&args.files),
-        |plan, it| plan.deploy.candidate.files.clone_from(it),
-    );
-    written.set("deploy.servers", &args.servers, |plan, it| {
-        plan.deploy.server_system = Some(it)
-    });
-    written.set("deploy.failure-timeout", &args.failure_timeout, |plan, it| {
-        plan.deploy.failure_timeout = Some(it)
-    });
-    written.set("system", &args.system, |plan, it| plan.system = it);
-    written.set("environment", &args.env, |plan, it| plan.environment = it);
-    written.set("nodes", &args.nodes, |plan, it| plan.nodes = it);
-    written.set("candidates", &args.candidates, |plan, it| plan.candidates = it);
-    written.set("time-limit", &args.time_limit, |plan, it| plan.time_limit = it);
-    written.set("workload", &args.workload, |plan, it| plan.workload = it);
-    written.set(
-        "storage",
-        &args.storage.or(args.unfenced.then_some(Storage::Unfenced)),
-        |plan, it| plan.storage = it,
-    );
-    written.set("rate", &args.rate, |plan, it| plan.rate = it);
-    written.set("faults.kinds", &kinds, |plan, it| plan.faults.kinds = it);
-    written.set("faults.every", &args.every, |plan, it| plan.faults.every = it);
-    written.set("faults.lasting", &args.lasting, |plan, it| plan.faults.lasting = it);
-    written.set("faults.shapes", &args.shapes, |plan, it| plan.faults.shapes = it);
-    written.set("faults.targets", &args.targets, |plan, it| plan.faults.targets = it);
-    written.set("name", &args.name, |plan, it| plan.name = it);
-    written.set("stonith", &args.stonith, |plan, it| plan.stonith = Some(it));
-    written.set("upgrade-to", &args.upgrade_to, |plan, it| plan.upgrade_to = Some(it));
-    written.set("check-standbys", &args.check_standbys, |plan, it| {
-        plan.check_standbys = Some(it)
-    });
-    written.set("seed", &args.seed, |plan, it| plan.seed = Some(it));
-    written.set("mutant", &args.mutant, |plan, it| plan.mutant = Some(it));
-    apply_options(&mut written.plan, args)
+/// Returns the keys of the top level and of `[faults]` that the flags set.
+fn keys_of_flags(args: &RunArgs) -> Result<Written, Failure> {
+    Ok(Written {
+        name: args.name.clone(),
+        system: (args.system.clone()).or(args.candidate.as_ref().map(|_| CUSTOM.to_string())),
+        environment: args.env,
+        nodes: args.nodes,
+        candidates: args.candidates,
+        workload: args.workload,
+        storage: args.storage.or(args.unfenced.then_some(Storage::Unfenced)),
+        stonith: args.stonith,
+        time_limit: args.time_limit,
+        seed: args.seed,
+        rate: args.rate,
+        mutant: args.mutant.clone(),
+        upgrade_to: args.upgrade_to.clone(),
+        check_standbys: args.check_standbys,
+        faults: WrittenFaults {
+            kinds: args.faults.as_deref().map(fault_kinds).transpose()?,
+            every: args.every,
+            lasting: args.lasting,
+            shapes: args.shapes.clone(),
+            targets: args.targets.clone(),
+        },
+        options: Some(options(args)?),
+        ..Written::default()
+    })
 }
 
 fn fault_kinds(choices: &[FaultChoice]) -> Result<Vec<FaultKind>, Failure> {
@@ -187,8 +184,8 @@ fn fault_kinds(choices: &[FaultChoice]) -> Result<Vec<FaultKind>, Failure> {
     Ok(choices.iter().filter_map(kind).collect())
 }
 
-/// Sets the options of the system from the flags `--ttl`, `--etcd-bin` and `-o KEY=VALUE`.
-fn apply_options(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
+/// Returns the options of the system from the flags `--ttl`, `--etcd-bin` and `-o KEY=VALUE`.
+fn options(args: &RunArgs) -> Result<BTreeMap<String, String>, Failure> {
     let named = [("ttl", &args.ttl), ("etcd-bin", &args.etcd_bin)];
     let mut given: Vec<(&str, &str)> = Vec::new();
     given.extend(named.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))));
@@ -198,17 +195,16 @@ fn apply_options(plan: &mut Plan, args: &RunArgs) -> Result<(), Failure> {
             pair.ok_or_else(|| Failure::usage_error(format!("invalid option '-o {option}': expected KEY=VALUE")))?,
         );
     }
-    for (at, (key, value)) in given.iter().enumerate() {
-        if given[..at]
-            .iter()
-            .any(|(earlier, _)| earlier.trim().eq_ignore_ascii_case(key.trim()))
+    let mut options = BTreeMap::new();
+    for (key, value) in given {
+        if options
+            .insert(key.trim().to_ascii_lowercase(), value.trim().to_string())
+            .is_some()
         {
             return Err(Failure::usage_error(format!("option '{key}' is given twice")));
         }
-        plan.options
-            .insert(key.trim().to_ascii_lowercase(), value.trim().to_string());
     }
-    Ok(())
+    Ok(options)
 }
 
 #[cfg(test)]

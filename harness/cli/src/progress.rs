@@ -4,7 +4,7 @@ use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::escape::show_hidden_chars;
 use splitbrain_core::event::{Body, Event, Kind, RunPhase};
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -63,7 +63,7 @@ impl RunProgress {
             printed_at: Nanos::ZERO,
             phase: RunPhase::Setup,
             limit: plan.time_limit,
-            jobs: (!LeaderShape::of(&plan.deploy).has_leaders).then_some(0),
+            jobs: (!Model::of(plan).shape.has_leaders).then_some(0),
             beliefs: Beliefs::default(),
             open_faults: BTreeMap::new(),
             faults: 0,
@@ -116,7 +116,7 @@ impl RunProgress {
 
     fn update(&mut self, event: &Event) {
         match &mut self.jobs {
-            Some(jobs) => *jobs += u64::from(matches!(event.body.added(), Some((_, AddedEvent::Job { .. })))),
+            Some(jobs) => *jobs += u64::from(matches!(TypedEvent::of(event).added, Some((_, AddedEvent::Job { .. })))),
             None => _ = self.beliefs.apply_event(event),
         }
         match &event.body {

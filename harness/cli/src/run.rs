@@ -8,6 +8,7 @@ use crate::output::{open_in_browser, print, print_json, print_styled, terminal_o
 use crate::progress::{ProgressStyle, RunProgress};
 use crate::{interrupts, plan_flags};
 use splitbrain_core::Nanos;
+use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_experiment::{Experiment, Harness, Progress, Run, RunFolder, RunOptions, TerminalOptions};
 use splitbrain_runner::RunOutcome;
@@ -72,7 +73,7 @@ fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progre
         let mut line = line.lock().expect("no thread panics while it holds the lock");
         match (progress, line.as_mut()) {
             (Progress::RunStarted { plan, seed, dir }, _) => {
-                let (system, environment, dir) = (plan.title(), plan.environment, dir.display());
+                let (system, environment, dir) = (Model::of(plan).title(), plan.environment, dir.display());
                 // If standard output is broken, the output of the result reports it.
                 let _ = prints_folder.then(|| print(&format!("{system} in {environment}, seed {seed}: {dir}\n")));
                 *line = Some(RunProgress::new(plan, style));

@@ -11,6 +11,7 @@ use crate::output::{print, print_json};
 use crate::status_line::StatusLine;
 use crate::{interrupts, plan_flags};
 use splitbrain_core::Nanos;
+use splitbrain_core::model::Model;
 use splitbrain_experiment::plan_file::WrittenPlan;
 use splitbrain_experiment::{
     Harness, Progress, RepeatOptions, Scenarios, ScorecardOptions, SearchGoal, SearchOptions, SearchStrategy,
@@ -83,9 +84,9 @@ fn scorecard_options(flags: &RunArgs, args: &SearchArgs) -> Result<ScorecardOpti
 /// Returns the properties that the user has not set. A key or a flag fixes its property even at the default value.
 fn not_set(written: &WrittenPlan) -> Vec<Varied> {
     let is_set = |property: &Varied| match property {
-        Varied::Workload => written.sets("workload"),
-        Varied::Rate => written.sets("rate"),
-        Varied::TimeLimit => written.sets("time-limit"),
+        Varied::Workload => written.sets(|keys| &keys.workload),
+        Varied::Rate => written.sets(|keys| &keys.rate),
+        Varied::TimeLimit => written.sets(|keys| &keys.time_limit),
         _ => false,
     };
     Vec::from_iter(Varied::ALL.into_iter().filter(|property| !is_set(property)))
@@ -113,7 +114,7 @@ pub fn run_repeatedly(
         true => print_json(&outcome)?,
         false => print(&text::format_repeated(
             &outcome,
-            &plan.title(),
+            &Model::of(&plan).title(),
             &text::Style::of(flags, verbose),
         ))?,
     }
@@ -178,7 +179,7 @@ fn show(line: &mut StatusLine, progress: Progress<'_>) {
                 0 => String::new(),
                 n => format!(", continuing a corpus of {n} schedules"),
             };
-            let (system, environment, seed) = (plan.title(), plan.environment, plan.seed.unwrap_or(0));
+            let (system, environment, seed) = (Model::of(plan).title(), plan.environment, plan.seed.unwrap_or(0));
             line.print_permanent_line(&format!(
                 "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{more}{continued}"
             ));

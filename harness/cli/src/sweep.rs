@@ -6,6 +6,7 @@ use crate::output::{format_terminal_table, print, print_json};
 use crate::search::refuse_single_run_flags;
 use crate::status_line::StatusLine;
 use crate::{interrupts, plan_flags};
+use splitbrain_core::model::Model;
 use splitbrain_core::{Severity, Validity};
 use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::{
@@ -32,7 +33,7 @@ pub fn sweep(flags: &RunArgs, args: &SweepArgs) -> Result<ExitCode, Failure> {
             CrashChoice::PowerCut => Crash::PowerCut,
         },
         occurrences: args.occurrences,
-        selects_workload: !written.sets("workload"),
+        selects_workload: !written.sets(|keys| &keys.workload),
         until_failure: args.first,
         time: args.time,
         jobs: args.jobs,
@@ -57,7 +58,7 @@ fn show(line: &StatusLine, progress: Progress<'_>) {
     match progress {
         Progress::SweepStarted { plan, jobs } => line.print_permanent_line(&format!(
             "{} in {}, workload {}, seed {}, concurrent runs: {jobs}",
-            plan.title(),
+            Model::of(plan).title(),
             plan.environment,
             plan.workload.name(),
             plan.seed.unwrap_or(0)

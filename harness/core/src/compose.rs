@@ -25,25 +25,22 @@ pub mod words {
 }
 
 /// Settings for the environment `compose`. [`Compose::options`] returns the other keys of the table.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Compose"))]
-#[serde(remote = "Self", deny_unknown_fields, default, expecting = "the table [compose]")]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(remote = "Self")]
 pub struct Compose {
-    /// Compose file, relative to the plan file; the other paths are relative to this file. Default: required without
-    /// `attach` or `COMPOSE_FILE`.
+    /// The key `file`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: String,
-    /// Running containers to use instead of the file: a compose project, `label=KEY=VALUE` or `name=A,B` (`--attach`).
+    /// The key `attach`.
     #[serde(skip_serializing_if = "is_default")]
     pub attach: Option<String>,
-    /// Services that take part in the election, separated by commas. Default: the services with several replicas.
+    /// The key `candidates`.
     #[serde(skip_serializing_if = "is_default")]
     pub candidates: Option<String>,
-    /// Variables for the interpolation of the compose file. Default: `{}`.
+    /// The key `env`.
     #[serde(skip_serializing_if = "is_default")]
     pub env: BTreeMap<String, String>,
-    /// List of the hosts, each with `host`, `service`, `role`, and possibly `container` and `hostname`; a run stores it
-    /// with its plan. Default: from the compose file.
+    /// The key `containers`.
     #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<ComposeContainer>,
 }

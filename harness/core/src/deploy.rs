@@ -46,39 +46,33 @@ pub const SYSTEM_NAME: &str = "candidate";
 pub const OBSERVED_PROCESS: &str = "program";
 
 /// A user's own service, as described in the section `[deploy]` of a plan. [`Deploy::added`] returns its other keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Deploy"))]
-#[serde(remote = "Self", deny_unknown_fields, rename_all = "kebab-case", default)]
+/// `splitbrain man deploy` explains all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(remote = "Self", rename_all = "kebab-case")]
 pub struct Deploy {
-    /// Built-in servers as `NAME[@VERSION][:COUNT]`, for example `"etcd@3.6.16:5"`; the names are `etcd`, `zookeeper`,
-    /// `redis`, `nats`, `consul`, `kubernetes`, `hazelcast`, [`postgres` and
-    /// `redis-sentinel`](#postgres-and-redis-sentinel) (`--servers`).
+    /// The key `servers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "servers")]
     pub server_system: Option<String>,
-    /// Whether leaders send fencing tokens with their writes.
+    /// The key `tokens`.
     #[serde(rename = "tokens")]
     pub uses_fencing_tokens: bool,
-    /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time bounds](#time-bounds).
+    /// The key `failure-timeout`.
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub failure_timeout: Option<Nanos>,
-    /// Table of the program on the candidate hosts `c1`, `c2`, ...; the top-level key `candidates` sets their number
-    /// (default: 3). Default: required, unless the servers are observed.
+    /// The key `candidate`.
     pub candidate: DeployedProgram,
-    /// Table of your own program on the server hosts `s1`, `s2`, ...; the top-level key `nodes` sets their number
-    /// (default: 3); cannot be combined with `servers`.
+    /// The key `server`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
-    /// [Table](#deployeffects) of a command that lists who wrote to the program's own resource.
+    /// The key `effects`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effects: Option<Effects>,
-    /// [Table](#deployworkload) of commands that write to the system and read from it.
+    /// The key `workload`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workload: Option<WorkloadCommands>,
-    /// Table of the guarantees that your program promises. Default: [for each guarantee](#deploypromises).
+    /// The key `promises`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(extend("propertyNames" = {"$ref": "#/$defs/Guarantee"})))]
     pub promises: BTreeMap<Guarantee, HoldsText>,
 }
 
@@ -117,15 +111,6 @@ impl Deploy {
             true => self.candidate.observe.as_ref(),
             false => self.server.as_ref()?.observe.as_ref(),
         }
-    }
-
-    /// Returns the operations that the observers of an unmodified program support. Returns `None` if the candidates
-    /// implement the candidate protocol.
-    pub fn observer_operations(&self) -> Option<&'static [&'static str]> {
-        self.judged_signal().map(|_| match self.workload {
-            Some(_) if !self.has_clients() => &["observe", "insert", "scan"][..],
-            _ => &["observe"],
-        })
     }
 
     /// Returns `true` if the programs must not run as root. Unmodified programs expect this, and PostgreSQL demands it.
@@ -190,41 +175,33 @@ impl Deploy {
 
 /// A program that runs on all hosts of one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Program"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct DeployedProgram {
-    /// Shell code for `/bin/sh`; it may contain `&&`, `;` and pipes, and faults reach all its processes
-    /// (`--candidate`). Default: required.
+    /// The key `command`.
     pub command: String,
-    /// Regular files that are copied into the working directory, relative to the plan file; the copy of `a/b.py` is
-    /// `b.py`, so the names must differ (`--file`).
+    /// The key `files`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// Only for the server: TCP ports; the first start of a candidate waits up to 25 s until all servers accept
-    /// connections on them.
+    /// The key `ports`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
-    /// Files in the working directory that are copied into the logs of the run; their names must differ.
+    /// The key `logs`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<String>,
-    /// Additional environment variables; [secret values](../../SECURITY.md#secrets) are masked in stored files.
-    /// Default: `{}`.
+    /// The key `env`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// Environment variables with one entry per server, separated by commas; the value is a template in which `{ip}`
-    /// and `{name}` stand for the address and the name of a server. Default: `{}`.
+    /// The key `lists`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "lists")]
     pub server_list_variables: BTreeMap<String, String>,
-    /// Command that the first host of the role repeats until it succeeds, once in a run; it runs after the servers
-    /// accept connections, and before the candidates start.
+    /// The key `setup`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<String>,
-    /// Command that each host repeats after its first start until it succeeds; candidates wait for the servers, and
-    /// faults wait for all hosts.
+    /// The key `ready`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
-    /// [Table](#observe) that says where the program shows that it leads.
+    /// The key `observe`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observe: Option<Observe>,
 }

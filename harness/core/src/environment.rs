@@ -224,36 +224,29 @@ impl Default for Kubernetes {
 }
 
 /// Settings for the environment `ssh`. [`Ssh::added`] returns the other keys of the table.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Ssh"))]
-#[serde(remote = "Self", deny_unknown_fields, rename_all = "kebab-case", default)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(remote = "Self", rename_all = "kebab-case")]
 pub struct Ssh {
-    /// Machines as `[USER@]HOST[:PORT]` or as aliases of `~/.ssh/config`, at least one for each host of the plan, in
-    /// the same order (`--hosts`). Default: the hosts of `inventory`, or the `machines` of `[deploy]`.
+    /// The key `hosts`.
     pub hosts: Vec<String>,
-    /// Private key without a passphrase; it is tried before the default keys (`--identity`). Default: keys of the SSH
-    /// agent, then of `~/.ssh`.
+    /// The key `identity`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
-    /// File of the known host keys (`--known-hosts`). Default: `"~/.ssh/known_hosts"`.
+    /// The key `known-hosts`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
-    /// `check` rejects unknown host keys, and `accept-new` stores them; a changed key is always rejected
-    /// (`--accept-new-host-keys`).
+    /// The key `host-keys`.
     pub host_keys: HostKeyPolicy,
-    /// Jump host for all connections, as `[USER@]HOST[:PORT]` (`--jump`).
+    /// The key `jump`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jump: Option<String>,
-    /// Network that connects the hosts, for example `"10.0.0.0/24"`; set it if a host has several addresses and a
-    /// forwarded SSH port (`--network`).
+    /// The key `network`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
-    /// Absolute path of the folder for the `splitbrain` binary on the hosts (`--remote-dir`). Default:
-    /// `~/.cache/splitbrain`.
+    /// The key `remote-dir`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_dir: Option<String>,
-    /// Shell command on the control host that powers a machine off and boots it, for STONITH and for power cuts of
-    /// attached machines; its last argument is the position of the machine, counted from 1 (`--reset-command`).
+    /// The key `reset-command`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset_command: Option<String>,
 }

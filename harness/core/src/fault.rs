@@ -127,7 +127,7 @@ impl FaultKind {
             FaultKind::Connection => (
                 "connection fault",
                 "connection",
-                "single TCP connections are reset, go silent, lose replies or hold back data, or requests get errors",
+                "single TCP connections are reset, go silent, lose replies or hold back data",
             ),
             FaultKind::Dns => ("dns fault", "dns", "the DNS queries of a host fail or time out"),
             FaultKind::Cpu => (

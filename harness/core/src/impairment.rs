@@ -12,7 +12,6 @@ use crate::name::Name;
 use crate::named::named_enum;
 use crate::point::Point;
 use crate::time::{self, Nanos, format_exact};
-use requests::ConnectionKeys;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -40,7 +39,7 @@ impl Impairment {
     /// Returns the kind of fault that causes this impairment.
     pub fn kind(&self) -> FaultKind {
         match self {
-            Impairment::Connection(_) => FaultKind::Connection,
+            Impairment::Connection(_) => self.added().map_or(FaultKind::Connection, |it| it.kind().nearest()),
             Impairment::Reject(_) => FaultKind::Partition,
             Impairment::Dns(_) => FaultKind::Dns,
             Impairment::Cpu(_) => FaultKind::Cpu,
@@ -53,8 +52,8 @@ impl Impairment {
     /// Returns `true` if the impairment affects only packets, and not the processes or the files of the host.
     pub fn is_of_network(&self) -> bool {
         matches!(
-            self,
-            Impairment::Connection(_) | Impairment::Reject(_) | Impairment::Dns(_)
+            self.kind(),
+            FaultKind::Connection | FaultKind::Partition | FaultKind::Dns
         )
     }
 }
@@ -92,8 +91,7 @@ named_enum! {
 }
 
 /// Selects TCP connections between a host and other hosts of the run, and says how they fail.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "ConnectionKeys", into = "ConnectionKeys")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConnectionFault {
     /// Way in which the connections fail.
     pub mode: ConnectionMode,

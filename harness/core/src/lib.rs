@@ -56,6 +56,8 @@ pub mod impairment;
 pub mod keys;
 mod line;
 pub mod link;
+#[doc(hidden)]
+pub mod model;
 pub mod name;
 mod named;
 pub mod op;
@@ -63,6 +65,7 @@ pub mod plan;
 pub mod pod;
 pub mod point;
 pub mod promise;
+mod released;
 pub mod replicas;
 #[cfg(feature = "schema")]
 #[doc(hidden)]

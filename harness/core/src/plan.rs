@@ -37,107 +37,77 @@ use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The plan of a run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+/// The plan of a run. `splitbrain man plan` explains its keys.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[serde(remote = "Self", rename_all = "kebab-case")]
 pub struct Plan {
-    /// Folder of the runs in the store: 1 to 40 of `a-z`, `0-9` and `-`, starting with a letter (`--name`). Default:
-    /// name of the compose project, or else the value of `system`.
-    #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^([a-z][a-z0-9-]{0,39})?$")))]
+    /// The key `name`.
     pub name: String,
-    /// System to test as `NAME` or [`NAME@VERSION`](../guides/versions.md#any-version), see `splitbrain list systems`,
-    /// or the path of a [definition](definitions.md) (`--system`). Default: `"raft"`, or `"candidate"` if `[deploy]`
-    /// describes a program.
+    /// The key `system`.
     pub system: String,
-    /// `sim`, `local`, `docker`, `kubernetes`, `ssh`, `vagrant` or `compose` (`--env`); `compose` is the default of a
-    /// plan with that table. Default: `"local"`.
+    /// The key `environment`.
     pub environment: Environment,
-    /// Number of servers or members, at most 100, or 1,000 in `sim`; 0 selects the system's default (`--nodes`).
-    #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(extend("maximum" = 1000)))]
+    /// The key `nodes`.
     pub nodes: u32,
-    /// Number of candidates on separate hosts, limited as `nodes`; 0 selects the system's default (`--candidates`).
-    #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(extend("maximum" = 1000)))]
+    /// The key `candidates`.
     pub candidates: u32,
-    /// `leadership`, `sequence`, `jobs`, `lock` or `register` (`--workload`). Default: `"leadership"`.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `workload`.
+    #[serde(skip_serializing_if = "is_default")]
     pub workload: Workload,
-    /// `fenced` rejects old tokens, and `unfenced` accepts all writes; with `guarded`, leaders write to the tested
-    /// service (`--storage`, `--unfenced`).
-    #[serde(default)]
+    /// The key `storage`.
     pub storage: Storage,
-    /// Device that stops an old leader before a new leader may write: `reliable`, `failing`, `late` or `lying`
-    /// (`--stonith`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `stonith`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stonith: Option<FencingDevice>,
-    /// Duration of the faults phase, from 1 s to 1 day, within the [memory limit](limits.md) (`--time-limit`). Default:
-    /// `"30s"`, or [longer](deploy.md#time-bounds) with `failure-timeout`.
-    #[serde(with = "time::text", default = "default_time_limit")]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    /// The key `time-limit`.
+    #[serde(with = "time::text")]
     pub time_limit: Nanos,
-    /// Seed of all random decisions (`--seed`). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `seed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// Writes per second on each host that believes that it leads; more than 0, and at most 10,000 (`--rate`). Default:
-    /// `20`.
-    #[serde(default = "default_rate")]
-    #[cfg_attr(feature = "schema", schemars(extend("exclusiveMinimum" = 0, "maximum" = 10000)))]
+    /// The key `rate`.
     pub rate: f64,
-    /// Protocol variant with a planted bug, see `splitbrain list system NAME` (`--mutant`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `mutant`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
-    /// Program or class path with which one server after the other restarts; relative to the plan file
-    /// (`--upgrade-to`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `upgrade-to`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub upgrade_to: Option<String>,
-    /// Whether [each candidate must take over](promises.md#standbys) at the end (`--check-standbys`). Default: `true`
-    /// in a search; otherwise `false`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `check-standbys`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub check_standbys: Option<bool>,
-    /// Table of the [random faults](#faults). Default: no random faults.
-    #[serde(default)]
+    /// The key `faults`.
     pub faults: Faults,
-    /// List of the [scripted faults](#script). Default: no entries.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// The key `script`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub script: Vec<ScheduledFault>,
-    /// Table of the [options of the system](#options). Default: no options.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    /// The key `options`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
-    /// Table of the [host settings](#hosts).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `hosts`.
+    #[serde(skip_serializing_if = "is_default")]
     pub hosts: HostSettings,
-    /// Table that describes your own program, see [its reference](deploy.md).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `deploy`.
+    #[serde(skip_serializing_if = "is_default")]
     pub deploy: Deploy,
-    /// Table with a copy of the system's [definition](definitions.md#stored-runs), which Splitbrain adds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `definition`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub definition: Option<Definition>,
-    /// Table of the [settings for containers](#docker).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `docker`.
+    #[serde(skip_serializing_if = "is_default")]
     pub docker: Docker,
-    /// Table of the [settings for pods](#kubernetes).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `kubernetes`.
+    #[serde(skip_serializing_if = "is_default")]
     pub kubernetes: Kubernetes,
-    /// Table of the [settings for SSH hosts](#ssh).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `ssh`.
+    #[serde(skip_serializing_if = "is_default")]
     pub ssh: Ssh,
-    /// Table of the [settings for Vagrant](#vagrant).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `vagrant`.
+    #[serde(skip_serializing_if = "is_default")]
     pub vagrant: Vagrant,
-    /// Table of the [settings for a compose project](#compose).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `compose`.
+    #[serde(skip_serializing_if = "is_default")]
     pub compose: Compose,
-}
-
-fn default_time_limit() -> Nanos {
-    Nanos::secs(30)
-}
-
-fn default_rate() -> f64 {
-    20.0
 }
 
 impl Plan {
@@ -152,9 +122,9 @@ impl Plan {
             workload: Workload::default(),
             storage: Storage::default(),
             stonith: None,
-            time_limit: default_time_limit(),
+            time_limit: Nanos::secs(30),
             seed: None,
-            rate: default_rate(),
+            rate: 20.0,
             mutant: None,
             upgrade_to: None,
             check_standbys: None,
@@ -187,19 +157,7 @@ impl Plan {
 
     /// Returns `true` if the run uses containers, pods or services that it has not started.
     pub fn attaches(&self) -> bool {
-        self.attaches_to_containers() || self.attaches_to_machines()
-    }
-
-    /// Returns `true` if the run uses containers or pods that it has not started. A restart can change their addresses.
-    #[doc(hidden)]
-    pub fn attaches_to_containers(&self) -> bool {
-        self.compose.attach.is_some() || self.attaches_to_pods()
-    }
-
-    /// Returns `true` if the container engine, the cluster or systemd starts the tested programs.
-    #[doc(hidden)]
-    pub fn has_supervised_programs(&self) -> bool {
-        self.uses_containers_of_user() || self.attaches_to_machines()
+        self.compose.attach.is_some() || self.attaches_to_pods() || self.attaches_to_machines()
     }
 
     /// Returns `true` if the hosts are the user's containers or pods, which [`Compose::containers`] lists.
@@ -336,27 +294,20 @@ impl Workload {
 
 /// Settings for the random faults of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Faults {
-    /// Any [kinds of fault](faults.md#kinds) except `command`; a run without a plan file uses `partition`, `kill` and
-    /// `pause` (`--faults`).
+    /// The key `kinds`.
     pub kinds: Vec<FaultKind>,
-    /// Mean time between injections, at least 1 ms (`--every`). Default: `"4s"`, or [longer](deploy.md#time-bounds)
-    /// with `failure-timeout`.
+    /// The key `every`.
     #[serde(with = "time::text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub every: Nanos,
-    /// Mean time from an injection to its healing, at least 1 ms (`--lasting`). Default: `"3s"`, or
-    /// [longer](deploy.md#time-bounds) with `failure-timeout`.
+    /// The key `lasting`.
     #[serde(with = "time::text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub lasting: Nanos,
-    /// Shapes of partitions; needs `partition` in `kinds` (`--shapes`). Default: all possible shapes.
+    /// The key `shapes`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub shapes: Vec<Grudge>,
-    /// Hosts that faults affect, for example `leader`, `role:server` or `host:n1`; `event-host` is not allowed
-    /// (`--targets`). Default: depends on the fault.
+    /// The key `targets`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub targets: Vec<Target>,
 }

@@ -2,57 +2,40 @@
 //!
 //! The comment of a field is the text of its key, with links relative to `docs/reference`. The comment may end with
 //! `Default: TEXT.` if the type does not show the default.
-use crate::added::{ComposeOptions, DeployKeys, SshKeys};
 use crate::deploy::HoldsText;
 use crate::environment::WriteBack;
 use crate::fault::{FaultKind, Target};
-use crate::script::{Condition, Trigger};
-use crate::{ClockOffset, Guarantee, HostRole, Name, Nanos, Plan};
+use crate::model::{OwnGuarantee, ScriptEntry, Written};
+use crate::script::{Condition, ScheduledFault, Trigger};
+use crate::{ClockOffset, HostRole, Name, Nanos};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use std::borrow::Cow;
 
 const REFERENCE: &str = "#/$defs/";
 const DURATION: &str = r"(0|\s*([0-9][0-9\s]*(\.[0-9\s]+)?[nuµmshdwMy][a-z]*\s*)+)";
 const HOST: &str = "[a-z][a-z0-9-]{0,14}";
 
-/// The key of a script entry that is no field of its type.
-#[derive(JsonSchema)]
-#[expect(dead_code, reason = "only the schema of this type is used")]
-struct CutKey {
-    /// `partition`: exactly [these links](faults.md#named-links), such as `["n2<>n4", "n1>n5"]`; replaces `shape`,
-    /// `target` and `hosts`. Default: none.
-    #[schemars(extend("type" = ["array", "string"], "minItems" = 1))]
-    cut: Vec<String>,
+impl JsonSchema for ScheduledFault {
+    fn schema_name() -> Cow<'static, str> {
+        ScriptEntry::schema_name()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        ScriptEntry::json_schema(generator)
+    }
 }
 
 /// Returns the schema. Each table has an entry in `$defs`, named after its type in kebab case.
 pub fn plan_schema() -> Value {
     let mut generator = SchemaSettings::draft2020_12().into_generator();
-    let added = [
-        ("Deploy", generator.subschema_for::<DeployKeys>()),
-        ("Compose", generator.subschema_for::<ComposeOptions>()),
-        ("Ssh", generator.subschema_for::<SshKeys>()),
-        ("ScriptedFault", generator.subschema_for::<CutKey>()),
-    ];
     // The tables of promises name this type for their keys.
-    generator.subschema_for::<Guarantee>();
-    let mut schema = generator.into_root_schema_for::<Plan>().to_value();
+    generator.subschema_for::<OwnGuarantee>();
+    let mut schema = generator.into_root_schema_for::<Written>().to_value();
     let root = schema.as_object_mut().expect("a plan is a table");
-    // A plan file has defaults for all keys of the top level.
-    root.remove("required");
     root.insert("title".into(), "Splitbrain plan".into());
     let mut types = root["$defs"].as_object().cloned().unwrap_or_default();
-    for (released, keys) in added {
-        for merged in merge(
-            &mut types,
-            released,
-            referenced(keys.as_value()).expect("the keys are a struct"),
-        ) {
-            types.remove(&merged);
-        }
-    }
     // The schemas of results and histories refer to these entries.
     types.extend([
         ("Unsigned".into(), json!({"type": "integer", "minimum": 0})),
@@ -69,28 +52,6 @@ pub fn plan_schema() -> Value {
     root["$defs"] = Value::from_iter(types.into_iter().map(|(name, schema)| (kebab_case(&name), schema)));
     simplify(&mut schema);
     schema
-}
-
-/// Adds the keys of the type `added` to the type `released`. Returns the types that are now a part of others.
-fn merge(types: &mut Map<String, Value>, released: &str, added: &str) -> Vec<String> {
-    let mut merged = vec![added.to_string()];
-    for (key, schema) in types[added]["properties"].as_object().cloned().unwrap_or_default() {
-        let known = types[released]["properties"][&key].clone();
-        // The tables `candidate` and `server` have one type, so the second visit finds its keys in place.
-        match referenced(&known)
-            .zip(referenced(&schema))
-            .filter(|(known, added)| known != added)
-        {
-            Some((released, added)) => merged.extend(merge(types, released, added)),
-            None => types[released]["properties"][&key] = schema,
-        }
-    }
-    merged
-}
-
-/// Returns the type of a key, also if the key is optional.
-fn referenced(schema: &Value) -> Option<&str> {
-    (schema["$ref"].as_str().or(schema["anyOf"][0]["$ref"].as_str()))?.strip_prefix(REFERENCE)
 }
 
 fn kebab_case(name: &str) -> String {

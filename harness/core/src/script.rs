@@ -21,7 +21,6 @@ use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWri
 use crate::event::{Body, Event, Kind};
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands, Impairment};
-use crate::is_default;
 use crate::name::Name;
 use crate::point::Point;
 use crate::time::{self, Nanos, format_exact};
@@ -30,109 +29,69 @@ use std::fmt;
 use std::num::NonZeroU32;
 
 pub use crate::trigger::{Condition, Trigger};
-pub use cut::format_cut;
+#[doc(hidden)]
+pub use cut::Cut;
 
-/// One fault of a script.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ScriptedFault"))]
-#[serde(remote = "Self", deny_unknown_fields, rename_all = "kebab-case")]
+/// One fault of a script. `splitbrain man plan` explains its keys.
+#[derive(Clone, Debug, PartialEq)]
 pub struct ScheduledFault {
-    /// Time from the start of the faults phase to the injection, less than `time-limit`; with `when`, earlier events
-    /// are ignored.
-    #[serde(with = "time::text", default)]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    /// The key `at`.
     pub at: Nanos,
-    /// Number of the fault's [episode](triggers.md#episodes); `at` then counts from the start of this episode.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `episode`.
     pub episode: Option<NonZeroU32>,
-    /// Event that starts the fault, for example `elected` or `log:REGEX`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `when`.
     pub when: Option<Condition>,
-    /// With `when`: hosts whose events count: `leader`, `leader:KEY`, `non-leader`, `old-leader`, `role:ROLE` or
-    /// `host:NAME`. Default: all hosts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `of`.
     pub of: Option<Target>,
-    /// With `when`: number of events after which the fault starts. Default: `1`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `nth`.
     pub nth: Option<NonZeroU32>,
-    /// With `when`: time from the event to the injection. Default: `"0s"`.
-    #[serde(with = "time::text", default, skip_serializing_if = "is_default")]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    /// The key `delay`.
     pub delay: Nanos,
-    /// Time from the injection to the healing, at least 1 ms.
-    #[serde(with = "time::text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    /// The key `lasting`.
     pub lasting: Nanos,
-    /// Event that starts the healing before `lasting` has passed; it has the values of `when`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `until`.
     pub until: Option<Condition>,
-    /// Any [kind of fault](faults.md#kinds).
+    /// The key `fault`.
     pub fault: FaultKind,
-    /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `shape`.
     pub shape: Option<Grudge>,
-    /// Hosts that the fault affects; the default is `leader` for `resign`, `leader-from-servers` and
-    /// `leader-from-storage`, and `role:candidate` for `candidates-from-servers`. Default: `"one"`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `target`.
     pub target: Option<Target>,
-    /// Names of hosts that replace the random selection of the target `one`, `minority` or `majority`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// The key `hosts`.
     pub hosts: Vec<Name>,
-    /// If no host leads, the target `leader` selects a random host and does not wait.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `or-any-host`.
     pub or_any_host: bool,
-    /// Seed of the fault's random choices, which also depend on the seed of the run. Default: position of the fault in
-    /// the run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `seed`.
     pub seed: Option<u32>,
-    /// `packet`: [disturbances of the links](#scriptpackets). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `packets`.
     pub packets: Option<TrafficShape>,
-    /// `clock`: [skew of the clocks](#scriptclock). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `clock`.
     pub clock: Option<Skew>,
-    /// `disk`: [behaviour of the disk](#scriptdisk); cannot be combined with `unsynced`. Default: random, or a power
-    /// cut.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `disk`.
     pub disk: Option<Disk>,
-    /// `disk`: the fault is a power cut; `lost` deletes all unsynced writes, and `torn` keeps a part of the last one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `unsynced`.
     pub unsynced: Option<UnsyncedWrites>,
-    /// `partition`: the sender of a packet gets [an error](faults.md#rejecting-partitions).
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `reject`.
     pub reject: bool,
-    /// `terminate`: time from SIGTERM to SIGKILL. Default: `"3s"`.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    /// The key `grace`.
     pub grace: Option<Nanos>,
-    /// `terminate`: the targets end [one after the other](faults.md#terminations), with this time from a restart to the
-    /// next SIGTERM.
-    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    /// The key `rolling`.
     pub rolling: Option<Nanos>,
-    /// `connection`: [connections that fail](#scriptconnection). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `connection`.
     pub connection: Option<ConnectionFault>,
-    /// `dns`: `fail` or `timeout`. Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `dns`.
     pub dns: Option<DnsFailure>,
-    /// `cpu`: [share of the time](#scriptcpu). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `cpu`.
     pub cpu: Option<CpuLimit>,
-    /// `corrupt`: [file and damage](#scriptcorrupt). Default: random.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `corrupt`.
     pub corrupt: Option<Box<Corruption>>,
-    /// `command`: [your commands](#scriptcommand).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `command`.
     pub command: Option<Box<FaultCommands>>,
-    /// `point`: [system call](#scriptpoint). Default: a random sync.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `point`.
     pub point: Option<Box<Point>>,
-    /// `kill`: the server restarts with the program in `upgrade-to`; such entries replace the automatic upgrades.
-    #[serde(default, skip_serializing_if = "is_default")]
+    /// The key `upgrade`.
     pub upgrade: bool,
-    /// [Record of the injection](#scriptinjected) in `schedule.toml`; a new run ignores it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The key `injected`.
     pub injected: Option<Injection>,
 }
 
@@ -238,9 +197,9 @@ impl fmt::Display for ScheduledFault {
             }
         }
         if let Some(links) = self.cut() {
-            write!(f, "cut {}", format_cut(&links).join(" "))?;
+            write!(f, "cut {}", Cut(links))?;
         } else {
-            f.write_str(self.shape.map_or(self.fault.display_name(), Grudge::name))?;
+            f.write_str(self.shape.map_or(self.own_kind().display_name(), Grudge::name))?;
             match self.hosts.as_slice() {
                 [] => self.target.map_or(Ok(()), |target| write!(f, " {target}"))?,
                 hosts => hosts.iter().try_for_each(|host| write!(f, " {host}"))?,

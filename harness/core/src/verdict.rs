@@ -28,6 +28,7 @@ pub struct Anomaly {
     /// otherwise.
     pub severity: Severity,
     /// Guarantee that did not hold.
+    #[serde(deserialize_with = "crate::model::OwnGuarantee::deserialize_nearest")]
     pub guarantee: Guarantee,
     /// Title of the anomaly in one line, for example `n1 and n3 both led in epoch 7`.
     pub title: String,
@@ -99,6 +100,7 @@ pub struct Measurement {
 
 /// Verdict of one checker on one history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Verdict {
     /// Name of the checker, such as `leader-per-epoch`.
     pub checker: String,

@@ -13,8 +13,8 @@ pub use start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedRun
 
 use crate::error::Error;
 use crate::harness::Harness;
-use crate::placement::Placement;
 use crate::resolved_plan::ResolvedPlan;
+use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::plan::Plan;
 use splitbrain_core::{Environment, FaultKind, Nanos};
 #[cfg(feature = "hosts")]
@@ -248,7 +248,7 @@ pub static BACKENDS: &[Backend] = &[
         check_requirements: |_| with_hosts!(Ok(ssh::check_requirements())),
         remove_leftovers: |scope| {
             with_hosts!(hosts::heal_machines(scope, |plan| ssh::prepare_hosts(
-                &ssh::attach::ssh_settings(plan)
+                &ssh::attach::ssh_settings(&Model::of(plan)).encode()
             )))
         },
     },
@@ -345,7 +345,7 @@ pub fn backend_for_environment(environment: Environment) -> &'static Backend {
 
 /// Makes the checks of a start that need no host.
 pub(crate) fn check_start(resolved: &ResolvedPlan) -> Result<(), Error> {
-    match resolved.placement {
+    match resolved.plan.placement {
         Placement::Simulator => Ok(()),
         _ => with_hosts!(hosts::check_start(resolved)),
     }

@@ -3,11 +3,10 @@
 mod engine;
 
 use crate::error::Error;
-use crate::placement::Placement;
 use crate::text_file;
-use splitbrain_core::added::Client;
-use splitbrain_core::compose::{Compose, ComposeContainer};
-use splitbrain_core::deploy::{DeployedProgram, Observe};
+use splitbrain_core::compose::ComposeContainer;
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::model::{Compose, DeployedProgram, Model, Placement};
 use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 use splitbrain_runner::run_store::{MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER};
@@ -64,28 +63,30 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     if plan.kubernetes.selector.is_some() && !plan.attaches_to_pods() {
         return Err(Error::usage_error("--selector needs --env kubernetes"));
     }
-    let is_resolved = !plan.compose.containers.is_empty() && !plan.attaches();
-    if !plan.uses_containers_of_user() || is_resolved {
+    let model = &Model::decode(plan).map_err(Error::usage_error)?;
+    let is_resolved = !model.compose.containers.is_empty() && !model.placement.is_attached();
+    if !model.placement.has_containers_of_user() || is_resolved {
         return Ok(());
     }
-    let (project, replicas): (Option<String>, Vec<Replica>) = with_hosts!(engine::replicas(plan).map_err(refused))?;
+    let mut compose = model.compose.clone();
+    let (project, replicas): (Option<String>, Vec<Replica>) =
+        with_hosts!(engine::replicas(model, &mut compose).map_err(refused))?;
     let mut services = BTreeMap::new();
     for replica in &replicas {
         *services.entry(replica.service.as_str()).or_insert(0) += 1;
     }
-    let candidates = candidate_services(plan, &services)?;
-    plan.compose.containers.clear();
-    let mut options = plan.compose.options();
-    options.restarting.clear();
+    let candidates = candidate_services(model, &services)?;
+    compose.containers.clear();
+    compose.restarting.clear();
     if let Some(project) = project.filter(|_| plan.name == splitbrain_core::deploy::SYSTEM_NAME) {
         plan.name = plan_name(&project);
-        options.project = Some(plan.name.clone());
+        compose.project = Some(plan.name.clone());
     }
     for replica in &replicas {
         let number = (services[replica.service.as_str()] > 1).then_some(replica.number);
-        let host = host_name(&replica.service, number, &plan.compose.containers);
-        options.restarting.extend(replica.has_restart_policy.then_some(host));
-        plan.compose.containers.push(ComposeContainer {
+        let host = host_name(&replica.service, number, &compose.containers);
+        compose.restarting.extend(replica.has_restart_policy.then_some(host));
+        compose.containers.push(ComposeContainer {
             host,
             service: replica.service.clone(),
             role: match candidates.contains(&replica.service) {
@@ -96,18 +97,18 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
             hostname: replica.hostname.clone(),
         });
     }
-    plan.compose.set_options(&options);
-    plan.compose
+    compose
         .containers
         .sort_by_key(|container| container.role == HostRole::Candidate);
-    let containers = &plan.compose.containers;
+    let containers = &compose.containers;
     if let Some(on) = plan.deploy.effects.as_mut().and_then(|effects| effects.on.as_mut())
         && let Some(container) = containers.iter().find(|container| container.service == *on)
     {
         *on = container.host.to_string();
     }
+    plan.compose = compose.encode();
     // A line passes through the engine, or through the kubelet and the API server, and through the control process.
-    let delay = if plan.attaches_to_pods() {
+    let delay = if model.placement == Placement::AttachedPods {
         POD_LOG_DELAY
     } else {
         Observe::MAX_HOLD
@@ -123,19 +124,21 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
 }
 
 /// Returns the plan without the hosts of the services that have turned out to be `jobs`.
-pub fn without_jobs(plan: &Plan, jobs: &[String]) -> Plan {
-    let (mut plan, mut options) = (plan.clone(), plan.compose.options());
-    options.jobs.get_or_insert_default().extend_from_slice(jobs);
-    plan.compose.set_options(&options);
-    plan.compose
+pub fn without_jobs(plan: &Model, jobs: &[String]) -> Plan {
+    let mut compose = plan.compose.clone();
+    compose.jobs.get_or_insert_default().extend_from_slice(jobs);
+    compose
         .containers
         .retain(|container| !jobs.contains(&container.service));
-    plan
+    Plan {
+        compose: compose.encode(),
+        ..plan.released().clone()
+    }
 }
 
 /// Returns `true` if only a start of the project can tell whether all hosts of the resolved plan keep running.
-pub fn may_have_jobs(plan: &Plan) -> bool {
-    let has_doubt: Result<bool, Error> = match Placement::of(plan) {
+pub fn may_have_jobs(plan: &Model) -> bool {
+    let has_doubt: Result<bool, Error> = match plan.placement {
         Placement::ComposeProject => with_hosts!(engine::may_have_jobs(&plan.compose).map_err(refused)),
         _ => Ok(false),
     };
@@ -143,8 +146,8 @@ pub fn may_have_jobs(plan: &Plan) -> bool {
 }
 
 /// Returns the image and the start of each container of the resolved plan. Both are empty for a running container.
-pub fn programs(plan: &Plan) -> Result<Vec<(String, String)>, Error> {
-    match Placement::of(plan) {
+pub fn programs(plan: &Model) -> Result<Vec<(String, String)>, Error> {
+    match plan.placement {
         Placement::ComposeProject => with_hosts!(engine::programs(&plan.compose).map_err(refused)),
         _ => Ok(vec![Default::default(); plan.compose.containers.len()]),
     }
@@ -163,7 +166,7 @@ struct Replica {
 }
 
 /// Returns the services of the candidates. The list is empty if the servers elect among themselves.
-fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
+fn candidate_services(plan: &Model, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
     let known = Vec::from_iter(services.keys().copied());
     let Some(named) = &plan.compose.candidates else {
         let replicated = services
@@ -201,23 +204,11 @@ fn host_name(service: &str, replica: Option<u64>, taken: &[ComposeContainer]) ->
 }
 
 /// Returns an error if the plan has a setting that the compose file replaces, or that a container does not support.
-pub fn check(plan: &Plan) -> Result<(), String> {
-    let mut deploy = plan.deploy.clone();
-    deploy.set_added(&Default::default());
-    let sets_program = |program: &DeployedProgram| {
-        let allowed = DeployedProgram {
-            observe: program.observe.clone().filter(|observe| observe.log.is_none()),
-            setup: program.setup.clone(),
-            ready: program.ready.clone(),
-            env: (program.env.clone().into_iter())
-                .filter(|(name, _)| name == Observe::TOKEN_VARIABLE || name == Client::PASSWORD_VARIABLE)
-                .collect(),
-            ..DeployedProgram::default()
-        };
-        *program != allowed
-    };
+pub fn check(plan: &Model) -> Result<(), String> {
+    let deploy = &plan.deploy;
+    let sets_program = |it: &DeployedProgram| it.describes_start() || it.observe.iter().any(|it| it.log.is_some());
     let has_role = |role| plan.compose.containers.iter().any(|container| container.role == role);
-    let problem = if deploy.server.iter().chain([&deploy.candidate]).any(sets_program)
+    let problem = if deploy.programs().any(sets_program)
         || deploy.server_system.is_some()
         || plan.system != splitbrain_core::deploy::SYSTEM_NAME
         || plan.nodes + plan.candidates > 0
@@ -248,7 +239,7 @@ pub fn check(plan: &Plan) -> Result<(), String> {
     Err(problem.to_string())
 }
 
-fn obstacle_to_attaching(plan: &Plan) -> Option<String> {
+fn obstacle_to_attaching(plan: &Model) -> Option<String> {
     let names = |is_wanted: &dyn Fn(&FaultKind) -> bool| {
         Vec::from_iter(
             FaultKind::ALL
@@ -260,7 +251,7 @@ fn obstacle_to_attaching(plan: &Plan) -> Option<String> {
     let works_in_pods = |kind: &FaultKind| host_support(*kind).in_attached_pods;
     let needs_own_copy = |kind: &FaultKind| !host_support(*kind).in_attached_containers;
     let has_address = |text: &&String| text.contains("{ip}") || text.contains("{ip:");
-    match Placement::of(plan) {
+    match plan.placement {
         Placement::AttachedPods if !plan.fault_kinds().iter().all(works_in_pods) => Some(format!(
             "running pods support the faults {}: remove the others",
             names(&works_in_pods).join(", ")
@@ -269,7 +260,9 @@ fn obstacle_to_attaching(plan: &Plan) -> Option<String> {
             "the faults {} need containers that the run has started: remove them, or do not attach",
             names(&needs_own_copy).join(" and ")
         )),
-        Placement::AttachedPods | Placement::AttachedContainers if plan.deploy.templates().iter().any(has_address) => {
+        Placement::AttachedPods | Placement::AttachedContainers
+            if plan.released().deploy.templates().iter().any(has_address) =>
+        {
             Some(
                 "a restart can change the address of an attached container: replace {ip} with 127.0.0.1 or a name"
                     .into(),

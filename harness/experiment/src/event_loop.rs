@@ -1,5 +1,6 @@
 //! Connects a plan to the event loop of the runner: the header, the workload and the time limits.
 use splitbrain_core::history::{Header, SCHEMA_VERSION};
+use splitbrain_core::model::Model;
 use splitbrain_core::{Event, Generator, Guarantee, Nanos, Plan, World};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run_of_plan};
@@ -59,7 +60,7 @@ pub(crate) fn run_with_faults_of(
         record_event,
         stop_reason,
     };
-    execute_run_of_plan(inputs, &header.plan, splitbrain_elections::lookout(header))
+    execute_run_of_plan(inputs, &Model::of(&header.plan), splitbrain_elections::lookout(header))
 }
 
 fn limits(header: &Header) -> Limits {

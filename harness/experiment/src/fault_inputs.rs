@@ -1,6 +1,6 @@
 //! Some faults need extra inputs, for example the log pattern that triggers the fault. This module derives these inputs
 //! from the plan.
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::{Model, Placement, Subject};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
@@ -91,27 +91,28 @@ pub fn with_point_calls(plan: &Plan, mut processes: Vec<ProcessSpec>) -> Vec<Pro
 }
 
 /// Returns why the processes of a run cannot get the filter for system calls, or `None` if they can.
-pub fn obstacle_to_points(plan: &Plan) -> Option<&'static str> {
-    if plan.environment == Environment::Sim {
-        Some("simulated processes make no system calls; use --env local")
-    } else if plan.uses_containers_of_user() {
-        Some("the container engine starts your program; describe it in [deploy], and use --env local or docker")
-    } else if plan.attaches_to_machines() {
-        Some("systemd starts your program; describe it with the key command instead of units")
-    } else {
-        None
+pub fn obstacle_to_points(placement: Placement) -> Option<&'static str> {
+    match placement {
+        Placement::Simulator => Some("simulated processes make no system calls; use --env local"),
+        Placement::AttachedMachines => {
+            Some("systemd starts your program; describe it with the key command instead of units")
+        }
+        _ if placement.has_containers_of_user() => {
+            Some("the container engine starts your program; describe it in [deploy], and use --env local or docker")
+        }
+        _ => None,
     }
 }
 
 /// Returns why a run cannot check that each candidate takes over, or `None` if it can.
-pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'static str> {
+pub fn obstacle_to_standby_check(plan: &Model, system: &dyn System) -> Option<&'static str> {
     let hosts = system.hosts(plan);
     let has_candidates = (hosts.iter()).any(|host| host.role == HostRole::Candidate && host.accepts_operations);
     if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
-    } else if !LeaderShape::of(&plan.deploy).is_single() {
+    } else if !plan.shape.is_single() {
         Some("it needs one leader for the whole cluster, and this plan has keys, holders or only jobs")
-    } else if plan.deploy.leads_by_writes() {
+    } else if plan.subject == Subject::Database {
         Some("only the clients show who leads, and they have stopped by then")
     } else if matches!(plan.workload, Workload::Lock | Workload::Register) {
         Some("the candidates of this workload do not campaign by themselves")

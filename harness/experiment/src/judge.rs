@@ -10,6 +10,7 @@ use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::history::{Build, History};
+use splitbrain_core::model::TypedHeader;
 use splitbrain_core::{Anomaly, Body, Environment, Event, Validity, Verdict, verdict};
 use splitbrain_host::isolation::is_real_root_user;
 use splitbrain_nemesis::{Platform, faults_that_seed_lost};
@@ -265,7 +266,8 @@ impl Run {
             #[serde(skip_serializing_if = "Option::is_none")]
             clients: Option<ClientFigures>,
         }
-        let clients = ClientFigures::of_run(&self.history.header, &self.history.events).map(|(_, figures)| figures);
+        let clients = ClientFigures::of_run(&TypedHeader::of(&self.history.header), &self.history.events)
+            .map(|(_, figures)| figures);
         WithClients {
             outcome: self.outcome(),
             clients,

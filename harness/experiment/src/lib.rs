@@ -41,7 +41,6 @@ mod matrix;
 mod memory;
 mod messages;
 pub mod named_plans;
-mod placement;
 mod plan_check;
 pub mod plan_file;
 mod plan_keys;

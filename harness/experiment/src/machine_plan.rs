@@ -1,8 +1,8 @@
 //! Completes and checks a plan whose programs are systemd units that run already.
 use crate::error::Error;
-use splitbrain_core::added::Client;
 use splitbrain_core::added::machines::process_of_unit;
-use splitbrain_core::deploy::{DeployedProgram, Observe, SYSTEM_NAME};
+use splitbrain_core::deploy::SYSTEM_NAME;
+use splitbrain_core::model::{DeployedProgram, Model};
 use splitbrain_core::{Environment, FaultKind, HostRole, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 
@@ -13,14 +13,15 @@ const VITAL_UNITS: [&str; 6] = ["ssh", "sshd", "dbus", "networking", "NetworkMan
 
 /// Finds the machines, unless the plan has them already.
 pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
-    let mut added = plan.deploy.added();
-    if !plan.attaches_to_machines() || !added.targets.is_empty() {
+    let model = &Model::decode(plan).map_err(Error::usage_error)?;
+    if !model.deploy.has_units() || !model.deploy.targets.is_empty() {
         return Ok(());
     }
-    check_keys(plan).map_err(Error::usage_error)?;
+    check_keys(model).map_err(Error::usage_error)?;
     let refused = |error: anyhow::Error| Error::usage_error(format!("{error:#}"));
-    added.targets = with_hosts!(splitbrain_fleet::ssh::attach::targets(plan).map_err(refused))?;
-    plan.deploy.set_added(&added);
+    let mut deploy = model.deploy.clone();
+    deploy.targets = with_hosts!(splitbrain_fleet::ssh::attach::targets(model).map_err(refused))?;
+    plan.deploy = deploy.encode();
     for observe in plan
         .deploy
         .programs_mut()
@@ -34,24 +35,24 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
 }
 
 /// Returns an error for a key that needs `units`, or that does not fit to them.
-pub fn check(plan: &Plan) -> Result<(), String> {
-    let added = plan.deploy.added();
-    if [&added.server, &added.candidate]
-        .iter()
+pub fn check(plan: &Model) -> Result<(), String> {
+    let deploy = &plan.deploy;
+    if deploy
+        .programs()
         .any(|it| it.units.is_empty() && !it.machines.is_empty())
     {
         return Err("the key machines needs the key units: name the systemd units that run there".into());
-    } else if added.restore.is_some() && !plan.attaches() {
+    } else if deploy.restore.is_some() && !plan.placement.is_attached() && !deploy.has_units() {
         return Err("restore in [deploy] needs an attached cluster: each other run starts a new one".into());
-    } else if !plan.attaches_to_machines() {
-        return match added.systemd_restarts {
+    } else if !deploy.has_units() {
+        return match deploy.systemd_restarts {
             true => Err("systemd-restarts needs the key units".into()),
             false => Ok(()),
         };
     }
     check_keys(plan)?;
-    let has_role = |role| added.targets.iter().any(|target| target.role == role);
-    match added.targets.len() {
+    let has_role = |role| deploy.targets.iter().any(|target| target.role == role);
+    match deploy.targets.len() {
         0 => Err("the plan is not complete: read it from a file, or complete it with the library".into()),
         _ if !plan.deploy.has_candidates() && has_role(HostRole::Candidate) => Err(
             "[deploy.candidate] has units, but no table observe: add it, or move the units to [deploy.server]".into(),
@@ -64,35 +65,14 @@ pub fn check(plan: &Plan) -> Result<(), String> {
 }
 
 /// Makes the checks that need no machine.
-fn check_keys(plan: &Plan) -> Result<(), String> {
-    let (added, mut deploy) = (plan.deploy.added(), plan.deploy.clone());
-    deploy.set_added(&Default::default());
-    let sets_program = |program: &DeployedProgram| {
-        let is_own = |name: &String| name == Observe::TOKEN_VARIABLE || name == Client::PASSWORD_VARIABLE;
-        let allowed = DeployedProgram {
-            observe: program.observe.clone(),
-            setup: program.setup.clone(),
-            ready: program.ready.clone(),
-            env: program
-                .env
-                .clone()
-                .into_iter()
-                .filter(|(name, _)| is_own(name))
-                .collect(),
-            ..DeployedProgram::default()
-        };
-        *program != allowed
-    };
-    let mut logs = deploy
-        .server
-        .iter()
-        .chain([&deploy.candidate])
-        .flat_map(|it| it.observe.as_ref()?.log.as_ref());
+fn check_keys(plan: &Model) -> Result<(), String> {
+    let deploy = &plan.deploy;
+    let mut logs = deploy.programs().flat_map(|it| it.observe.as_ref()?.log.as_ref());
     let can_cut_power = plan.environment == Environment::Vagrant || plan.ssh.reset_command.is_some();
     let kinds = plan.fault_kinds();
     let problem = if !matches!(plan.environment, Environment::Ssh | Environment::Vagrant) {
         "the key units needs machines: add --env ssh or --env vagrant"
-    } else if deploy.server.iter().chain([&deploy.candidate]).any(sets_program)
+    } else if deploy.programs().any(DeployedProgram::describes_start)
         || deploy.server_system.is_some()
         || plan.system != SYSTEM_NAME
         || plan.nodes + plan.candidates > 0
@@ -114,11 +94,9 @@ fn check_keys(plan: &Plan) -> Result<(), String> {
     } else if kinds.contains(&FaultKind::Disk) && !can_cut_power {
         "the fault disk cuts the power of an attached machine, which needs --reset-command or --env vagrant"
     } else {
-        return added
-            .candidate
-            .units
-            .iter()
-            .chain(&added.server.units)
+        return deploy
+            .programs()
+            .flat_map(|it| &it.units)
             .try_for_each(|unit| check_unit(unit));
     };
     Err(problem.to_string())
@@ -147,16 +125,8 @@ fn check_unit(unit: &str) -> Result<(), String> {
 }
 
 /// Returns the names that the target `process:NAME` can have on the machines that `is_selected`.
-pub fn process_names(plan: &Plan, is_selected: impl Fn(splitbrain_core::Name) -> bool) -> Vec<String> {
-    let targets = plan
-        .deploy
-        .added()
-        .targets
-        .into_iter()
-        .filter(|target| is_selected(target.host));
-    Vec::from_iter(
-        targets
-            .flat_map(|target| target.units)
-            .map(|unit| process_of_unit(&unit).to_string()),
-    )
+pub fn process_names(plan: &Model, is_selected: impl Fn(splitbrain_core::Name) -> bool) -> Vec<String> {
+    let targets = plan.deploy.targets.iter().filter(|target| is_selected(target.host));
+    let units = targets.flat_map(|target| &target.units);
+    Vec::from_iter(units.map(|unit| process_of_unit(unit).to_string()))
 }

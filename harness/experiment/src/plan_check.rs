@@ -8,10 +8,11 @@ use crate::fault_inputs::{
 use crate::machine_plan;
 use crate::registry::Registry;
 use splitbrain_core::fault::Target;
+use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::script::Condition;
 use splitbrain_core::system::Stdio;
-use splitbrain_core::{ClusterLayout, Environment, FaultKind, HostRole, Name, Plan};
+use splitbrain_core::{ClusterLayout, FaultKind, HostRole, Name, Plan};
 use splitbrain_live::LogPattern;
 use splitbrain_nemesis::{InjectionSupport, Platform, host_support};
 use splitbrain_protocols::registry::ProtocolKind;
@@ -25,20 +26,24 @@ impl Registry {
     /// Returns an error if the system or the environment does not support the plan. The message explains how to correct
     /// the plan.
     pub fn system_for_plan(&self, plan: &Plan) -> Result<Box<dyn System>, Error> {
+        self.supporting_system(&Model::decode(plan).map_err(Error::usage_error)?)
+    }
+
+    pub(crate) fn supporting_system(&self, plan: &Model) -> Result<Box<dyn System>, Error> {
         let system = self.system_of(plan)?;
         check(self, plan, system.as_ref()).map_err(Error::usage_error)?;
         Ok(system)
     }
 }
 
-fn check(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), String> {
+fn check(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), String> {
     let name = &plan.system;
-    if plan.environment == Environment::Sim && registry.protocol(name).is_none() {
+    if plan.placement == Placement::Simulator && registry.protocol(name).is_none() {
         return Err(format!(
             "{name} cannot be simulated, because it is an installed program: use --env local"
         ));
     }
-    if plan.environment != Environment::Sim && matches!(registry.protocol(name), Some(ProtocolKind::External(_))) {
+    if plan.placement != Placement::Simulator && matches!(registry.protocol(name), Some(ProtocolKind::External(_))) {
         return Err(format!(
             "{name} runs only in the simulator, because the splitbrain binary does not contain it: use Environment::Sim"
         ));
@@ -96,13 +101,17 @@ fn check(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), St
 }
 
 /// Checks the keys `triggers` and `variations`, also if this run does not use them.
-fn check_declarations(plan: &Plan, system: &dyn System) -> Result<(), String> {
-    let added = plan.deploy.added();
-    for (trigger, line) in &added.triggers {
+fn check_declarations(plan: &Model, system: &dyn System) -> Result<(), String> {
+    for (trigger, line) in &plan.deploy.triggers {
         LogPattern::new(Condition::Event(*trigger), line).map_err(|why| format!("[deploy.triggers]: {why}"))?;
     }
     let known = Vec::from_iter(system.manifest().options.iter().map(|(name, _)| *name));
-    let mut varied = added.variations.iter().flatten().flat_map(|options| options.keys());
+    let mut varied = plan
+        .deploy
+        .variations
+        .iter()
+        .flatten()
+        .flat_map(|options| options.keys());
     match varied.find(|name| !known.contains(&name.as_str())) {
         Some(name) => Err(format!(
             "unknown option '{name}' in variations: expected one of {}",
@@ -113,13 +122,13 @@ fn check_declarations(plan: &Plan, system: &dyn System) -> Result<(), String> {
 }
 
 /// Returns the names of the processes or units that a fault can target on `host`, or else on the hosts that can lead.
-pub(crate) fn process_names(plan: &Plan, system: &dyn System, host: Option<Name>) -> BTreeSet<String> {
+pub(crate) fn process_names(plan: &Model, system: &dyn System, host: Option<Name>) -> BTreeSet<String> {
     let hosts = system.hosts(plan);
     let is_selected = |name| match host {
         Some(host) => host == name,
         None => hosts.iter().any(|spec| spec.name == name && spec.accepts_operations),
     };
-    if plan.attaches_to_machines() {
+    if plan.placement == Placement::AttachedMachines {
         return BTreeSet::from_iter(machine_plan::process_names(plan, is_selected));
     }
     let specs = system
@@ -132,7 +141,7 @@ pub(crate) fn process_names(plan: &Plan, system: &dyn System, host: Option<Name>
 
 /// Checks fault targets such as `process:patroni@n1`. Returns an error if the host does not run the named process. The
 /// rest of the plan must already be validated.
-fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String> {
+fn check_process_targets(plan: &Model, system: &dyn System) -> Result<(), String> {
     for target in plan
         .fault_targets()
         .filter(|target| target.split_process_name().1.is_some())
@@ -140,7 +149,7 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
         let Target::Process(process, host) = target else {
             continue;
         };
-        if plan.environment == Environment::Sim {
+        if plan.placement == Placement::Simulator {
             return Err(format!(
                 "target {target}: a simulated host has only one process: use host:NAME or leader"
             ));
@@ -163,11 +172,11 @@ fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String>
 /// Returns an error if the plan contains a fault that the environment cannot inject into the system.
 ///
 /// Whether remote machines support the faults is checked later, after connecting to them.
-fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), String> {
+fn check_faults(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), String> {
     if plan.fault_kinds().contains(&FaultKind::Resign) && plan.workload == Workload::Lock {
         return Err("the workload lock releases the lock itself: remove the fault resign".to_string());
     }
-    if plan.uses_containers_of_user() {
+    if plan.placement.has_containers_of_user() {
         crate::compose_plan::check(plan)?;
     }
     if let Some(why) = obstacle_to_standby_check(plan, system).filter(|_| plan.check_standbys == Some(true)) {
@@ -175,12 +184,12 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
             "this run cannot check the standbys, because {why}: remove --check-standbys, and any promise standbys"
         ));
     }
-    if plan.environment == Environment::Sim && plan.script.iter().any(|fault| fault.reject) {
+    if plan.placement == Placement::Simulator && plan.script.iter().any(|fault| fault.reject) {
         return Err(
             "the environment sim cannot reject packets: remove the key `reject`, or use --env local".to_string(),
         );
     }
-    if let Some(why) = obstacle_to_points(plan).filter(|_| !plan.hosts.record_calls.is_empty()) {
+    if let Some(why) = obstacle_to_points(plan.placement).filter(|_| !plan.hosts.record_calls.is_empty()) {
         return Err(format!("this run cannot record system calls: {why}"));
     }
     for kind in plan.fault_kinds() {
@@ -216,7 +225,7 @@ fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result
     Ok(())
 }
 
-fn check_stonith(plan: &Plan, system: &dyn System) -> Result<(), String> {
+fn check_stonith(plan: &Model, system: &dyn System) -> Result<(), String> {
     if plan.stonith.is_none() {
         return Ok(());
     }

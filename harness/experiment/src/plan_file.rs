@@ -2,12 +2,13 @@
 pub use crate::definition_file::scale_times_to_definition;
 use crate::error::Error;
 pub use crate::plan_text::scale_default_times;
-use crate::plan_text::{split_version, system_name};
+use crate::plan_text::{self, split_version, system_name};
 use crate::registry::Registry;
 use crate::text_file::{self, expand_home};
 pub use crate::written_plan::{MISSING_KINDS, WrittenPlan};
 use crate::{backends, compose_plan, definition_file, machine_plan, named_plans, plan_keys, project_folder, uploads};
 use splitbrain_core::deploy::{Deploy, DeployedProgram};
+use splitbrain_core::model::{self, Model, Written};
 use splitbrain_core::secrets;
 use splitbrain_core::{Environment, Guarantee, Holds, Nanos, Plan};
 use splitbrain_systems::versions;
@@ -55,6 +56,7 @@ pub(crate) fn plan_from_text(text: &str) -> Result<Plan, Error> {
 /// Validates a plan, adds the definition of its system, and gives it a default name if it has none. Secrets that were
 /// redacted from the plan are read from environment variables.
 pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
+    let mut ssh = Model::decode(&plan).map_err(Error::usage_error)?.ssh;
     normalize_names(&mut plan).map_err(Error::usage_error)?;
     expand_home_in_paths(&mut plan);
     resolve_program_paths(&mut plan, Path::new("."));
@@ -82,10 +84,13 @@ pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
         *value = std::env::var(name).map_err(missing).map_err(Error::usage_error)?;
     }
     // A stored plan is read from another folder.
-    let mut ssh = plan.ssh.added();
     let absolute = |file: String| std::path::absolute(expand_home(&file)).map_or(file, |it| it.display().to_string());
     ssh.inventory = ssh.inventory.map(absolute);
-    plan.ssh.set_added(&ssh);
+    plan = Written {
+        ssh,
+        ..Written::default()
+    }
+    .over(plan);
     project_folder::resolve(&mut plan)?;
     compose_plan::resolve(&mut plan)?;
     machine_plan::resolve(&mut plan)?;
@@ -228,21 +233,18 @@ pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<Writt
         None if compose_plan::is_compose_file(path) => compose_plan::plan_text(path, MAX_PLAN_MEGABYTES)?,
         None => text_file::read(path, MAX_PLAN_MEGABYTES).map_err(|why| Error::usage_error(unreadable(why)))?,
     };
-    let invalid = |why: Error| Error::usage_error(format!("invalid plan {file}:\n{}", why.message()));
-    let mut written = WrittenPlan::parse(&text).map_err(invalid)?;
+    let invalid = |why| Error::usage_error(format!("invalid plan {file}:\n{why}"));
+    let (mut keys, defaults) = plan_text::parse(&text).map_err(invalid)?;
+    keys.deploy.failure_timeout = failure_timeout.or(keys.deploy.failure_timeout);
+    keys.deploy.targets.clear();
+    if let Some((folder, inventory)) = path.parent().zip(keys.ssh.inventory.as_mut()) {
+        *inventory = folder.join(expand_home(inventory.as_str())).display().to_string();
+    }
+    let mut written = WrittenPlan::new(keys, defaults);
     let plan = &mut written.plan;
-    plan.deploy.failure_timeout = failure_timeout.or(plan.deploy.failure_timeout);
     normalize_names(plan).map_err(Error::usage_error)?;
     expand_home_in_paths(plan);
-    let mut added = plan.deploy.added();
-    added.targets.clear();
-    plan.deploy.set_added(&added);
     if let Some(folder) = path.parent() {
-        let mut ssh = plan.ssh.added();
-        ssh.inventory = ssh
-            .inventory
-            .map(|file| folder.join(expand_home(&file)).display().to_string());
-        plan.ssh.set_added(&ssh);
         uploads::resolve_paths(&mut plan.deploy, folder);
         resolve_program_paths(plan, folder);
         if definition_file::is_path(split_version(&plan.system).0) {
@@ -329,6 +331,16 @@ pub fn validate_plan(plan: &Plan) -> Result<(), String> {
     backends::check_host_settings(plan)
 }
 
+/// Removes the title, which changes no run.
+pub(crate) fn without_title(mut plan: Plan) -> Plan {
+    plan.deploy = model::Deploy {
+        title: None,
+        ..model::Deploy::of(&plan.deploy)
+    }
+    .encode();
+    plan
+}
+
 /// Returns whether all settings of the plan have command-line flags. For example, the script of a plan has no flag.
 fn fits_in_flags(plan: &Plan) -> bool {
     let deploy = Deploy {
@@ -341,7 +353,7 @@ fn fits_in_flags(plan: &Plan) -> bool {
     };
     plan.script.is_empty()
         && plan.definition.is_none()
-        && plan.clone().with_title(None).deploy == deploy
+        && without_title(plan.clone()).deploy == deploy
         && plan.docker.mounts.is_empty()
         && !plan.uses_containers_of_user()
 }

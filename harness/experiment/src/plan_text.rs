@@ -4,7 +4,9 @@
 //! spellings in the parsed document. Each value keeps its position, so an error still shows the user's line.
 use crate::text_file::expand_home;
 use serde::Deserialize;
+use splitbrain_core::model::Written;
 use splitbrain_core::{Environment, Plan};
+use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
 use toml::Spanned;
 use toml::de::{DeArray, DeString, DeTable, DeValue, Deserializer};
 
@@ -61,9 +63,9 @@ const REWRITES: [(&[&str], Rewrite); 5] = [
     (&["faults.kinds"], without_none),
 ];
 
-/// Returns a plan, and the keys that its text sets at the top level and in `[faults]`. The error message shows the line
+/// Returns the keys that the text sets, and the plan with the defaults of all others. The error message shows the line
 /// and the column of the error.
-pub fn parse(text: &str, default_system: &str) -> Result<(Plan, Vec<String>), String> {
+pub fn parse(text: &str) -> Result<(Written, Plan), String> {
     let describe = |mut error: toml::de::Error| {
         error.set_input(Some(text));
         error.to_string().trim_end().to_string()
@@ -86,23 +88,20 @@ pub fn parse(text: &str, default_system: &str) -> Result<(Plan, Vec<String>), St
         }
     }
     let table = |key| root.get(key).and_then(|value| value.get_ref().as_table());
-    let of_faults = table("faults").into_iter().flat_map(|faults| faults.keys());
-    let of_faults = of_faults.map(|key| format!("faults.{}", key.get_ref()));
-    let given = Vec::from_iter(root.keys().map(|key| key.get_ref().to_string()).chain(of_faults));
     let has_program = table("deploy").is_some_and(|deploy| deploy.keys().any(|key| key.get_ref() != "servers"));
     let system = if has_program || table("compose").is_some() {
         splitbrain_systems::custom::SYSTEM_NAME
     } else {
-        default_system
+        DEFAULT_PROTOCOL.name()
     };
     let environment = table("compose").map_or(Environment::default(), |_| Environment::Compose);
-    for (key, default) in [("system", system), ("environment", environment.name())] {
-        let default = Spanned::new(0..0, DeValue::String(default.to_string().into()));
-        root.entry(Spanned::new(0..0, key.into())).or_insert(default);
-    }
+    let defaults = Plan {
+        name: String::new(),
+        ..Plan::new(system, environment)
+    };
     Ok((
-        Plan::deserialize(Deserializer::from(document)).map_err(describe)?,
-        given,
+        Written::deserialize(Deserializer::from(document)).map_err(describe)?,
+        defaults,
     ))
 }
 
@@ -220,7 +219,8 @@ mod tests {
     use super::*;
 
     fn plan(text: &str) -> Plan {
-        parse(text, "raft").unwrap().0
+        let (keys, defaults) = parse(text).unwrap();
+        keys.over(defaults)
     }
 
     #[test]
@@ -280,13 +280,13 @@ mod tests {
     #[test]
     fn an_error_shows_the_typed_line() {
         for text in ["\nfaults = ['kill', 'Fire']", "\nfaults = 'kill, none'", "\nfaults = 3"] {
-            let error = parse(text, "raft").err().unwrap();
+            let error = parse(text).err().unwrap();
             assert!(error.contains("line 2") && error.contains(text.trim()), "{error}");
         }
     }
 
     #[test]
     fn an_empty_file_is_no_plan() {
-        assert!(parse("# nothing\n", "raft").err().unwrap().contains("no keys"));
+        assert!(parse("# nothing\n").err().unwrap().contains("no keys"));
     }
 }

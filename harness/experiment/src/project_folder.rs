@@ -1,13 +1,16 @@
 //! The key `folder`, with which a program runs beside the other files of its project.
 use crate::error::Error;
-use splitbrain_core::{Environment, Plan};
+use splitbrain_core::Plan;
+use splitbrain_core::model::Model;
 use std::path::{Path, PathBuf};
 
 /// Makes the folders absolute, because a stored plan is read from another folder.
 pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
-    let mut added = plan.deploy.added();
-    for folder in added.folders_mut() {
-        if !is_supported(plan) {
+    let Model {
+        mut deploy, placement, ..
+    } = Model::decode(plan).map_err(Error::usage_error)?;
+    for folder in deploy.programs_mut().flat_map(|program| &mut program.folder) {
+        if !placement.shares_folders() {
             return Err(Error::usage_error(
                 "the key folder needs --env local or docker: elsewhere, list the files in the key files",
             ));
@@ -20,29 +23,21 @@ pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
         let missing = || Error::usage_error(format!("{folder} is no folder: correct the key folder"));
         *folder = path.ok_or_else(missing)?.display().to_string();
     }
-    plan.deploy.set_added(&added);
+    plan.deploy = deploy.encode();
     Ok(())
-}
-
-/// Returns `true` if the hosts of the plan can read folders of this machine.
-pub fn is_supported(plan: &Plan) -> bool {
-    matches!(plan.environment, Environment::Local | Environment::Docker) && !plan.uses_containers_of_user()
 }
 
 /// Returns the entries that the hosts can read. Hidden entries can hold keys, so only those of a program count.
 #[cfg_attr(not(feature = "hosts"), expect(dead_code))]
-pub fn entries(plan: &Plan) -> Vec<PathBuf> {
+pub fn entries(plan: &Model) -> Vec<PathBuf> {
     let is_wanted = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
         None | Some("store") => false,
         Some(name) if name.contains(':') => false,
         Some(name) if name.starts_with('.') => name == ".env" || path.join("pyvenv.cfg").exists(),
         Some(_) => path.is_file() || path.is_dir(),
     };
-    let mut added = plan.deploy.added();
-    let listed = added
-        .folders_mut()
-        .filter_map(|it| std::fs::read_dir(it).ok())
-        .flatten();
+    let folders = plan.deploy.programs().flat_map(|program| &program.folder);
+    let listed = folders.filter_map(|it| std::fs::read_dir(it).ok()).flatten();
     let mut entries = Vec::from_iter(listed.flatten().map(|entry| entry.path()).filter(is_wanted));
     entries.sort();
     entries.dedup();

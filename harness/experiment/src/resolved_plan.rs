@@ -1,17 +1,16 @@
 //! What will run: a complete plan with its system, its hosts and its faults. Only a valid plan has this form.
 use crate::error::Error;
 use crate::event_loop::create_history_header;
-use crate::placement::Placement;
 use crate::registry::Registry;
+use splitbrain_core::model::Model;
 use splitbrain_core::{Header, Plan};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_systems::System;
 
 pub(crate) struct ResolvedPlan {
     /// The plan with its secrets. The header has a masked copy.
-    pub plan: Plan,
+    pub plan: Model,
     pub system: Box<dyn System>,
-    pub placement: Placement,
     pub header: Header,
     pub nemesis: Nemesis,
 }
@@ -19,12 +18,12 @@ pub(crate) struct ResolvedPlan {
 impl Registry {
     /// Checks that the system, the environment and the hosts support a complete plan. A missing seed counts as 0.
     pub(crate) fn resolve(&self, plan: &Plan) -> Result<ResolvedPlan, Error> {
-        let system = self.system_for_plan(plan)?;
-        let (header, nemesis) = header_and_nemesis(plan, system.as_ref())?;
+        let plan = Model::decode(plan).map_err(Error::usage_error)?;
+        let system = self.supporting_system(&plan)?;
+        let (header, nemesis) = header_and_nemesis(&plan, system.as_ref())?;
         Ok(ResolvedPlan {
-            plan: plan.clone(),
+            plan,
             system,
-            placement: Placement::of(plan),
             header,
             nemesis,
         })

@@ -7,7 +7,6 @@ use crate::exit_code::FailOn;
 use crate::harness::Harness;
 use crate::judge::{Run, format_violation};
 use crate::memory::MemoryLimit;
-use crate::placement::Placement;
 use crate::progress::Progress;
 use crate::resolved_plan::ResolvedPlan;
 use crate::run_steps::RunSteps;
@@ -18,6 +17,7 @@ use crate::{compose_plan, debug_log, fault_inputs, plan_file};
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::Header;
+use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{FaultBypass, Plan, World};
@@ -129,7 +129,7 @@ impl Harness {
     /// Returns a complete plan without the hosts that are jobs. A series chooses the targets of its faults before a run
     /// starts, so it may have to start the compose project once to find the jobs.
     pub(crate) fn without_jobs(&self, plan: Plan) -> Result<Plan, Error> {
-        if !compose_plan::may_have_jobs(&plan) {
+        if !compose_plan::may_have_jobs(&Model::of(&plan)) {
             return Ok(plan);
         }
         let mut trial = self.prepare(&plan, RunOptions::default())?;
@@ -138,7 +138,7 @@ impl Harness {
         folder.remove_if_unused();
         started?;
         Ok(Plan {
-            compose: trial.resolved.plan.compose,
+            compose: trial.resolved.plan.compose.encode(),
             ..plan
         })
     }
@@ -240,7 +240,7 @@ impl Experiment<'_> {
 
     /// Starts the compose project of the plan, if it has one. The services that turn out to be jobs are then no hosts.
     fn start_project(&mut self, dir: &RunDir) -> Result<Option<StartedProject>, Error> {
-        if self.resolved.placement != Placement::ComposeProject {
+        if self.resolved.plan.placement != Placement::ComposeProject {
             return Ok(None);
         }
         tracing::debug!(waits_for = "the containers, health checks and jobs of the compose project");
@@ -257,7 +257,7 @@ impl Experiment<'_> {
     fn execute_until(self, folder: &RunFolder, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let (harness, secrets) = (self.harness, Secrets::from_plan(&self.resolved.plan));
         let report = |what: &str, elapsed| harness.report(Progress::Waiting { what, elapsed });
-        let reports_waits = self.reports_progress && self.resolved.placement != Placement::Simulator;
+        let reports_waits = self.reports_progress && self.resolved.plan.placement != Placement::Simulator;
         let on_wait = reports_waits.then_some(&report as _);
         let (run, log) = debug_log::capture(debug_log::LONG_WAIT, on_wait, || self.record(folder, is_finished));
         let run = run?;
@@ -287,7 +287,6 @@ impl Experiment<'_> {
             ResolvedPlan {
                 plan,
                 system,
-                placement,
                 header,
                 mut nemesis,
             },
@@ -304,7 +303,7 @@ impl Experiment<'_> {
         };
         let recording = Recording {
             launch: &launch,
-            has_real_hosts: placement != Placement::Simulator,
+            has_real_hosts: plan.placement != Placement::Simulator,
             stop_on_violation: options.stop_on_violation,
             is_cancelled: &is_cancelled,
             is_finished,
@@ -358,7 +357,7 @@ fn start(launch: &RunStartInput, project: Option<StartedProject>) -> Result<(Box
 
 /// Updates the link `latest`. A run that has the name of its compose project is also found under that of its system.
 fn link_run(dir: &RunDir, plan: &Plan) -> Result<(), String> {
-    if plan.name != plan.system && plan.compose.options().project.as_ref() == Some(&plan.name) {
+    if plan.name != plan.system && Model::of(plan).compose.project.as_ref() == Some(&plan.name) {
         dir.link_under(&plan.system)?;
     }
     dir.update_latest_link()

@@ -1,6 +1,6 @@
 //! Writes the phases and the faults of a run to the debug log, with what the run waits for.
 use splitbrain_core::event::{Body, Event, RunPhase};
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::Model;
 use splitbrain_core::{Header, Name};
 use tracing::debug;
 
@@ -14,15 +14,13 @@ pub(crate) struct RunSteps {
 
 impl RunSteps {
     pub(crate) fn new(header: &Header) -> RunSteps {
-        let (hosts, deploy) = (
-            header.hosts.iter().filter(|host| host.accepts_operations),
-            &header.plan.deploy,
-        );
+        let hosts = header.hosts.iter().filter(|host| host.accepts_operations);
+        let Model { deploy, shape, .. } = &Model::of(&header.plan);
         let mut programs = deploy.server.iter().chain([&deploy.candidate]);
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),
             goals: match (
-                LeaderShape::of(deploy).has_leaders,
+                shape.has_leaders,
                 deploy.judged_signal().and_then(|it| it.work.as_ref()),
             ) {
                 (false, _) => ["the first jobs", "the next job"],

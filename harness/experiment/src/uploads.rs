@@ -5,6 +5,7 @@
 use crate::error::Error;
 use crate::text_file::expand_home;
 use splitbrain_core::deploy::Deploy;
+use splitbrain_core::model;
 use splitbrain_core::{HostRole, HostSpec, Plan};
 use splitbrain_host::backend::{HostBackend, HostFile};
 use splitbrain_runner::run_store::RunDir;
@@ -22,16 +23,16 @@ pub struct Uploads(Vec<(HostRole, HostFile)>);
 /// Prepends `folder` to all relative file paths in `deploy`. In a plan file, these paths are relative to the folder of
 /// the plan file.
 pub fn resolve_paths(deploy: &mut Deploy, folder: &Path) {
-    for (_, part) in deploy.programs_mut() {
+    let mut all = model::Deploy::of(deploy);
+    for part in all.programs_mut() {
         for file in &mut part.files {
             *file = folder.join(&file).display().to_string();
         }
+        if let Some(project) = &mut part.folder {
+            *project = folder.join(expand_home(project.as_str())).display().to_string();
+        }
     }
-    let mut added = deploy.added();
-    for project in added.folders_mut() {
-        *project = folder.join(expand_home(project.as_str())).display().to_string();
-    }
-    deploy.set_added(&added);
+    *deploy = all.encode();
 }
 
 /// Prepends the current folder to all relative file paths in `deploy`.
@@ -105,12 +106,12 @@ impl Uploads {
 
 /// Returns an error if the candidate's command needs a local file that is not uploaded.
 fn check_command(plan: &Plan) -> Result<(), Error> {
-    let part = &plan.deploy.candidate;
+    let part = &model::Deploy::of(&plan.deploy).candidate;
     let uploaded = |word: &str| {
         let mut names = part.files.iter().map(|file| Path::new(file).file_name());
         names.any(|name| name == Some(word.as_ref()))
     };
-    let has_folder = plan.deploy.added().candidate.folder.is_some();
+    let has_folder = part.folder.is_some();
     let is_local = |word: &&str| !has_folder && Path::new(word).is_relative() && Path::new(word).is_file();
     let mut words = part.command.split_whitespace();
     match words.find(|word| is_local(word) && !uploaded(word.strip_prefix("./").unwrap_or(word))) {

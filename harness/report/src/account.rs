@@ -15,7 +15,6 @@ use crate::keys::Keys;
 use crate::logs::{Level, LogLine, Logs, NEAR};
 use crate::text::truncate_text;
 use crate::timeline::{FaultSpan, Timeline};
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee, HostRole, Kind, Name, Nanos};
 use std::collections::BTreeSet;
 
@@ -95,7 +94,7 @@ impl<'a> Narrator<'a> {
     }
 
     fn of_events(run: &'a Run<'a>, events: &'a [Event], timeline: &'a Timeline, logs: &'a Logs) -> Narrator<'a> {
-        let has_leaders = LeaderShape::of(&run.header.plan.deploy).has_leaders;
+        let has_leaders = run.plan().shape.has_leaders;
         let is_notable = |event: &&Event| match event.body {
             Body::Fault(_) | Body::Heal(_) => event.kind == Kind::Ok,
             Body::Elected { .. } | Body::Deposed { .. } => has_leaders,

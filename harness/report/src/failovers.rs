@@ -5,6 +5,7 @@ use crate::timeline::Timeline;
 use splitbrain_core::Nanos;
 use splitbrain_core::clients::ClientLog;
 use splitbrain_core::fault_log::{FailoverGroup, FaultLog};
+use splitbrain_core::model::Subject;
 
 /// One row for each kind of fault. A row starts with the kind and the number of failovers.
 pub(crate) struct FailoverTable {
@@ -21,7 +22,7 @@ impl FailoverTable {
         run.events.iter().for_each(|event| faults.apply_event(event));
         let mut groups = faults.failover_groups(&timeline.outages, &run.header.hosts);
         // Members that all accept writes do not replace each other.
-        if run.header.plan.deploy.leads_by_writes() && !ClientLog::from_events(run.events).equal_members().is_empty() {
+        if run.plan().subject == Subject::Database && !ClientLog::from_events(run.events).equal_members().is_empty() {
             groups.clear();
         }
         let has_waited = groups.iter().any(|group| group.without_majority > Nanos::ZERO);

@@ -13,6 +13,7 @@
 //!
 //! Caveat: the history does not prove that one anomaly caused another. Two bugs can share a finding.
 use serde::{Serialize, Serializer, ser::SerializeStruct};
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Promise, Severity, Verdict};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -36,6 +37,12 @@ pub struct NumberedAnomaly<'a> {
     pub anomaly: &'a Anomaly,
 }
 
+impl NumberedAnomaly<'_> {
+    pub(crate) fn guarantee(&self) -> OwnGuarantee {
+        OwnGuarantee::of(self.checker, self.anomaly)
+    }
+}
+
 /// An anomaly, and the anomalies that follow from it or repeat it.
 #[derive(Clone, Debug)]
 pub struct Finding<'a> {
@@ -54,8 +61,8 @@ impl<'a> Finding<'a> {
     /// Counts the folded anomalies, for example `2 violations of token-per-reign, 1 hazard of exclusion`.
     pub fn describe_folded(&self) -> String {
         let mut counts = BTreeMap::<_, u64>::new();
-        for NumberedAnomaly { anomaly, .. } in &self.folded {
-            let key = (Reverse(anomaly.severity), depth(anomaly.guarantee), anomaly.guarantee);
+        for folded @ NumberedAnomaly { anomaly, .. } in &self.folded {
+            let key = (Reverse(anomaly.severity), depth(anomaly.guarantee), folded.guarantee());
             *counts.entry(key).or_default() += 1;
         }
         let parts = counts.into_iter().map(|((Reverse(severity), _, guarantee), count)| {
@@ -113,7 +120,7 @@ impl Serialize for Finding<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut object = serializer.serialize_struct("Finding", 5)?;
         object.serialize_field("severity", &self.first.anomaly.severity)?;
-        object.serialize_field("guarantee", &self.first.anomaly.guarantee)?;
+        object.serialize_field("guarantee", &self.first.guarantee())?;
         object.serialize_field("title", &self.first.anomaly.title)?;
         object.serialize_field("first", &self.first)?;
         object.serialize_field("folded", &self.folded)?;

@@ -3,8 +3,8 @@ use crate::Run;
 use crate::text::{format_duration, truncate_text};
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::fault_log::FaultLog;
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::keys::jobs::gaps_by_fault;
+use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Event, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 
@@ -16,7 +16,7 @@ pub(crate) const GAP_COLUMNS: [&str; 2] = ["fault", "longest time without a job"
 
 /// Returns the time, the host and the key of the start of each job.
 pub(crate) fn starts(events: &[Event]) -> impl Iterator<Item = (Nanos, Name, String)> {
-    events.iter().filter_map(|event| match event.body.added()? {
+    events.iter().filter_map(|event| match TypedEvent::of(event).added? {
         (host, AddedEvent::Job { key, .. }) => Some((event.time, host, key)),
         _ => None,
     })
@@ -24,17 +24,14 @@ pub(crate) fn starts(events: &[Event]) -> impl Iterator<Item = (Nanos, Name, Str
 
 /// Returns the numbers of jobs, repetitions and missed ticks as a sentence, or `None` for a run without jobs.
 pub(crate) fn summary<'a>(run: &Run<'a>) -> Option<&'a str> {
-    let mut verdicts = run
-        .verdicts
-        .iter()
-        .filter(|_| LeaderShape::of(&run.header.plan.deploy).has_jobs());
+    let mut verdicts = run.plan().shape.has_jobs().then_some(run.verdicts)?.iter();
     let once = verdicts.find(|verdict| verdict.checker == Guarantee::ExactlyOnce.name())?;
     (!once.measurements.is_empty()).then_some(&once.summary)
 }
 
 /// Returns one row for each fault.
 pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
-    if !LeaderShape::of(&run.header.plan.deploy).has_job_lines {
+    if !run.plan().shape.has_job_lines {
         return Vec::new();
     }
     let (starts, mut log) = (

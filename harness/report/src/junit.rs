@@ -87,11 +87,7 @@ pub fn render_junit_xml(run: &Run, fail_on: Severity) -> String {
     let validity = splitbrain_core::verdict::worst_validity(run.verdicts);
     let findings = group_anomalies(&run.header.promises, run.verdicts);
     let names = Vec::from_iter((1..=findings.len()).map(|number| format!("finding-{number}")));
-    let titles = Vec::from_iter(
-        findings
-            .iter()
-            .map(|finding| verdict_text::headline(finding.first.anomaly)),
-    );
+    let titles = Vec::from_iter(findings.iter().map(|finding| verdict_text::headline(&finding.first)));
     let mut properties = vec![
         ("verdict", verdict_text::validity_name(validity)),
         ("seed", &seed),
@@ -141,10 +137,10 @@ fn case(run: &Run, verdict: &Verdict, findings: &[Finding], fail_on: Severity) -
 fn anomalies(verdict: &Verdict, findings: &[Finding], severity: Severity) -> String {
     let mut out = String::new();
     for anomaly in verdict.anomalies.iter().filter(|a| a.severity == severity) {
-        let _ = writeln!(out, "{}", verdict_text::headline(anomaly));
+        let _ = writeln!(out, "{}", verdict_text::headline_of(&verdict.checker, anomaly));
         let folds = |finding: &Finding| finding.folded.iter().any(|n| std::ptr::eq(n.anomaly, anomaly));
         if let Some(at) = findings.iter().position(folds) {
-            let first = verdict_text::headline(findings[at].first.anomaly);
+            let first = verdict_text::headline(&findings[at].first);
             let _ = writeln!(out, "  Part of finding {}, the {first}", at + 1);
         }
         for line in &anomaly.explanation {

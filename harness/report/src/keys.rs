@@ -8,7 +8,8 @@ use crate::timeline::Timeline;
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Beliefs, ReignInterval};
 use splitbrain_core::failover::{LeaderHits, Outages};
-use splitbrain_core::keys::{KeyedHistory, LeaderShape};
+use splitbrain_core::keys::KeyedHistory;
+use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Anomaly, Event};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,7 @@ pub(crate) struct Keys {
 
 /// Returns the timeline and the keys of a run.
 pub(crate) fn timeline_and_keys(run: &Run) -> (Timeline, Keys) {
-    let shape = LeaderShape::of(&run.header.plan.deploy);
+    let shape = run.plan().shape;
     let (mut timeline, mut keys) = (Timeline::from_events(run.header, run.events), Keys::default());
     if shape.is_keyed {
         (keys, timeline.outages) = Keys::of(run);
@@ -62,10 +63,7 @@ fn key_of(run: &Run, anomaly: &Anomaly) -> Option<String> {
         .evidence
         .iter()
         .filter_map(|index| run.events.get(*index as usize));
-    events.find_map(|event| {
-        let (host, added) = event.body.added()?;
-        Some(added.without_key(host)?.0)
-    })
+    events.find_map(|event| Some(TypedEvent::of(event).without_key()?.0.to_string()))
 }
 
 impl Keys {
@@ -74,8 +72,8 @@ impl Keys {
         let findings = group_anomalies(&run.header.promises, run.verdicts);
         let anomalies = findings.iter().flat_map(|finding| finding.anomalies());
         let notable = Vec::from_iter(anomalies.filter_map(|n| key_of(run, n.anomaly)));
-        let mut history = KeyedHistory::with_work_of(run.header, notable.iter().cloned().collect());
-        run.events.iter().for_each(|event| history.push(event));
+        let mut history = KeyedHistory::with_work_of(&TypedHeader::of(run.header), notable.iter().cloned().collect());
+        run.events.iter().for_each(|event| history.push(&TypedEvent::of(event)));
         let required = BTreeSet::from_iter(history.holders().required_keys());
         let (mut keys, mut all) = (Keys::default(), Outages::default());
         for key in history.keys() {

@@ -58,6 +58,7 @@ pub use page::render_html_report;
 pub use terminal::{TerminalOptions, format_run_briefly, format_run_for_terminal};
 pub use verdict_text::{anomaly_count, run_summary, severity_name, validity_css_class, validity_name, validity_symbol};
 
+use splitbrain_core::model::Model;
 use splitbrain_core::{Event, Header, Verdict};
 
 /// Input for the reports of one run.
@@ -75,6 +76,12 @@ pub struct Run<'a> {
     pub title: &'a str,
     /// Number of bytes in an incomplete last line of the history. The number is 0 if the last line is complete.
     pub partial_line_bytes: usize,
+}
+
+impl Run<'_> {
+    fn plan(&self) -> Model {
+        Model::of(&self.header.plan)
+    }
 }
 
 /// Parts of the HTML report that are not in the history.

@@ -310,7 +310,7 @@ fn facts(run: &Run, timeline: &Timeline, keys: &Keys) -> Markup {
     };
     html! {
         dl.facts {
-            (fact("system", show_hidden_chars(&plan.title()).into_owned(), variant(run)))
+            (fact("system", show_hidden_chars(&run.plan().title()).into_owned(), variant(run)))
             (fact("environment", plan.environment.to_string(), plural(run.header.hosts.len() as u64, "host",
                 "hosts")))
             (fact("workload", plan.workload.name().into(), String::new()))

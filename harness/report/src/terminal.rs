@@ -10,7 +10,6 @@ use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use crate::{Logs, Run, jobs, table, verdict_text};
 use splitbrain_core::belief::Beliefs;
-use splitbrain_core::keys::LeaderShape;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Nanos, Severity, Validity};
 use std::fmt::Write;
@@ -139,7 +138,7 @@ pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options:
 }
 
 fn faults_and_leaders(run: &Run, timeline: &Timeline, keys: &Keys, max: usize) -> String {
-    let (mut beliefs, shape) = (Beliefs::default(), LeaderShape::of(&run.header.plan.deploy));
+    let (mut beliefs, shape) = (Beliefs::default(), run.plan().shape);
     for event in run.events.iter().filter(|_| shape.has_leaders) {
         beliefs.apply_event(event);
     }
@@ -220,7 +219,10 @@ fn gaps_between_jobs(run: &Run) -> String {
 fn headline(finding: &Finding) -> String {
     let anomaly = finding.first.anomaly;
     let symbol = verdict_text::severity_symbol(anomaly.severity);
-    format!("{symbol} {}", truncate_text(&verdict_text::headline(anomaly), MAX_TEXT))
+    format!(
+        "{symbol} {}",
+        truncate_text(&verdict_text::headline(&finding.first), MAX_TEXT)
+    )
 }
 
 fn mentioned(finding: &Finding) -> String {
@@ -251,11 +253,7 @@ fn explained(finding: &Finding, account: &Account, report: Option<&str>, verbose
         let _ = writeln!(text, "  folded:  {}", finding.describe_folded());
     }
     for n in finding.folded.iter().filter(|n| verbose && n.index < MAX_FINDINGS) {
-        let _ = writeln!(
-            text,
-            "    {}",
-            truncate_text(&verdict_text::headline(n.anomaly), MAX_TEXT)
-        );
+        let _ = writeln!(text, "    {}", truncate_text(&verdict_text::headline(n), MAX_TEXT));
     }
     if let Some(report) = report {
         let _ = writeln!(

@@ -1,6 +1,7 @@
 //! Converts verdicts to names and symbols, and summarizes the result of a run in one sentence.
-use crate::findings::group_anomalies;
+use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::text::{plural, show_hidden_chars};
+use splitbrain_core::model::{Model, OwnGuarantee};
 use splitbrain_core::verdict::{OverlapActivity, worst_validity};
 use splitbrain_core::{Anomaly, Epoch, Guarantee, Header, Severity, Validity, Verdict, deploy};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,9 +59,14 @@ pub fn severity_symbol(s: Severity) -> &'static str {
 }
 
 /// Names an anomaly in one line, for example `violation of leader-per-epoch: n1 and n3 both led in epoch 7`.
-pub fn headline(anomaly: &Anomaly) -> String {
+pub fn headline(found: &NumberedAnomaly) -> String {
+    headline_of(found.checker, found.anomaly)
+}
+
+/// Like [`headline`], for an anomaly of this checker.
+pub fn headline_of(checker: &str, anomaly: &Anomaly) -> String {
     let (severity, title) = (severity_name(anomaly.severity), show_hidden_chars(&anomaly.title));
-    format!("{severity} of {}: {title}", anomaly.guarantee.name())
+    format!("{severity} of {}: {title}", OwnGuarantee::of(checker, anomaly).name())
 }
 
 /// Returns the number of anomalies with this severity.
@@ -80,7 +86,8 @@ fn affected_guarantees(verdicts: &[Verdict], severity: Severity) -> (u64, String
     for verdict in verdicts {
         count += anomaly_count(verdict, severity);
         for anomaly in verdict.anomalies.iter().filter(|a| a.severity == severity) {
-            names.insert(anomaly.guarantee, anomaly.guarantee.name());
+            let guarantee = OwnGuarantee::of(&verdict.checker, anomaly);
+            names.insert(guarantee, guarantee.name());
         }
     }
     (count, names.into_values().collect::<Vec<_>>().join(", "))
@@ -112,7 +119,7 @@ pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
 
 /// Summarizes a run without a verdict for a reader who gets its error too.
 pub(crate) fn failure_summary(header: &Header) -> String {
-    let (system, seed) = (header.plan.title(), header.seed);
+    let (system, seed) = (Model::of(&header.plan).title(), header.seed);
     format!("No verdict for {system} (seed {seed}): the run was aborted.")
 }
 
@@ -120,21 +127,21 @@ pub(crate) fn failure_summary(header: &Header) -> String {
 fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
     let firsts = group_anomalies(&header.promises, verdicts)
         .into_iter()
-        .map(|finding| finding.first.anomaly);
+        .map(|finding| finding.first);
     let firsts = BTreeSet::from_iter(
         firsts
-            .filter(|a| a.severity == Severity::Violation)
-            .map(|a| a.guarantee),
+            .filter(|first| first.anomaly.severity == Severity::Violation)
+            .map(|first| first.guarantee()),
     );
     let (mut own, mut following) = (0, 0);
     for verdict in verdicts {
         let follows = verdict
             .anomalies
             .first()
-            .is_some_and(|a| !firsts.contains(&a.guarantee));
+            .is_some_and(|a| !firsts.contains(&OwnGuarantee::of(&verdict.checker, a)));
         *(if follows { &mut following } else { &mut own }) += anomaly_count(verdict, Severity::Violation);
     }
-    let names = Vec::from_iter(firsts.into_iter().map(Guarantee::name)).join(", ");
+    let names = Vec::from_iter(firsts.into_iter().map(OwnGuarantee::name)).join(", ");
     let names = if names.is_empty() { "a promise" } else { &names };
     let own = plural(own.max(1), "violation", "violations");
     match following {
@@ -144,7 +151,7 @@ fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
 }
 
 fn result_sentence(header: &Header, verdicts: &[Verdict]) -> String {
-    let system = show_hidden_chars(&header.plan.title()).into_owned();
+    let system = show_hidden_chars(&Model::of(&header.plan).title()).into_owned();
     let system = match &header.plan.mutant {
         Some(mutant) => format!("{system} with the mutant {mutant}", mutant = show_hidden_chars(mutant)),
         None => system,

@@ -41,8 +41,9 @@ use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::keys::Holders;
+use splitbrain_core::model::Model;
 use splitbrain_core::op::Outcome;
-use splitbrain_core::plan::{FencingDevice, Plan};
+use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
 use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand, SmallMap};
 
@@ -124,13 +125,8 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
 
 /// Like [`execute_run`], with what `plan` adds: the restart policies of its hosts, and its keys, holders and jobs.
 #[doc(hidden)]
-pub fn execute_run_of_plan(setup: EventLoopInputs<'_>, plan: &Plan, lookout: Option<Box<dyn Lookout>>) -> RunOutcome {
-    execute(
-        setup,
-        &plan.compose.options().restarting,
-        Holders::new(&plan.deploy),
-        lookout,
-    )
+pub fn execute_run_of_plan(setup: EventLoopInputs<'_>, plan: &Model, lookout: Option<Box<dyn Lookout>>) -> RunOutcome {
+    execute(setup, &plan.compose.restarting, Holders::new(plan), lookout)
 }
 
 /// A host in `restarting` that exits in the setup phase has not crashed, and is restarted.

@@ -8,6 +8,7 @@ use splitbrain_core::agreement::LatestStatuses;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, RunPhase};
 use splitbrain_core::keys::Holders;
+use splitbrain_core::model::TypedEvent;
 use splitbrain_core::op::{Answer, Op, Outcome};
 use splitbrain_core::{ClientKind, HostSpec, Name, Nanos, RunView, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
@@ -167,7 +168,7 @@ impl RunState {
     pub fn apply_event(&mut self, event: &Event) {
         if !event.body.is_operation() {
             self.expected_exits.apply_event(event);
-            self.holders.apply_event(event);
+            self.holders.apply_event(&TypedEvent::of(event));
         }
         let belief = self.view.beliefs.apply_event(event);
         match &event.body {

@@ -31,15 +31,16 @@ impl Fault for Connection {
     }
 
     fn used_key(&self, script: &ScheduledFault) -> Option<&'static str> {
-        script.connection.map(|_| "connection")
+        script
+            .connection
+            .filter(|_| script.added().is_none())
+            .map(|_| "connection")
     }
 
     fn configure(&mut self, script: &ScheduledFault) -> Result<(), String> {
         self.0 = script.connection.unwrap_or(self.0);
         match self.0.port {
-            Some(0) if self.0.failing_requests().is_none() => {
-                Err("invalid connection.port 0: expected 1 to 65535".to_string())
-            }
+            Some(0) => Err("invalid connection.port 0: expected 1 to 65535".to_string()),
             _ => Ok(()),
         }
     }
@@ -49,11 +50,7 @@ impl Fault for Connection {
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let mode = self
-            .0
-            .failing_requests()
-            .map_or(self.0.mode.name(), |_| "failing requests");
-        let what = format!("{mode} of {}: {}", strike.names(), self.0);
+        let what = format!("{} of {}: {}", self.0.mode.name(), strike.names(), self.0);
         Some(impair(what, &strike, Impairment::Connection(self.0)))
     }
 

@@ -1,8 +1,6 @@
 //! Each module implements one kind of fault: its possible targets, its random parameters, and its actions.
 //!
-//! To add a kind of fault, add a module here, a line in [`of_kind`] and a variant of [`FaultKind`]. A new
-//! [`splitbrain_core::Action`] is necessary only if no existing action has the required effect. Each environment must
-//! implement the new action.
+//! To add a kind of fault, add a module here, a line in [`of_entry`] and a variant of [`AddedFault`].
 mod clock;
 mod command;
 mod connection;
@@ -16,6 +14,7 @@ mod packet;
 mod partition;
 mod pause;
 mod point;
+mod requests;
 mod resign;
 mod terminate;
 
@@ -29,6 +28,7 @@ use rand::RngExt;
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::fault::{FaultKind, Grudge};
 use splitbrain_core::impairment::Impairment;
+use splitbrain_core::model::AddedFault;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::{self, Rng};
 use splitbrain_core::{Action, Name, SmallMap};
@@ -110,6 +110,20 @@ pub(crate) fn draw(kind: FaultKind, streams: &mut Streams, has_units: bool) -> B
         fault.fit_to_units();
     }
     fault
+}
+
+/// Creates the fault of a script entry. Its missing parameters are random.
+pub(crate) fn of_entry(
+    entry: &ScheduledFault,
+    streams: &mut Streams,
+    has_units: bool,
+) -> Result<Box<dyn Fault>, String> {
+    // Each entry takes the same random numbers.
+    let mut drawn = draw(entry.fault, streams, has_units);
+    Ok(match entry.added().cloned() {
+        None => drawn.configure(entry).map(|()| drawn)?,
+        Some(AddedFault::Requests(requests)) => Box::new(requests::Requests(requests)),
+    })
 }
 
 /// Random number generators for the schedule and for the parameters of faults.

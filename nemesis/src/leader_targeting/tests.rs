@@ -1,5 +1,6 @@
 //! Tests of the results *hit* and *moved*.
 use super::*;
+use splitbrain_core::Plan;
 use splitbrain_core::event::{FaultStep, Process};
 use splitbrain_core::{Disk, FaultKind, Nanos, Token};
 
@@ -90,11 +91,16 @@ fn check(events: &[Event], want: TargetMatch, words: &str) {
 fn a_key_selects_its_own_leader_and_a_run_without_keys_refuses_it() {
     let mut plan = splitbrain_core::Plan::new("candidate", splitbrain_core::Environment::Local);
     plan.faults.targets = vec![Target::leader_of("b")];
-    assert!(LeaderTargeting::new(&plan).err().unwrap().contains("have no keys"));
+    assert!(
+        LeaderTargeting::new(&Model::of(&plan))
+            .err()
+            .unwrap()
+            .contains("have no keys")
+    );
     let mut added = plan.deploy.added();
     added.keys = Some(splitbrain_core::added::KeyList::Count(std::num::NonZeroU32::MIN));
     plan.deploy.set_added(&added);
-    let mut leaders = LeaderTargeting::new(&plan).unwrap();
+    let mut leaders = LeaderTargeting::new(&Model::of(&plan)).unwrap();
     for (host, key, epoch) in [("n1", "0", 9), ("n2", "b", 2), ("n3", "b", 1)] {
         let (key, epoch, token, reign) = (key.to_string(), Epoch(epoch), None, Reign(1));
         let elected = splitbrain_core::added::AddedEvent::KeyElected {
@@ -266,7 +272,7 @@ fn of_program(elected: Option<&str>, job: Option<&str>) -> LeaderTargeting {
     let mut added = plan.deploy.added();
     added.candidate.observe.job = job.map(String::from);
     plan.deploy.set_added(&added);
-    LeaderTargeting::new(&plan).unwrap()
+    LeaderTargeting::new(&Model::of(&plan)).unwrap()
 }
 
 #[test]

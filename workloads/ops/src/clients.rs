@@ -11,7 +11,8 @@
 //! The final phase repeats `scan` until all servers have every acknowledged write, or until their contents have
 //! stopped changing.
 use splitbrain_core::clients::ClientLog;
-use splitbrain_core::{Body, ClientKind, Command, Event, Kind, Name, Nanos, NextCommand, Op, Plan, RunView};
+use splitbrain_core::model::{Model, Subject, TypedEvent};
+use splitbrain_core::{Body, ClientKind, Command, Event, Kind, Name, Nanos, NextCommand, Op, RunView};
 use std::collections::{BTreeMap, BTreeSet};
 
 const TICK: Nanos = Nanos::millis(100);
@@ -60,11 +61,11 @@ pub(crate) struct Clients {
 
 impl Clients {
     /// Returns `None` if the plan has no clients.
-    pub(crate) fn new(plan: &Plan) -> Option<Clients> {
+    pub(crate) fn new(plan: &Model) -> Option<Clients> {
         plan.deploy.has_clients().then(|| Clients {
             recovery: Nanos::secs(15),
             log: ClientLog::default(),
-            leads_by_writes: plan.deploy.leads_by_writes(),
+            leads_by_writes: plan.subject == Subject::Database,
             uses_set: plan.clients_use_set(),
             gap: crate::source::gap_of(plan),
             servers: BTreeMap::new(),
@@ -78,7 +79,7 @@ impl Clients {
 
     pub(crate) fn notify(&mut self, event: &Event) {
         let known = self.log.operations.len();
-        self.log.apply_event(event);
+        self.log.apply_event(&TypedEvent::of(event));
         for write in self.log.operations[known..].iter().filter(|it| it.kind.is_write()) {
             self.reported = self.reported.max(write.end);
             let activity = self.servers.entry(self.log.source(write).server).or_default();

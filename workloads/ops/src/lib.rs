@@ -26,6 +26,7 @@ use poll_schedule::PollSchedule;
 use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
+use splitbrain_core::model::{Model, OwnWorkload};
 use splitbrain_core::{
     Body, ClientKind, Command, Event, Generator, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView, SmallSet,
     plan,
@@ -73,14 +74,17 @@ impl Workload {
     /// Creates the workload that `plan` selects. The workload invokes operations on `hosts`. `operations` contains
     /// the names of the operations that the system supports. For an observed program, the plan determines them.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec], operations: &[&'static str]) -> Workload {
+        let plan = &Model::of(plan);
         let operations = plan.deploy.observer_operations().unwrap_or(operations);
-        let source: Box<dyn OperationSource> = match plan.workload {
+        let source: Box<dyn OperationSource> = match plan.own_workload {
             _ if plan.deploy.has_clients() => Box::new(leadership::Leadership::new(plan, operations)),
-            plan::Workload::Leadership => Box::new(leadership::Leadership::new(plan, operations)),
-            plan::Workload::Sequence => Box::new(sequence::Sequence::new(plan)),
-            plan::Workload::Jobs => Box::new(jobs::Jobs::new(plan)),
-            plan::Workload::Lock => Box::new(lock::Lock::new(plan, operations)),
-            plan::Workload::Register => Box::new(register::Register::new(plan)),
+            OwnWorkload::Released(plan::Workload::Leadership) => {
+                Box::new(leadership::Leadership::new(plan, operations))
+            }
+            OwnWorkload::Released(plan::Workload::Sequence) => Box::new(sequence::Sequence::new(plan)),
+            OwnWorkload::Released(plan::Workload::Jobs) => Box::new(jobs::Jobs::new(plan)),
+            OwnWorkload::Released(plan::Workload::Lock) => Box::new(lock::Lock::new(plan, operations)),
+            OwnWorkload::Released(plan::Workload::Register) => Box::new(register::Register::new(plan)),
         };
         Workload {
             scans: scans::Scans::new(plan, hosts, operations),

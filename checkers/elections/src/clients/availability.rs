@@ -8,10 +8,11 @@ use crate::findings::{Findings, anomaly};
 use crate::state::State;
 use splitbrain_core::clients::{ClientFigures, FaultFigures, Gap, Operation};
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
 
 pub(crate) const OUTAGE: CheckerInfo = CheckerInfo {
-    name: "outage",
+    name: OwnGuarantee::Outage.name(),
     about: "no time without an acknowledged write exceeds the key max-outage of the clients",
     applies: |header| header.plan.deploy.has_clients(),
     new: || Box::new(AtEnd(judge_outage)),
@@ -32,8 +33,8 @@ fn attempted_time(state: &State, gap: Gap) -> Nanos {
         .header
         .plan
         .deploy
-        .added()
         .client
+        .clone()
         .unwrap_or_default()
         .operation_timeout();
     state.clients.attempted_time(gap, RETRY_DELAY, timeout * 3)
@@ -73,8 +74,8 @@ fn judge_outage(state: &State) -> Verdict {
         .header
         .plan
         .deploy
-        .added()
         .client
+        .as_ref()
         .and_then(|client| client.max_outage);
     faults.retain(|it| bound.is_some_and(|bound| it.write_outage.duration > bound));
     // The last fault that shares a gap with the time before the first one names it.
@@ -89,7 +90,10 @@ fn judge_outage(state: &State) -> Verdict {
             "no write was acknowledged for {} ({}), and max-outage is {bound}",
             gap.duration, it.description
         );
-        describe(state, gap, title)
+        Anomaly {
+            severity: state.severity_of_added(OwnGuarantee::Outage),
+            ..describe(state, gap, title)
+        }
     }));
     let summary = format!("the longest time without an acknowledged write was {writes}");
     let mut verdict = match anomalies.is_empty() && !faults.is_empty() {

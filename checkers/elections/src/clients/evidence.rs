@@ -77,7 +77,7 @@ fn judge(state: &State) -> Verdict {
         BTreeSet::from_iter(operations.filter_map(|it| log.source(it).server))
     };
     let silent = &servers(false) - &servers(true);
-    let client = state.header.plan.deploy.added().client;
+    let client = state.header.plan.deploy.client.as_ref();
     if !silent.is_empty() && client.is_none_or(|client| client.is_direct()) {
         summary += &format!("; no operation succeeded on {}", name::format_list(silent));
     }

@@ -138,8 +138,8 @@ impl Checker for DurableWrites {
             .header
             .plan
             .deploy
-            .added()
             .client
+            .as_ref()
             .and_then(|client| client.max_loss);
         let judge = |loss: &Loss| {
             let (server, (from, to)) = (

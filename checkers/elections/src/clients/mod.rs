@@ -13,7 +13,9 @@ pub(crate) use evidence::CLIENTS;
 pub(crate) use values::WRITTEN_VALUES;
 
 use crate::checker::CheckerInfo;
-use splitbrain_core::{Guarantee, Header};
+use splitbrain_core::Guarantee;
+use splitbrain_core::model::Subject;
+use splitbrain_core::model::TypedHeader;
 
 /// Checkers that read no beliefs.
 const WITHOUT_BELIEFS: [&str; 7] = [
@@ -27,8 +29,8 @@ const WITHOUT_BELIEFS: [&str; 7] = [
 ];
 
 /// Returns the checker that takes the place of `usual` in a run with clients.
-pub(crate) fn variant(usual: CheckerInfo, header: &Header) -> Option<CheckerInfo> {
-    let has_signal = !header.plan.deploy.leads_by_writes();
+pub(crate) fn variant(usual: CheckerInfo, header: &TypedHeader) -> Option<CheckerInfo> {
+    let has_signal = header.plan.subject != Subject::Database;
     match usual.name.parse() {
         Ok(Guarantee::DurableWrites) => Some(losses::DURABLE_WRITES),
         Ok(Guarantee::ReplicaAgreement) => Some(values::REPLICAS),

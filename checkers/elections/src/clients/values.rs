@@ -6,11 +6,14 @@ use crate::findings::{Findings, anomaly, count};
 use crate::state::State;
 use splitbrain_core::clients::{ClientLog, Contents, OperationKind, Origin};
 use splitbrain_core::event::Position;
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, FaultKind, Guarantee, Kind, Name, Severity, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
+const GUARANTEE: OwnGuarantee = OwnGuarantee::WrittenValues;
+
 pub(crate) const WRITTEN_VALUES: CheckerInfo = CheckerInfo {
-    name: "written-values",
+    name: GUARANTEE.name(),
     about: "no read returns a value that nobody wrote, or whose write was rejected",
     applies: |header| header.plan.deploy.has_clients(),
     new: || Box::new(AtEnd(judge_values)),
@@ -79,7 +82,8 @@ fn describe(state: &State, sightings: &Sightings, what: &str) -> Option<Anomaly>
         "reads returned {} {what}",
         count(sightings.len() as u64, "value", "values")
     );
-    let mut found = anomaly(Guarantee::DurableWrites, title, story, &evidence, server.as_slice());
+    let mut found = anomaly(GUARANTEE.nearest(), title, story, &evidence, server.as_slice());
+    found.severity = state.severity_of_added(GUARANTEE);
     // A system that may lose writes must still not invent them. Only a damaged file excuses this.
     if state
         .fault_log
@@ -97,7 +101,7 @@ fn judge_values(state: &State) -> Verdict {
         return Verdict::unknown(WRITTEN_VALUES.name, defect.clone());
     }
     let [foreign, rejected] = unexplained_values(&state.clients);
-    let client = state.header.plan.deploy.added().client;
+    let client = state.header.plan.deploy.client.as_ref();
     // A template or a command of the plan can also pick up numbers that are no values of this run.
     let has_driver = client.is_some_and(|client| client.read.is_none() && client.get.is_none());
     let invented = describe(state, &foreign, "that nobody wrote").filter(|_| has_driver);

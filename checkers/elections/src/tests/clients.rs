@@ -3,6 +3,7 @@ use super::*;
 use splitbrain_core::added::{AddedEvent, ClientsStarted, ContentsPart, OperationBatch, OperationGroup};
 use splitbrain_core::clients::OperationKind::{self, Add, Get, Set};
 use splitbrain_core::clients::{ClientFigures, VALUES_PER_CLIENT};
+use splitbrain_core::model::TypedHeader;
 
 /// Returns the header of a run without a signal. `keys` are further keys of `[deploy.client]`.
 pub(super) fn client_header(keys: serde_json::Value) -> Header {
@@ -151,7 +152,9 @@ impl Story {
     }
 
     fn figures(&self) -> ClientFigures {
-        ClientFigures::of_run(&self.header, &self.events).unwrap().1
+        ClientFigures::of_run(&TypedHeader::of(&self.header), &self.events)
+            .unwrap()
+            .1
     }
 }
 

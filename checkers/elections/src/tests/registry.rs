@@ -4,6 +4,7 @@ use crate::checker::Checker;
 use crate::findings::{Findings, anomaly};
 use crate::state::State;
 use crate::{CheckerInfo, Judge, coverage};
+use splitbrain_core::model::TypedHeader;
 use splitbrain_core::plan::{FencingDevice, Storage};
 
 #[test]
@@ -21,7 +22,7 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
             })
             .chain([observed::observed_header()])
             .chain([clients::client_header(serde_json::json!({}))])
-            .find(|header| (checker.applies)(header));
+            .find(|header| (checker.applies)(&TypedHeader::of(header)));
         let mut judge = Judge::with(State::new(&header.expect(checker.name)), &[*checker]);
         history("10 n1 elected 1/1")
             .iter()
@@ -79,7 +80,9 @@ fn a_new_checker_is_one_module_and_one_entry() {
 #[test]
 fn checkers_apply_to_what_is_there() {
     let all = |header: &Header| -> Vec<&str> {
-        let applicable = crate::CHECKERS.iter().filter(|checker| (checker.applies)(header));
+        let applicable = crate::CHECKERS
+            .iter()
+            .filter(|checker| (checker.applies)(&TypedHeader::of(header)));
         applicable.map(|checker| checker.name).collect()
     };
     let applies = |header: &Header, checker| all(header).contains(&checker);

@@ -4,7 +4,7 @@ use super::host::{Shared, SshHost};
 use super::inventory::{self, InventoryHost};
 use super::target::Destination;
 use anyhow::{Result, bail, ensure};
-use splitbrain_core::environment::Ssh;
+use splitbrain_core::model::Ssh;
 use splitbrain_host::remote::Remote;
 use splitbrain_host::wildcard;
 use std::collections::BTreeMap;
@@ -31,9 +31,9 @@ pub(super) fn into_remotes(machines: Vec<ListedMachine>) -> Vec<Arc<dyn Remote>>
 
 /// Returns the machines of `hosts`, or else those of the inventory.
 pub(super) fn machines(settings: &Ssh) -> Result<Vec<ListedMachine>> {
-    let inventory = settings.added().inventory.map(|file| inventory::read(&file));
+    let inventory = settings.inventory.as_deref().map(inventory::read);
     let inventory = inventory.transpose()?.unwrap_or_default();
-    let entries = Vec::from_iter(settings.listed_hosts());
+    let entries = &settings.hosts;
     ensure!(
         !entries.is_empty() || !inventory.is_empty(),
         "no ssh hosts given: pass --hosts USER@HOST:PORT,... or set `hosts` in the plan's section [ssh]"

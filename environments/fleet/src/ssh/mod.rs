@@ -52,7 +52,8 @@ use std::sync::Arc;
 /// Returns one [`Remote`] per host of the plan's section `[ssh]`, in the plan's order. Validates the settings, but
 /// opens no connection.
 pub fn prepare_hosts(settings: &Ssh) -> Result<Vec<Arc<dyn Remote>>> {
-    Ok(listing::into_remotes(listing::machines(settings)?))
+    let settings = splitbrain_core::model::Ssh::decode(settings).map_err(anyhow::Error::msg)?;
+    Ok(listing::into_remotes(listing::machines(&settings)?))
 }
 
 /// Checks whether this machine has SSH keys and a `known_hosts` file.

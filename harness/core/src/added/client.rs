@@ -1,6 +1,4 @@
 //! The table `[deploy.client]`, and the added keys of `[deploy.workload]`.
-use crate::deploy::{Deploy, Observe};
-use crate::plan::{Plan, Workload};
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU16;
@@ -15,11 +13,14 @@ pub struct Client {
     pub url: String,
     /// Hosts or compose services beside which clients run, separated by commas. Default: [see
     /// below](#where-clients-run).
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
     /// Number of further hosts `client1`, `client2`, ... that run only clients; not with your own containers or pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hosts: Option<NonZeroU16>,
     /// Writing connections from each host to each address, up to 64; each one writes at the top-level `rate`. Default:
     /// `1`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<NonZeroU16>,
     /// Time limit for a connection attempt, and for an operation; each client adds up to a quarter. Default: `"2s"`.
     #[serde(default, with = "time::optional_text", skip_serializing_if = "Option::is_none")]
@@ -34,26 +35,37 @@ pub struct Client {
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub max_loss: Option<Nanos>,
     /// With `{name}` or `{ip}`: whether the faults wait until each server has accepted a client that runs beside it.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub await_servers: Option<bool>,
     /// Whether the data of the run stays in the database.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<bool>,
     /// [HTTP](#http): request that stores `{value}`; optional in the workload `register`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub write: Option<String>,
     /// HTTP: request that returns all stored numbers; optional in the workload `register`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub read: Option<String>,
     /// HTTP: request that sets the register to `{value}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub set: Option<String>,
     /// HTTP: request that returns the register; a success without a number has found an empty register.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub get: Option<String>,
     /// HTTP: request that removes the data of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub remove: Option<String>,
     /// HTTP: regular expression whose group captures each number of a response. Default: the body consists of numbers.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub values: Option<String>,
     /// HTTP: whether these numbers are encoded in base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<bool>,
     /// HTTP: regular expression for `STATUS BODY` of a write that certainly had no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected: Option<String>,
     /// HTTP: regular expression that `STATUS BODY` of a successful write must also match.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub acknowledged: Option<String>,
 }
 
@@ -74,44 +86,11 @@ impl Client {
 
 /// Keys of the table `[deploy.workload]` that are no fields of [`WorkloadCommands`](crate::deploy::WorkloadCommands).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case", default)]
 #[non_exhaustive]
 pub struct WorkloadKeys {
-    /// For `workload = "register"`: stores `{value}` in a register; the run then has [clients](clients.md#commands).
+    /// The key `set`.
     pub set: Option<String>,
-    /// Prints the register, or nothing if it is empty.
+    /// The key `get`.
     pub get: Option<String>,
-}
-
-impl Deploy {
-    /// Returns `true` if clients on the hosts choose and record their own operations.
-    #[doc(hidden)]
-    pub fn has_clients(&self) -> bool {
-        let added = self.added();
-        added.client.is_some() || added.workload != WorkloadKeys::default()
-    }
-
-    /// Returns `true` if the plan has no signal, so that a server leads while it acknowledges writes.
-    #[doc(hidden)]
-    pub fn leads_by_writes(&self) -> bool {
-        self.judged_signal() == Some(&Observe::default()) && self.has_clients()
-    }
-}
-
-impl Plan {
-    /// Returns `true` if the clients add numbers to a set, which the end of the run reads.
-    #[doc(hidden)]
-    pub fn clients_use_set(&self) -> bool {
-        match self.deploy.added().client {
-            Some(client) => client.write.is_some() || !client.url.to_ascii_lowercase().starts_with("http"),
-            None => self.deploy.has_clients() && (self.deploy.workload.iter()).any(|both| !both.write.is_empty()),
-        }
-    }
-
-    /// Returns `true` if the clients write and read a register.
-    #[doc(hidden)]
-    pub fn clients_use_register(&self) -> bool {
-        self.workload == Workload::Register && self.deploy.has_clients()
-    }
 }

@@ -1,5 +1,5 @@
 //! Machines whose services run already, under systemd.
-use crate::{HostRole, Name, Plan};
+use crate::{HostRole, Name};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
@@ -70,25 +70,4 @@ pub struct FollowedUnits {
     pub restarts_first: bool,
     /// Whether the observer reads a log file instead of the journal.
     pub has_log_file: bool,
-}
-
-impl Plan {
-    /// Returns `true` if the run attaches to the systemd units of machines.
-    pub fn attaches_to_machines(&self) -> bool {
-        let added = self.deploy.added();
-        !added.server.units.is_empty() || !added.candidate.units.is_empty()
-    }
-
-    /// Returns a line for each container, pod or machine that the run attaches to.
-    pub fn attached_targets(&self) -> Vec<String> {
-        let describe = |machine: Machine| {
-            let (role, units) = (machine.role.name(), machine.units.join(", "));
-            format!(
-                "{role} {}: {} at {}, {units}",
-                machine.host, machine.name, machine.address
-            )
-        };
-        let machines = self.deploy.added().targets.into_iter().map(describe);
-        self.compose.attached_containers().chain(machines).collect()
-    }
 }

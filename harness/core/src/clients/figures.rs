@@ -9,7 +9,8 @@ use super::contents::Loss;
 use super::log::{ClientLog, Origin};
 use super::operation::{Operation, OperationKind};
 use crate::fault_log::{FaultLog, LoggedFault};
-use crate::{Event, Guarantee, Header, Kind, Name, Nanos};
+use crate::model::TypedHeader;
+use crate::{Event, Guarantee, Kind, Name, Nanos};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,7 +99,7 @@ pub struct ClientFigures {
 
 impl ClientFigures {
     /// Returns the log and the figures of a history, or `None` if the run has no clients.
-    pub fn of_run(header: &Header, events: &[Event]) -> Option<(ClientLog, ClientFigures)> {
+    pub fn of_run(header: &TypedHeader, events: &[Event]) -> Option<(ClientLog, ClientFigures)> {
         let log = header
             .plan
             .deploy
@@ -111,7 +112,7 @@ impl ClientFigures {
     }
 
     /// Computes the figures.
-    pub fn new(header: &Header, log: &ClientLog, faults: &FaultLog) -> ClientFigures {
+    pub fn new(header: &TypedHeader, log: &ClientLog, faults: &FaultLog) -> ClientFigures {
         let stale = header.plan.clients_use_register().then(|| log.stale_reads());
         let of_host = |host| {
             let own = log.operations.iter().filter(|it| log.source(it).host == host);
@@ -144,7 +145,7 @@ impl Loss<'_> {
 
 impl ClientLog {
     /// Returns the losses, or `None` if no server accepts writes at the end, or if a loss may still be repaired.
-    pub fn proven_losses(&self, header: &Header) -> Option<Vec<Loss<'_>>> {
+    pub fn proven_losses(&self, header: &TypedHeader) -> Option<Vec<Loss<'_>>> {
         let recovery = header.guarantee_time_bound(Guarantee::Recovery).unwrap_or_default();
         let (mut losses, mut reads) = (self.losses(), self.contents());
         let had_losses = !losses.is_empty();
@@ -175,7 +176,7 @@ impl ClientLog {
         (times.windows(2).map(|pair| gap(pair[0], pair[1], true)).chain([last])).collect()
     }
 
-    fn fault_figures(&self, header: &Header, fault_log: &FaultLog) -> Vec<FaultFigures> {
+    fn fault_figures(&self, header: &TypedHeader, fault_log: &FaultLog) -> Vec<FaultFigures> {
         let losses = self.proven_losses(header);
         let lost = BTreeSet::from_iter(losses.iter().flatten().flat_map(|loss| &loss.writes).map(|it| it.value));
         let writes = self.gaps(|it| it.kind.is_write());

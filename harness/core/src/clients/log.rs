@@ -5,6 +5,7 @@ use super::contents::{self, Contents, Loss};
 use super::operation::{Operation, OperationKind};
 use crate::added::{AddedEvent, ContentsPart, OperationBatch};
 use crate::event::{Position, RunPhase};
+use crate::model::TypedEvent;
 use crate::{Body, Event, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,12 +81,12 @@ impl ClientLog {
     /// Reads all events of a history.
     pub fn from_events(events: &[Event]) -> ClientLog {
         let mut log = ClientLog::default();
-        events.iter().for_each(|event| log.apply_event(event));
+        events.iter().for_each(|event| log.apply_event(&TypedEvent::of(event)));
         log
     }
 
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &Event) {
+    pub fn apply_event(&mut self, event: &TypedEvent) {
         match &event.body {
             Body::Observe { host, .. } if event.kind == Kind::Invoke => {
                 if let Some(process) = self.processes.get_mut(host) {
@@ -97,7 +98,7 @@ impl ClientLog {
             } => self.judged_from = Some(event.time),
             Body::Phase { phase: RunPhase::Final } => self.stopped_at = Some(event.time),
             Body::Fault(_) => self.has_seen_fault = true,
-            Body::Surveyed { .. } => match event.body.added() {
+            _ => match event.added.clone() {
                 Some((host, AddedEvent::Clients(started))) => {
                     self.data = started.data;
                     self.start(host, started.clients, event.time);
@@ -106,7 +107,6 @@ impl ClientLog {
                 Some((host, AddedEvent::Contents(part))) => self.add_contents(host, part, event.position()),
                 _ => {}
             },
-            _ => {}
         }
     }
 

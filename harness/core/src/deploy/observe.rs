@@ -5,9 +5,7 @@
 //! - a *signal* shows that a replica believes that it leads ([`Observe`]);
 //! - *work* is a log line that only a leader may write ([`Observe::work`]);
 //! - *effects* are the writes in the program's own resource ([`Effects`]).
-use crate::host::{HostRole, HostSpec};
 use crate::ids::Token;
-use crate::name::Name;
 use crate::named::named_enum;
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
@@ -15,56 +13,48 @@ use std::fmt;
 
 /// Table `observe` of a program. It selects where the program shows that it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Observe {
-    /// Regular expression for the log line of a new leader; the optional group `(?P<epoch>\d+)` is the epoch.
+    /// The key `elected`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elected: Option<String>,
-    /// Regular expression for the line of a leader that steps down; not needed if the program exits instead.
+    /// The key `deposed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deposed: Option<String>,
-    /// Regular expression for a line that only a leader may write; it can be combined with every source.
+    /// The key `work`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub work: Option<String>,
-    /// File that these expressions read instead of standard output and standard error; it may be rotated or truncated.
+    /// The key `log`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` needs `curl`, and accepts
-    /// any certificate.
+    /// The key `url`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// JSON body; with it, the request is a POST.
+    /// The key `post`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub post: Option<String>,
-    /// Command whose output is read like a page.
+    /// The key `command`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `curl` with
-    /// `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals), and otherwise `kubectl`.
+    /// The key `lease`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
-    /// Condition that holds on the page of a leader. Default: required with `url` and `command`.
+    /// The key `leader`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<Selector>,
-    /// Position of the epoch on the page or in the Lease; the epoch 0 counts as no epoch.
+    /// The key `epoch`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Selector>,
-    /// Time between two requests. Default: `"100ms"` for `http`; otherwise `"250ms"`.
+    /// The key `interval`.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub interval: Option<Nanos>,
-    /// Longest time between an event and its line; increase it for an asynchronous logger. Default: `"100ms"`.
+    /// The key `delay`.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub delay: Option<Nanos>,
-    /// Only if `work` is the only source: time without a work line after which a replica no longer leads. Default:
-    /// `"2s"`.
+    /// The key `idle`.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
-    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub idle: Option<Nanos>,
-    /// Whether the history also gets all lines and status fields, as in the runs of
-    /// [`init`](init.md).
+    /// The key `survey`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub survey: bool,
 }
@@ -72,6 +62,8 @@ pub struct Observe {
 impl Observe {
     /// Longest time for which an observer withholds an answer. The checker `step-down` needs an answer every 500 ms.
     pub const MAX_HOLD: Nanos = Nanos::millis(300);
+
+    pub(crate) const DEFAULT_DELAY: Nanos = Nanos::millis(100);
 
     /// Variable in the table `env` of the program that holds the bearer token for `url`.
     pub const TOKEN_VARIABLE: &str = "SPLITBRAIN_STATUS_TOKEN";
@@ -83,7 +75,7 @@ impl Observe {
 
     /// Returns the longest time between an event in the program and its log line.
     pub fn line_delay(&self) -> Nanos {
-        self.delay.unwrap_or(Nanos::millis(100))
+        self.delay.unwrap_or(Observe::DEFAULT_DELAY)
     }
 
     /// Returns how long the observer waits for late log lines before it answers that its replica leads.
@@ -159,23 +151,13 @@ named_enum! {
 
 /// Table `[deploy.effects]`: a command that lists who wrote to the program's own resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Effects {
-    /// Host that runs the command once, after the recovery; a server, or an observed candidate. Default: the first
-    /// host.
+    /// The key `on`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// Prints one row for each write, in the order of the resource: `WRITER`, or `WRITER TOKEN`.
+    /// The key `command`.
     pub command: String,
-}
-
-impl Effects {
-    /// Returns the host that runs the command, or `None` if `hosts` contains no such host.
-    pub fn host(&self, hosts: &[HostSpec]) -> Option<Name> {
-        let names = hosts.iter().filter(|host| host.role != HostRole::Storage);
-        (names.map(|host| host.name)).find(|name| self.on.as_ref().is_none_or(|on| on == name.as_str()))
-    }
 }
 
 /// Consecutive effects of one writer whose tokens do not decrease.
@@ -194,20 +176,18 @@ pub struct WriterRun {
 
 /// Table `[deploy.workload]`: commands that write to the tested system and read from it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct WorkloadCommands {
-    /// Stores the number `{value}`, which is also in `$SPLITBRAIN_VALUE`; the exit status 0 acknowledges the write, and
-    /// any other status leaves its outcome unknown. Default: required without `set`.
+    /// The key `write`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub write: String,
-    /// Prints all stored numbers; the final leader must have every acknowledged number. Default: required with `write`.
+    /// The key `read`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub read: String,
-    /// Regular expression for the output of a write that certainly had no effect, whatever its exit status.
+    /// The key `rejected`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejected: Option<String>,
-    /// Whether only hosts that believe that they lead run `write`.
+    /// The key `leader-only`.
     #[serde(default, rename = "leader-only", skip_serializing_if = "std::ops::Not::not")]
     pub is_leader_only: bool,
 }

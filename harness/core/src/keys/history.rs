@@ -8,10 +8,10 @@
 //! can decide a verdict: the last ones before each change, the first ones after a start, a phase or an unreadable
 //! status, and all answers of a leader that has a reason to step down.
 use super::holders::Holders;
-use super::shape::MAX_KEYS;
 use crate::belief::Claim;
 use crate::event::Position;
-use crate::{Body, Epoch, Event, Header, Kind, Name, Process, Role, Status};
+use crate::model::{MAX_KEYS, TypedEvent, TypedHeader};
+use crate::{Body, Epoch, Event, Kind, Name, Process, Role, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The events of a run with keys, grouped by key.
@@ -51,8 +51,8 @@ struct Answer {
 
 impl KeyedHistory {
     /// Creates an empty history, which has the keys that the plan lists.
-    pub fn new(header: &Header) -> KeyedHistory {
-        let holders = Holders::new(&header.plan.deploy);
+    pub fn new(header: &TypedHeader) -> KeyedHistory {
+        let holders = Holders::new(&header.plan);
         KeyedHistory {
             keys: (holders.required_keys().map(|key| (key.to_string(), Vec::new()))).collect(),
             holders,
@@ -67,7 +67,7 @@ impl KeyedHistory {
     }
 
     /// Like [`KeyedHistory::new`], for a reader that needs only the reigns of all keys other than `keys`.
-    pub fn with_work_of(header: &Header, keys: BTreeSet<String>) -> KeyedHistory {
+    pub fn with_work_of(header: &TypedHeader, keys: BTreeSet<String>) -> KeyedHistory {
         KeyedHistory {
             keeps_work_of: Some(keys),
             ..KeyedHistory::new(header)
@@ -75,22 +75,25 @@ impl KeyedHistory {
     }
 
     /// Adds the next event of the run.
-    pub fn push(&mut self, event: &Event) {
+    pub fn push(&mut self, event: &TypedEvent) {
         if self.has_too_many_keys {
             return;
         }
-        if let Some((key, body)) = event.body.added().and_then(|(host, added)| added.without_key(host)) {
+        if let Some((key, body)) = event.without_key() {
             match body {
                 Body::Effects { .. } if self.holders.shape().has_job_rows => return,
-                Body::Worked { .. } if self.keeps_work_of.as_ref().is_some_and(|keys| !keys.contains(&key)) => return,
+                Body::Worked { .. } if self.keeps_work_of.as_ref().is_some_and(|keys| !keys.contains(key)) => return,
                 _ => {}
             }
-            self.holders.apply_to_key(&key, &body, event.position());
-            self.keys.entry(key).or_default().push(self.own.len());
+            self.holders.apply_event(event);
+            match self.keys.get_mut(key) {
+                Some(positions) => positions.push(self.own.len()),
+                None => drop(self.keys.insert(key.to_string(), vec![self.own.len()])),
+            }
             self.own.push(Event {
                 body,
                 error: None,
-                ..*event
+                ..**event
             });
             self.has_too_many_keys = self.keys.len() > MAX_KEYS;
             return;
@@ -105,7 +108,7 @@ impl KeyedHistory {
             _ => return,
         }
         self.holders.apply_event(event);
-        self.shared.push(event.clone());
+        self.shared.push(Event::clone(event));
     }
 
     fn add_answer(&mut self, event: &Event, host: Name) {

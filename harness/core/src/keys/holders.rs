@@ -3,13 +3,12 @@
 //! Some locks are taken and released all the time, and need no holder at the end of a run. A plan does not say so,
 //! because the history shows it: a holder *releases* a key if it steps down, although no fault began or ended in its
 //! reign. Such a lock has recovered when it is taken again.
-use super::shape::{LeaderShape, MAX_KEYS};
 use crate::added::AddedEvent;
 use crate::agreement::{Agreement, LatestStatuses};
 use crate::belief::Claim;
-use crate::deploy::Deploy;
 use crate::event::Position;
-use crate::{Body, Event, Name, Nanos};
+use crate::model::{LeaderShape, MAX_KEYS, Model, Subject, TypedEvent};
+use crate::{Body, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// Shortest recovery of a system without one lasting leader. A holder can lose its key shortly after a fault.
@@ -52,28 +51,28 @@ impl Key {
 
 impl Holders {
     /// Creates the state at the start of a run.
-    pub fn new(deploy: &Deploy) -> Holders {
-        let (shape, declared) = (LeaderShape::of(deploy), deploy.added().keys);
+    pub fn new(plan: &Model) -> Holders {
+        let (shape, declared) = (plan.shape, &plan.deploy.keys);
         let key = Key {
             is_declared: true,
             ..Key::default()
         };
         let names = declared.iter().flat_map(|keys| keys.names()).take(MAX_KEYS);
         // A queue delivers a job again after its timeout.
-        let timeout = deploy.failure_timeout.filter(|_| shape.has_jobs());
+        let timeout = plan.deploy.failure_timeout.filter(|_| shape.has_jobs());
         Holders {
             has_declared_keys: declared.is_some(),
             min_recovery: MIN_RECOVERY.max(timeout.unwrap_or_default()),
             keys: names.map(|name| (name, key.clone())).collect(),
-            ..Holders::of_shape(shape, deploy)
+            ..Holders::of_shape(shape, plan)
         }
     }
 
     /// Like [`Holders::new`], for a history of this shape without declared keys.
-    pub fn of_shape(shape: LeaderShape, deploy: &Deploy) -> Holders {
+    pub fn of_shape(shape: LeaderShape, plan: &Model) -> Holders {
         Holders {
             shape,
-            is_active: deploy.judged_signal().is_some() || !LeaderShape::of(deploy).is_single(),
+            is_active: plan.subject != Subject::Candidates || !plan.shape.is_single(),
             has_declared_keys: false,
             min_recovery: MIN_RECOVERY,
             keys: BTreeMap::new(),
@@ -90,21 +89,21 @@ impl Holders {
 
     /// Processes the next event of the history.
     #[inline]
-    pub fn apply_event(&mut self, event: &Event) {
+    pub fn apply_event(&mut self, event: &TypedEvent) {
         if self.is_active && !event.body.is_operation() {
             self.apply_change(event);
         }
     }
 
-    fn apply_change(&mut self, event: &Event) {
+    fn apply_change(&mut self, event: &TypedEvent) {
         let at = event.position();
-        match event.body.added() {
+        match event.added {
             Some((host, AddedEvent::Job { .. })) => _ = self.last_jobs.insert(host, at),
-            Some((host, added)) => {
-                if let Some((key, body)) = added.without_key(host) {
-                    self.apply_to_key(&key, &body, at);
-                }
+            Some((_, AddedEvent::KeyElected { .. } | AddedEvent::KeyDeposed { .. })) => {
+                let (key, body) = event.without_key().expect("the event has a key");
+                self.apply_to_key(key, &body, at);
             }
+            Some(_) => {}
             None if self.shape.has_leaders && !self.shape.is_keyed => self.apply_to_key("", &event.body, at),
             None => {}
         }
@@ -123,7 +122,7 @@ impl Holders {
         }
     }
 
-    pub(super) fn apply_to_key(&mut self, name: &str, body: &Body, at: Position) {
+    fn apply_to_key(&mut self, name: &str, body: &Body, at: Position) {
         match *body {
             Body::Elected {
                 host,

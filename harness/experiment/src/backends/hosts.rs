@@ -4,10 +4,10 @@ use super::{HealOptions, HealReport};
 use crate::error::Error;
 use crate::fault_inputs;
 use crate::harness::Harness;
-use crate::placement::Placement;
 use crate::resolved_plan::ResolvedPlan;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::fault::FaultKind;
+use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::system::Requirements;
 use splitbrain_core::{Environment, Nanos, Plan};
@@ -120,12 +120,12 @@ fn connection_failure(plan: &Plan, message: String) -> Error {
 /// Makes the checks of a start that need no host.
 pub fn check_start(resolved: &ResolvedPlan) -> Result<(), Error> {
     let ResolvedPlan { plan, header, .. } = resolved;
-    match resolved.placement {
+    match plan.placement {
         Placement::Sandbox => drop(local_mounts(plan, &Requirements::default())?),
         Placement::Pods => kubernetes::check_settings(&plan.kubernetes)?,
         Placement::ListedMachines => {
             // A plan can be checked on a machine that has no keys.
-            let mut settings = plan.ssh.clone();
+            let mut settings = plan.released().ssh.clone();
             (settings.identity, settings.known_hosts) = (None, None);
             Fleet::check(
                 header.hosts.len(),
@@ -134,7 +134,7 @@ pub fn check_start(resolved: &ResolvedPlan) -> Result<(), Error> {
             )?;
         }
         Placement::ComposeProject => drop(RunningProject::check(&plan.compose)?),
-        Placement::Simulator | Placement::Provided => {}
+        Placement::Simulator | Placement::Containers | Placement::Provided => {}
         Placement::AttachedContainers | Placement::AttachedPods | Placement::AttachedMachines => {}
     }
     Ok(())
@@ -165,7 +165,7 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Error> {
         seed: launch.header.seed,
         pcap: launch.pcap,
         isolation: launch.plan.hosts.isolation,
-        mounts: local_mounts(launch.plan, &requirements)?,
+        mounts: local_mounts(&Model::of(launch.plan), &requirements)?,
         clock: launch.plan.hosts.clock,
         write_back: launch.plan.hosts.write_back,
         use_fault_disks: launch.needs_fuse_disks(),
@@ -180,7 +180,7 @@ pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Error> {
 }
 
 /// Returns the mounts that the programs of a local run need, and the mounts that the plan declares.
-fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<Mount>> {
+fn local_mounts(plan: &Model, requirements: &Requirements) -> anyhow::Result<Vec<Mount>> {
     if plan.hosts.isolation == Isolation::Off {
         return Ok(Vec::new());
     }
@@ -190,7 +190,7 @@ fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<
             .iter()
             .flat_map(|(_, program)| mounts_for_program(&program.path)),
     );
-    for command in plan.deploy.commands() {
+    for command in plan.released().deploy.commands() {
         mounts.extend(mounts_for_shell_command(command));
     }
     for entry in crate::project_folder::entries(plan) {
@@ -238,13 +238,14 @@ pub fn start_machines(
     launch: &RunStartInput,
     list: impl Fn() -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Error> {
-    if !launch.plan.attaches_to_machines() {
+    let plan = &Model::of(launch.plan);
+    if plan.placement != Placement::AttachedMachines {
         return start_remote(launch, |_| list());
     }
     let requirements = launch.requirements();
     let config = remote_config(launch, &requirements)?;
     tracing::debug!(waits_for = format!("the agents on {} machines", config.hosts.len()));
-    let fleet = ssh::attach::start(config, launch.plan).map_err(|error| Error::usage_error(format!("{error:#}")))?;
+    let fleet = ssh::attach::start(config, plan).map_err(|error| Error::usage_error(format!("{error:#}")))?;
     launch.deploy(fleet, &requirements)
 }
 
@@ -316,7 +317,7 @@ fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<
     let mut settings = launch.plan.hosts.clone();
     if launch.plan.environment == Environment::Docker {
         settings.mounts.extend(fetched_folders(requirements));
-        let entries = crate::project_folder::entries(launch.plan);
+        let entries = crate::project_folder::entries(&Model::of(launch.plan));
         settings
             .mounts
             .extend(entries.iter().map(|entry| entry.display().to_string()));

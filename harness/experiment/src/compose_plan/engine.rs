@@ -1,19 +1,17 @@
 //! Asks Compose, the container engine or the cluster for the user's replicas.
 use super::Replica;
-use crate::placement::Placement;
-use splitbrain_core::Plan;
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::{Compose, Model, Placement};
 use splitbrain_fleet::docker::attach::{RunningContainer, running_containers};
 use splitbrain_fleet::docker::compose::Project;
 use splitbrain_fleet::kubernetes::attach::running_pods;
 
 /// Returns the key `x-splitbrain` of a compose file.
 pub(super) fn embedded_plan(settings: &Compose) -> anyhow::Result<Option<serde_json::Value>> {
-    Ok(Project::read(settings)?.embedded_plan())
+    Ok(Project::of(settings)?.embedded_plan())
 }
 
 pub(super) fn programs(settings: &Compose) -> anyhow::Result<Vec<(String, String)>> {
-    let project = Project::read(settings)?;
+    let project = Project::of(settings)?;
     Ok(settings
         .containers
         .iter()
@@ -22,22 +20,22 @@ pub(super) fn programs(settings: &Compose) -> anyhow::Result<Vec<(String, String
 }
 
 pub(super) fn may_have_jobs(settings: &Compose) -> anyhow::Result<bool> {
-    let project = Project::read(settings)?;
+    let project = Project::of(settings)?;
     Ok(settings
         .containers
         .iter()
-        .any(|it| project.may_be_job(&it.service, settings)))
+        .any(|it| project.may_end(&it.service, settings)))
 }
 
-/// Returns the name of the project, if the replicas belong to one, and the replicas.
-pub(super) fn replicas(plan: &mut Plan) -> anyhow::Result<(Option<String>, Vec<Replica>)> {
+/// Returns the name of the project, if the replicas belong to one, and the replicas. Completes the file of `compose`.
+pub(super) fn replicas(plan: &Model, compose: &mut Compose) -> anyhow::Result<(Option<String>, Vec<Replica>)> {
     match &plan.compose.attach {
         Some(selector) => Ok((
             (!selector.contains('=')).then(|| selector.clone()),
             running_replicas(selector)?,
         )),
-        None if Placement::of(plan) == Placement::AttachedPods => Ok((None, pod_replicas(plan)?)),
-        None => written_replicas(&mut plan.compose).map(|(name, replicas)| (Some(name), replicas)),
+        None if plan.placement == Placement::AttachedPods => Ok((None, pod_replicas(plan)?)),
+        None => written_replicas(compose).map(|(name, replicas)| (Some(name), replicas)),
     }
 }
 
@@ -53,7 +51,7 @@ fn running_replicas(selector: &str) -> anyhow::Result<Vec<Replica>> {
 }
 
 /// The name of a pod changes when it is replaced, so the hosts have numbers.
-fn pod_replicas(plan: &Plan) -> anyhow::Result<Vec<Replica>> {
+fn pod_replicas(plan: &Model) -> anyhow::Result<Vec<Replica>> {
     let replica = |(number, name)| Replica {
         service: "pod".into(),
         number,
@@ -67,15 +65,15 @@ fn pod_replicas(plan: &Plan) -> anyhow::Result<Vec<Replica>> {
 /// Returns the name of the project, and its replicas.
 fn written_replicas(settings: &mut Compose) -> anyhow::Result<(String, Vec<Replica>)> {
     if settings.file.is_empty() {
-        settings.file = Project::listed_file(settings).unwrap_or_default();
+        settings.file = Project::file_in(&settings.env).unwrap_or_default();
     }
     anyhow::ensure!(
         !settings.file.is_empty(),
         "the environment compose needs containers: give a compose file as the plan, or use --attach"
     );
     settings.file = std::path::absolute(&settings.file)?.display().to_string();
-    let (project, mut replicas) = (Project::read(settings)?, Vec::new());
-    for (service, count) in project.host_services(settings)? {
+    let (project, mut replicas) = (Project::of(settings)?, Vec::new());
+    for (service, count) in project.hosts(settings)? {
         replicas.extend((1..=count).map(|number| Replica {
             service: service.to_string(),
             number,

@@ -6,6 +6,7 @@ use super::{FinishedRun, RunExecutor};
 use crate::cancellation::Cancellation;
 use crate::error::Error;
 use crate::progress::Progress;
+use splitbrain_core::model::Model;
 use splitbrain_core::plan::Faults;
 use splitbrain_core::{Nanos, Plan};
 use std::process::{Command, Stdio};
@@ -45,7 +46,7 @@ impl RunExecutor<'_> {
         };
         let cause = match (
             obstacle(&self.execute_on_hosts(&calm, stop)),
-            plan.deploy.added().restore,
+            Model::of(plan).deploy.restore,
         ) {
             (None, _) => None,
             (Some(why), None) => Some(format!("{why}; repair it, or let restore in [deploy] do so")),

@@ -9,6 +9,7 @@ use crate::steering::{Order, Orders};
 use crate::{compose_plan, plan_file};
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::fault::Target;
+use splitbrain_core::model::Model;
 use splitbrain_core::plan::Faults;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Body, Event, FaultKind, HostSpec, Nanos, Plan, Validity};
@@ -29,7 +30,7 @@ const CLIENT_TIME: Nanos = Nanos::secs(3);
 pub(super) struct Runs<'a> {
     harness: &'a Harness,
     /// Complete plan of the survey.
-    pub surveyed: Plan,
+    pub surveyed: Model,
     patience: Nanos,
     dirs: Vec<PathBuf>,
 }
@@ -65,6 +66,7 @@ fn cause_of_exit(run: &Run) -> Option<String> {
 
 impl<'a> Runs<'a> {
     pub fn new(harness: &'a Harness, draft: &Plan) -> Result<Runs<'a>, Error> {
+        let draft = &Model::decode(draft).map_err(Error::usage_error)?;
         let patience = PATIENCE.max(draft.deploy.failure_timeout.unwrap_or_default() * 2);
         let mut plan = without_faults(plan::survey(draft), (patience * 100).min(Nanos::secs(86_400)));
         // The setup phase lasts until the first fault, and its time limit follows from this key.
@@ -82,7 +84,7 @@ impl<'a> Runs<'a> {
         }
         Ok(Runs {
             harness,
-            surveyed: plan_file::complete(plan)?,
+            surveyed: Model::of(&plan_file::complete(plan)?),
             patience,
             dirs: Vec::new(),
         })
@@ -120,14 +122,14 @@ impl<'a> Runs<'a> {
         experiment.orders = Some(orders.clone());
         let hosts = &experiment.header().hosts;
         let servers = Vec::from_iter(hosts.iter().filter(|host| !host.accepts_operations));
-        let probes = plan.deploy.added().judged_signal(&plan.deploy).probes.clone();
+        let probes = plan.deploy.judged_signal().and_then(|signal| signal.probes.clone());
         let invalid = |why| Error::usage_error(format!("invalid probes: {why}"));
         let setting = Setting {
             probes: probe::with_built_in(probes.as_deref()).map_err(invalid)?,
             patience: self.patience,
-            is_attached: plan.attaches(),
+            is_attached: plan.placement.is_attached(),
             server: servers.first().filter(|_| servers.len() == 1).map(|host| host.name),
-            are_servers: !plan.deploy.has_candidates() && !plan.uses_containers_of_user(),
+            are_servers: !plan.deploy.has_candidates() && !plan.placement.has_containers_of_user(),
         };
         let state = RefCell::new((Inquiry::new(self.members(hosts)?, setting), Nanos::ZERO));
         let lasting = self.patience * 10;

@@ -3,6 +3,7 @@ use super::Discovery;
 use crate::plan_text::scale_default_times;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::escape::escape_lines;
+use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Nanos, Plan};
 use splitbrain_definitions::discovery::inquiry::Signal;
@@ -191,17 +192,17 @@ fn has_own_faults(draft: &Plan) -> bool {
 }
 
 fn make_paths_relative(plan: &mut Plan, folder: &Path) {
-    let (mut added, mut ssh) = (plan.deploy.added(), plan.ssh.added());
-    let files = plan.deploy.programs_mut().flat_map(|(_, program)| &mut program.files);
-    let paths = files
-        .chain(added.folders_mut())
-        .chain(&mut ssh.inventory)
-        .chain([&mut plan.compose.file]);
+    let Model {
+        mut deploy, mut ssh, ..
+    } = Model::of(plan);
+    let own = deploy
+        .programs_mut()
+        .flat_map(|it| it.files.iter_mut().chain(&mut it.folder));
+    let paths = own.chain(&mut ssh.inventory).chain([&mut plan.compose.file]);
     paths
         .filter(|path| !path.is_empty())
         .for_each(|path| *path = relative_to(folder, path));
-    plan.deploy.set_added(&added);
-    plan.ssh.set_added(&ssh);
+    (plan.deploy, plan.ssh) = (deploy.encode(), ssh.encode());
 }
 
 fn all_keys(signal: &Signal) -> String {

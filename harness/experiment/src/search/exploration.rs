@@ -7,6 +7,7 @@ use crate::registry::Registry;
 use crate::resolved_plan::header_and_nemesis;
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use splitbrain_core::model::{Model, Subject};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::{Rng, rng_for_label};
 use splitbrain_core::{Nanos, Plan};
@@ -64,8 +65,9 @@ impl Exploration {
             let plan = setting.with_script(vec![fault.clone()]);
             is_permitted(&plan) && registry.resolve(&plan).is_ok()
         };
-        let has_load = varies_rate
-            && (plan.deploy.judged_signal().is_none() || plan.deploy.has_clients() || plan.deploy.workload.is_some());
+        let Model { subject, deploy, .. } = Model::of(plan);
+        let has_load =
+            varies_rate && (subject == Subject::Candidates || deploy.has_clients() || deploy.workload.is_some());
         let rates = Vec::from_iter(
             [plan.rate]
                 .into_iter()

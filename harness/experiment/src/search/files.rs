@@ -27,7 +27,7 @@ impl CorpusFiles {
         let mut settings = Plan {
             seed: None,
             check_standbys: None,
-            ..secrets::masked_plan(plan).with_title(None)
+            ..plan_file::without_title(secrets::masked_plan(plan))
         };
         let prefix_of = |plan: &Plan| format!("{}-{:08x}.", plan.name, seed::derive_seed(0, &plan_file::to_toml(plan)));
         let prefix = prefix_of(&settings);

@@ -5,6 +5,7 @@ use crate::harness::Harness;
 use crate::plan_check::process_names;
 use crate::{run, text_file};
 use splitbrain_core::deploy::HoldsText;
+use splitbrain_core::model::Model;
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
@@ -93,7 +94,8 @@ pub(super) struct Setting {
 impl Setting {
     pub fn new(plan: &Plan, system: &dyn System) -> Setting {
         let header = create_history_header(plan, plan.seed.unwrap_or(0), system);
-        let machines = plan.deploy.added().targets;
+        let plan = &Model::of(plan);
+        let machines = &plan.deploy.targets;
         let effects = plan.deploy.effects.as_ref().and_then(|it| it.host(&header.hosts));
         let role_of = |host: Name| {
             let container = plan.compose.containers.iter().find(|it| it.host == host);
@@ -112,7 +114,7 @@ impl Setting {
         let mut stage = Stage::new(&header, role_of);
         stage.knows_main_server = (system.triggers(plan).iter()).any(|(event, _)| *event == Trigger::ServerElected);
         stage.processes = process_names(plan, system, None).into_iter().collect();
-        let plan = plan.clone();
+        let plan = plan.released().clone();
         Setting { stage, header, plan }
     }
 

@@ -7,6 +7,7 @@ use crate::registry::Registry;
 use crate::resolved_plan::ResolvedPlan;
 use crate::uploads::{self, Uploads};
 use crate::{fault_inputs, plan_file};
+use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
 use splitbrain_search::{FindingKind, Search, Strategy};
 use std::path::{Path, PathBuf};
@@ -59,7 +60,7 @@ impl Harness {
     pub(super) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
         let mut plan = self.without_jobs(prepare_plan(&self.registry, plan, adds_faults)?)?;
         let system = self.registry.system_of(&plan)?;
-        if adds_faults && fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
+        if adds_faults && fault_inputs::obstacle_to_standby_check(&Model::of(&plan), system.as_ref()).is_none() {
             plan.check_standbys.get_or_insert(true);
         }
         Ok(plan)

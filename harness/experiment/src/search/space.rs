@@ -4,6 +4,7 @@
 //! twice as often. A dimension exists only if the plan leaves its value at the default.
 use crate::fault_inputs::obstacle_to_standby_check;
 use crate::registry::Registry;
+use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Environment, FaultKind, HostRole, Plan, seed};
 use splitbrain_systems::{System, custom, variations};
@@ -161,7 +162,7 @@ fn fit_together(plan: &mut Plan, system: &dyn System) {
     if plan.workload == Workload::Lock {
         plan.faults.kinds.retain(|kind| *kind != FaultKind::Resign);
     }
-    if obstacle_to_standby_check(plan, system).is_some() {
+    if obstacle_to_standby_check(&Model::of(plan), system).is_some() {
         plan.check_standbys = None;
     }
 }
@@ -202,7 +203,8 @@ fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setti
             };
             let built_in = variations::of_system(&plan.system).map(|choices| Vec::from_iter(choices.iter().map(owned)));
             let is_free = |options: &Options| options.keys().all(|name| !plan.options.contains_key(name));
-            let free = (built_in.chain(plan.deploy.added().variations)).filter(|choices| choices.iter().all(is_free));
+            let free =
+                (built_in.chain(Model::of(plan).deploy.variations)).filter(|choices| choices.iter().all(is_free));
             return Vec::from_iter(free.map(|choices| Vec::from_iter(choices.into_iter().map(Setting::Options))));
         }
         Varied::Faults => {

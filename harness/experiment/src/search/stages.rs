@@ -17,6 +17,7 @@ use crate::harness::Harness;
 use crate::progress::Progress;
 use crate::run;
 use crate::shard::Shard;
+use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Nanos, Plan, Severity, seed};
 use splitbrain_runner::run_store::{self, SEARCHES_FOLDER};
 use std::time::{Instant, SystemTime};
@@ -83,7 +84,7 @@ pub fn search(
         proposals.for_each(|proposals| proposals.exploration.add_coverage(&mut scorecard));
         Some(scorecard)
     });
-    let title = plan.title();
+    let title = Model::of(&plan).title();
     let mut result = ScoredSearch {
         outcome,
         scorecard,

@@ -27,6 +27,7 @@ use crate::registry::Registry;
 use crate::search::prepare_plan;
 use crate::{fault_inputs, plan_file, run};
 use scenario::Scenario;
+use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{HostRole, Nanos, Plan, deploy};
 use sweeper::Sweeper;
@@ -87,7 +88,7 @@ impl Harness {
 /// Returns the valid plan without faults, and the scenarios for its hosts.
 fn prepare(registry: &Registry, plan: &Plan, options: &SweepOptions) -> Result<(Plan, Vec<Scenario>), Error> {
     let mut plan = plan_file::complete(plan.clone())?;
-    if let Some(why) = fault_inputs::obstacle_to_points(&plan) {
+    if let Some(why) = fault_inputs::obstacle_to_points(Model::of(&plan).placement) {
         return Err(Error::usage_error(format!("a sweep needs exact points, but {why}")));
     }
     if plan.upgrade_to.is_some() {

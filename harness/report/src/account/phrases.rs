@@ -58,7 +58,7 @@ pub fn healing(step: &FaultStep) -> Option<String> {
         }
         _ if step.ends_fault() => Some(format!(
             "The {} of {} ended.",
-            step.kind.display_name(),
+            step.own_kind().display_name(),
             names(&step.targets)
         )),
         _ => None,

@@ -95,7 +95,7 @@ impl<'a> Findings<'a> {
                         summary.quiet { "Folded: " (finding.describe_folded()) }
                         @for n in &finding.folded {
                             details id=(format!("a{}", n.anomaly_number)) {
-                                summary { (truncate_text(&verdict_text::headline(n.anomaly), 300)) }
+                                summary { (truncate_text(&verdict_text::headline(n), 300)) }
                                 (self.evidence(n, &n.anomaly.hosts))
                             }
                         }

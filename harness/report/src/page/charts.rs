@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use splitbrain_core::Nanos;
 use splitbrain_core::availability::leaderless_intervals;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::LeaderShape;
 
 const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
@@ -20,7 +20,7 @@ const RIGHT: f64 = 948.0;
 pub fn charts_section(run: &Run, timeline: &Timeline, with_failovers: bool) -> Markup {
     let (ops, what) = operations_to_chart(timeline);
     let bins = OperationBins::from_operations(timeline, &ops);
-    let shape = LeaderShape::of(&run.header.plan.deploy);
+    let shape = run.plan().shape;
     html! {
         section #availability aria-labelledby="availability-h" {
             h2 #availability-h { "Availability and latency during faults" }

@@ -4,6 +4,7 @@ use crate::text::{format_count, format_duration, format_measurement, show_hidden
 use crate::{Run, verdict_text};
 use maud::{Markup, html};
 use splitbrain_core::deploy::SYSTEM_NAME;
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Guarantee, Holds, Promise, Severity, Validity, Verdict};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,16 +24,14 @@ enum Found {
 /// broken. Only the checker with the same name as the guarantee can report that the guarantee was kept.
 fn found(verdicts: &[Verdict], guarantee: Guarantee, promised: bool) -> Found {
     let seen = |severity| {
-        let of = |v: &&Verdict| {
-            v.anomalies
-                .iter()
-                .any(|a| a.guarantee == guarantee && a.severity == severity)
+        let breaches = |v: &Verdict| {
+            let own = (v.anomalies.iter()).filter(|a| OwnGuarantee::of(&v.checker, a) == guarantee.into());
+            own.filter(|a| a.severity == severity).count() as u64
         };
-        let kept = verdicts.iter().flat_map(|v| &v.anomalies);
-        let n = kept
-            .filter(|a| a.guarantee == guarantee && a.severity == severity)
-            .count() as u64;
-        let own = verdicts.iter().filter(of).find(|v| v.checker == guarantee.name());
+        let n = verdicts.iter().map(breaches).sum();
+        let own = verdicts
+            .iter()
+            .find(|v| v.checker == guarantee.name() && breaches(v) > 0);
         own.map_or(n, |v| verdict_text::anomaly_count(v, severity).max(n))
     };
     match (seen(Severity::Violation), seen(Severity::Hazard)) {

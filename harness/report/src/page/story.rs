@@ -19,7 +19,7 @@ pub fn title_html(finding: &Finding) -> Markup {
     let severity = verdict_text::severity_name(anomaly.severity);
     html! {
         span class=(format!("badge {severity}")) {
-            (verdict_text::severity_symbol(anomaly.severity)) " " (severity) " of " (anomaly.guarantee.name())
+            (verdict_text::severity_symbol(anomaly.severity)) " " (severity) " of " (finding.first.guarantee().name())
         }
         " " (truncate_text(&anomaly.title, 240))
     }
@@ -32,7 +32,7 @@ pub fn story_html(run: &Run, partitions: &Partitions, finding: &Finding, account
         .header
         .promises
         .iter()
-        .find(|promise| promise.guarantee == anomaly.guarantee);
+        .find(|promise| finding.first.guarantee() == promise.guarantee.into());
     let graphs = (account.faults.iter()).filter_map(|fault| Some((fault, partitions.graph(fault.fault_number)?)));
     let hidden = account.hosts.len().saturating_sub(MAX_HOSTS);
     let drawing = drawing(finding, account);

@@ -91,7 +91,7 @@ impl Loop<'_> {
             return false;
         }
         if self.state.holders.has_too_many_keys() && !is_ending {
-            self.fail(splitbrain_core::keys::too_many_keys());
+            self.fail(splitbrain_core::model::too_many_keys());
             return true;
         }
         let over = now >= self.phase_end();

@@ -4,7 +4,7 @@ use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
 use splitbrain_core::fault::Target;
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Guarantee, Header, HostRole, HostSpec, Name, Nanos};
@@ -76,7 +76,7 @@ impl Stage {
             header.failure_timeout(),
             header.guarantee_time_bound(Guarantee::StepDown),
         );
-        let (deploy, shape) = (&header.plan.deploy, LeaderShape::of(&header.plan.deploy));
+        let Model { deploy, shape, .. } = &Model::of(&header.plan);
         let shapes = [
             (Shape::Jobs, shape.has_job_lines),
             (Shape::Keys, shape.has_leaders && !shape.is_single()),
@@ -88,7 +88,7 @@ impl Stage {
                 .into_iter()
                 .filter_map(|(shape, has)| has.then_some(shape))
                 .collect(),
-            job_line: deploy.added().judged_signal(deploy).job.clone(),
+            job_line: deploy.judged_signal().and_then(|signal| signal.job.clone()),
             server_program: deploy.server_system.clone().or(command).unwrap_or_default(),
             timeout,
             notice: (timeout + Nanos::secs(1)).max(step_down.unwrap_or_default().min(MAX_NOTICE)),

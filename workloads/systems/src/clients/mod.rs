@@ -259,8 +259,12 @@ impl System for ClientSystem {
         let mut processes = deployment.server_processes();
         // The candidates do not wait for the servers, because the libraries repeat their requests.
         let candidate = |&host| {
-            self.library
-                .process(&plan, host, "candidate", deployment.env(&plan.deploy.candidate, host))
+            self.library.process(
+                &plan,
+                host,
+                "candidate",
+                deployment.env(&deployment.plan.deploy.candidate, host),
+            )
         };
         processes.extend(deployment.candidates.iter().map(candidate));
         processes

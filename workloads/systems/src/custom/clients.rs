@@ -1,6 +1,6 @@
 //! Checks the table `[deploy.client]`, decides where its clients run, and derives its promises.
 use splitbrain_core::added::Client;
-use splitbrain_core::deploy::{DeployedProgram, Observe};
+use splitbrain_core::model::{Deploy, DeployedProgram, Model, Placement, Subject};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, Promise};
 use splitbrain_definitions::hosts::Addresses;
@@ -17,38 +17,38 @@ const MAX_HOSTS: u16 = 20;
 /// password moves from the URL to a secret variable, so that no stored file and no command line contains it.
 #[doc(hidden)]
 pub fn complete_clients(plan: &mut Plan) {
-    if !plan.deploy.has_clients() {
+    let mut deploy = Deploy::of(&plan.deploy);
+    if !deploy.has_clients() {
         return;
     }
-    let mut added = plan.deploy.added();
-    let password = added.client.as_mut().and_then(|client| take_password(&mut client.url));
-    plan.deploy.set_added(&added);
-    let has_candidates = match plan.deploy.judged_signal() {
-        Some(_) => plan.deploy.has_candidates(),
+    let password = deploy.client.as_mut().and_then(|client| take_password(&mut client.url));
+    let has_candidates = match deploy.judged_signal() {
+        Some(_) => deploy.has_candidates(),
         None => {
             plan.compose.candidates.is_some()
-                || !plan.deploy.candidate.command.is_empty()
-                || !added.candidate.units.is_empty()
+                || !deploy.candidate.command.is_empty()
+                || !deploy.candidate.units.is_empty()
         }
     };
     let program = match has_candidates {
-        true => &mut plan.deploy.candidate,
-        false => plan.deploy.server.get_or_insert_default(),
+        true => &mut deploy.candidate,
+        false => deploy.server.get_or_insert_default(),
     };
     program.observe.get_or_insert_default();
     (program.env).extend(password.map(|password| (Client::PASSWORD_VARIABLE.to_string(), password)));
+    plan.deploy = deploy.encode();
 }
 
 /// Returns the variable with the password, if the plan has one.
-pub(super) fn password(plan: &Plan) -> Option<(String, String)> {
+pub(super) fn password(plan: &Model) -> Option<(String, String)> {
     let mut programs = plan.deploy.server.iter().chain([&plan.deploy.candidate]);
     let value = programs.find_map(|program: &DeployedProgram| program.env.get(Client::PASSWORD_VARIABLE))?;
     Some((Client::PASSWORD_VARIABLE.to_string(), value.clone()))
 }
 
 /// Returns the hosts that run only clients.
-pub(super) fn own_hosts(plan: &Plan) -> Vec<HostSpec> {
-    let count = plan.deploy.added().client.and_then(|client| client.hosts);
+pub(super) fn own_hosts(plan: &Model) -> Vec<HostSpec> {
+    let count = plan.deploy.client.as_ref().and_then(|client| client.hosts);
     numbered_hosts(
         "client",
         count.map_or(0, |count| count.get().into()),
@@ -58,11 +58,11 @@ pub(super) fn own_hosts(plan: &Plan) -> Vec<HostSpec> {
 }
 
 /// Returns the hosts with clients. `hosts` are all hosts of the plan.
-fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
-    let client = plan.deploy.added().client;
-    let is_direct = client.as_ref().is_none_or(Client::is_direct);
+fn client_hosts(plan: &Model, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
+    let client = plan.deploy.client.as_ref();
+    let is_direct = client.is_none_or(Client::is_direct);
     let mut selected = own_hosts(plan);
-    match client.and_then(|client| client.on) {
+    match client.and_then(|client| client.on.as_ref()) {
         None if selected.is_empty() => {
             selected.extend(hosts.iter().filter(|host| host.accepts_operations || !is_direct))
         }
@@ -93,16 +93,16 @@ fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
         .collect())
 }
 
-pub(super) fn check_plan(plan: &Plan, hosts: &[HostSpec]) -> Result<(), String> {
-    let (added, commands) = (plan.deploy.added(), plan.deploy.workload.as_ref());
+pub(super) fn check_plan(plan: &Model, hosts: &[HostSpec]) -> Result<(), String> {
+    let (client, commands) = (plan.deploy.client.as_ref(), plan.deploy.workload.as_ref());
     let is_register = plan.workload == Workload::Register;
     if let Some(commands) = commands {
         let pairs = [
             [!commands.write.is_empty(), !commands.read.is_empty()],
-            [added.workload.set.is_some(), added.workload.get.is_some()],
+            [commands.set.is_some(), commands.get.is_some()],
         ];
         let problem = match pairs {
-            _ if added.client.is_some() => "and [deploy.client] both write to the system: remove one",
+            _ if client.is_some() => "and [deploy.client] both write to the system: remove one",
             [[true, false] | [false, true], _] | [[false, false], [false, false]] => {
                 "needs the commands write and read"
             }
@@ -116,27 +116,27 @@ pub(super) fn check_plan(plan: &Plan, hosts: &[HostSpec]) -> Result<(), String> 
         };
         return Err(format!("[deploy.workload] {problem}"));
     }
-    let Some(client) = added.client else { return Ok(()) };
-    check_client(plan, &client, hosts).map_err(|why| format!("[deploy.client]: {why}"))
+    let Some(client) = client else { return Ok(()) };
+    check_client(plan, client, hosts).map_err(|why| format!("[deploy.client]: {why}"))
 }
 
-fn check_client(plan: &Plan, client: &Client, hosts: &[HostSpec]) -> Result<(), String> {
+fn check_client(plan: &Model, client: &Client, hosts: &[HostSpec]) -> Result<(), String> {
     let first = hosts
         .first()
         .ok_or("the plan has no hosts: add [deploy.server] with the command of the database")?;
     let server = hosts.iter().find(|host| host.accepts_operations).unwrap_or(first).name;
-    let url = plan.deploy.added().with_port(&client.url, server);
+    let url = plan.deploy.with_port(&client.url, server);
     let url = Addresses::from_layout(&ClusterLayout::example(hosts)).expand(&url, server);
     splitbrain_drivers::check(client, &url, plan.workload == Workload::Register).map_err(|error| error.to_string())?;
     let problem = if take_password(&mut client.url.clone()).is_some() || plan.deploy.judged_signal().is_none() {
         "the plan is not complete: read it from a file, or complete it with the library"
-    } else if client.hosts.is_some() && plan.uses_containers_of_user() {
+    } else if client.hosts.is_some() && plan.placement.has_containers_of_user() {
         "the containers are the only hosts: replace hosts with on = \"SERVICE\""
-    } else if client.hosts.is_some() && plan.attaches_to_machines() {
+    } else if client.hosts.is_some() && plan.placement == Placement::AttachedMachines {
         "the machines are the only hosts: replace hosts with on = \"MACHINE\""
     } else if client.hosts.is_some_and(|count| count.get() > MAX_HOSTS) {
         "hosts must be from 1 to 20"
-    } else if client.is_direct() && client.on.is_some() && plan.attaches_to_containers() {
+    } else if client.is_direct() && client.on.is_some() && plan.placement.has_attached_containers() {
         "with {name}, each client of an attached system talks to its own server: remove on"
     } else if client.await_servers == Some(true) && !client.is_direct() {
         "await-servers needs {name} or {ip} in the url"
@@ -156,7 +156,7 @@ pub(super) fn data_name() -> String {
 
 /// Returns the settings of the clients on `host`, or `None` if it has none. `words` stand for the hosts.
 pub(super) fn settings(
-    plan: &Plan,
+    plan: &Model,
     hosts: &[HostSpec],
     addresses: &Addresses,
     mut words: Vec<(String, Name)>,
@@ -166,19 +166,19 @@ pub(super) fn settings(
     let all = plan.deploy.has_clients().then(|| client_hosts(plan, hosts))?.ok()?;
     let position = all.iter().position(|other| *other == host)?;
     let servers = Vec::from_iter(hosts.iter().filter(|it| it.accepts_operations).map(|it| it.name));
-    let client = plan.deploy.added().client;
-    let url = client.as_ref().map_or("", |client| &client.url);
+    let client = plan.deploy.client.as_ref();
+    let url = client.map_or("", |client| &client.url);
     let of_server = |server: &Name| Address {
-        url: addresses.expand(&plan.deploy.added().with_port(url, *server), *server),
+        url: addresses.expand(&plan.deploy.with_port(url, *server), *server),
         server: Some((*server, addresses.0[server])),
         is_read_here: *server == host || (position == 0 && !all.contains(server)),
     };
-    let targets = match client.as_ref().map(Client::is_direct) {
+    let targets = match client.map(Client::is_direct) {
         Some(false) => vec![Address {
             server: None,
             ..of_server(&host)
         }],
-        Some(true) if !plan.attaches_to_containers() => servers.iter().map(of_server).collect(),
+        Some(true) if !plan.placement.has_attached_containers() => servers.iter().map(of_server).collect(),
         // Commands run beside their server, and a restart can change the address of an attached server.
         _ => vec![Address {
             server: Some((host, Ipv4Addr::LOCALHOST.into())),
@@ -190,7 +190,7 @@ pub(super) fn settings(
         host,
         position: (position as u64, all.len() as u64),
         data: data.to_string(),
-        client: client.unwrap_or_default(),
+        client: client.cloned().unwrap_or_default(),
         addresses: targets,
         servers: words,
         interval: Nanos((1e9 / plan.rate) as u64),
@@ -200,24 +200,24 @@ pub(super) fn settings(
 }
 
 /// Returns the commands that replace a driver on `host`, if the plan has them.
-pub(super) fn commands(plan: &Plan, addresses: &Addresses, host: Name) -> Option<ClientCommands> {
-    let (released, added) = (plan.deploy.workload.as_ref()?, plan.deploy.added().workload);
+pub(super) fn commands(plan: &Model, addresses: &Addresses, host: Name) -> Option<ClientCommands> {
+    let commands = plan.deploy.workload.as_ref()?;
     Some(ClientCommands {
-        write: addresses.expand(&released.write, host),
-        read: addresses.expand(&released.read, host),
-        set: addresses.expand(&added.set?, host),
-        get: addresses.expand(&added.get?, host),
-        rejected: released.rejected.clone(),
+        write: addresses.expand(&commands.write, host),
+        read: addresses.expand(&commands.read, host),
+        set: addresses.expand(commands.set.as_ref()?, host),
+        get: addresses.expand(commands.get.as_ref()?, host),
+        rejected: commands.rejected.clone(),
     })
 }
 
 /// Adds the promises about what clients see. Without a signal, removes those about what servers believe.
-pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     use Guarantee::*;
     if !plan.deploy.has_clients() {
         return;
     }
-    let has_signal = plan.deploy.judged_signal() != Some(&Observe::default());
+    let has_signal = plan.subject != Subject::Database;
     // The estimate of the failover time carries the failure timeout.
     promises.retain(|it| match it.guarantee {
         DurableWrites => false,

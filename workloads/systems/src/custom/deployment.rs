@@ -3,8 +3,7 @@ use super::{clients, shell, wait_for_servers};
 use crate::services::Selection;
 use splitbrain_core::added::machines::{ALL_UNITS, FollowedUnits};
 use splitbrain_core::compose::{COPY_OUTPUT, SIDECAR_VARIABLE, words};
-use splitbrain_core::deploy::{Deploy, DeployedProgram};
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::model::{DeployedProgram, Model, Placement};
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_definitions::hosts::Addresses;
@@ -22,7 +21,7 @@ const SERVERS: usize = 3;
 
 /// Creates the processes of a run from a valid plan.
 pub struct Deployment<'a> {
-    pub(super) plan: &'a Plan,
+    pub(crate) plan: Model,
     pub(super) site: &'a ClusterLayout,
     pub(super) hosts: Vec<HostSpec>,
     /// Servers to which the candidates connect.
@@ -35,6 +34,8 @@ pub struct Deployment<'a> {
 impl<'a> Deployment<'a> {
     /// Creates a deployment. `site` must contain all hosts of the plan.
     pub fn new(plan: &'a Plan, site: &'a ClusterLayout) -> Deployment<'a> {
+        let model = Model::of(plan);
+        let plan = &model;
         let hosts = hosts(plan);
         let backend = built_in_servers(plan).and_then(|selection| selection.service.backend_host);
         let mut servers = client_system::host_names_with_role(&hosts, HostRole::Server);
@@ -42,7 +43,7 @@ impl<'a> Deployment<'a> {
         let mut candidates = client_system::host_names_with_role(&hosts, HostRole::Candidate);
         candidates.retain(|name| clients::own_hosts(plan).iter().all(|host| host.name != *name));
         Deployment {
-            plan,
+            plan: model,
             site,
             hosts,
             servers,
@@ -53,14 +54,14 @@ impl<'a> Deployment<'a> {
 
     /// Returns the processes of the storage and of all servers. The storage, if the run has one, is the first process.
     pub fn server_processes(&self) -> Vec<ProcessSpec> {
-        let storage = self.has_storage().then(|| storage_process_spec(self.plan, self.site));
+        let storage = self.has_storage().then(|| storage_process_spec(&self.plan, self.site));
         let mut processes = Vec::from_iter(storage);
         let deploy = &self.plan.deploy;
-        if let Some(selection) = built_in_servers(self.plan) {
-            processes.extend(selection.processes(self.plan, self.site, &self.servers));
+        if let Some(selection) = built_in_servers(&self.plan) {
+            processes.extend(selection.processes(&self.plan, self.site, &self.servers));
         }
         for &host in &self.servers {
-            let of_container = self.plan.has_supervised_programs().then(DeployedProgram::default);
+            let of_container = self.plan.placement.is_supervised().then(DeployedProgram::default);
             if let Some(part) = deploy.server.as_ref().or(of_container.as_ref()) {
                 processes.extend(self.processes(part, host, "server", Stdio::Log, &[]));
             }
@@ -99,20 +100,20 @@ impl<'a> Deployment<'a> {
         let name = if settings.observe.is_some() { role } else { "observer" };
         let (host, mut env) = (settings.host, self.program_env(part, settings.host));
         let mut all = AllSettings {
-            keys: key_settings(&self.plan.deploy, settings.is_judged),
+            keys: key_settings(&self.plan, settings.is_judged),
             observer: settings.clone(),
             clients: None,
             client_commands: None,
             survey: SurveyScope {
-                has_older_ports: self.plan.has_supervised_programs(),
-                has_fixed_address: !self.plan.attaches_to_containers(),
+                has_older_ports: self.plan.placement.is_supervised(),
+                has_fixed_address: !self.plan.placement.has_attached_containers(),
             },
         };
         if self.plan.deploy.has_clients() {
             all.clients = self.clients(settings);
-            all.client_commands = clients::commands(self.plan, &settings.addresses, host);
+            all.client_commands = clients::commands(&self.plan, &settings.addresses, host);
             all.observer.workload = None;
-            env.extend(clients::password(self.plan).filter(|(name, _)| !part.env.contains_key(name)));
+            env.extend(clients::password(&self.plan).filter(|(name, _)| !part.env.contains_key(name)));
         }
         ProcessSpec {
             env,
@@ -124,7 +125,7 @@ impl<'a> Deployment<'a> {
     pub(super) fn clients(&self, observer: &ObserverSettings) -> Option<ClientSettings> {
         let words = observer.writers.clone().unwrap_or_else(|| observer.addresses.words());
         clients::settings(
-            self.plan,
+            &self.plan,
             &self.hosts,
             &observer.addresses,
             words,
@@ -142,25 +143,25 @@ impl<'a> Deployment<'a> {
                 &self.observer(host.name, None, false),
             )
         };
-        clients::own_hosts(self.plan).iter().map(process).collect()
+        clients::own_hosts(&self.plan).iter().map(process).collect()
     }
 
     pub(super) fn uses_containers(&self) -> bool {
-        self.plan.uses_containers_of_user()
+        self.plan.placement.has_containers_of_user()
     }
 
     /// Returns the process that stands for the units of `host`, if it is an attached machine.
     fn follower_of_units(&self, part: &DeployedProgram, host: Name) -> Option<ProcessSpec> {
-        let (deploy, added) = (&self.plan.deploy, self.plan.deploy.added());
+        let deploy = &self.plan.deploy;
         let observe = part.observe.as_ref();
         let signals = observe
             .filter(|it| it.elected.is_some())
             .map(|it| [&it.elected, &it.deposed]);
         let signals = Vec::from_iter(signals.into_iter().flatten().flatten().cloned());
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
-        let has_keys = observe == deploy.judged_signal() && LeaderShape::of(deploy).is_keyed;
+        let has_keys = observe == deploy.judged_signal() && self.plan.shape.is_keyed;
         let settings = FollowedUnits {
-            units: added.targets.into_iter().find(|target| target.host == host)?.units,
+            units: deploy.targets.iter().find(|target| target.host == host)?.units.clone(),
             pipe: observe.map(|_| observer::PIPE.to_string()),
             restarts_first: !signals.is_empty() && (has_log_file || has_keys),
             signals,
@@ -201,7 +202,7 @@ impl<'a> Deployment<'a> {
 
     /// Returns the server addresses to which the candidates connect.
     pub fn server_addresses(&self) -> Vec<SocketAddr> {
-        let ports = match (built_in_servers(self.plan), &self.plan.deploy.server) {
+        let ports = match (built_in_servers(&self.plan), &self.plan.deploy.server) {
             (Some(selection), _) => selection.service.ports.client,
             (None, part) => part.as_ref().map_or(&[][..], |part| &part.ports),
         };
@@ -227,7 +228,7 @@ impl<'a> Deployment<'a> {
     /// Returns the environment variables for a program that runs on `host`. `part` describes the program.
     pub(crate) fn env(&self, part: &DeployedProgram, host: Name) -> Vec<(String, String)> {
         let place = &self.site.host_locations[&host];
-        let work = client_system::parse_work_duration(self.plan).expect("the plan was checked before the deployment");
+        let work = client_system::parse_work_duration(&self.plan).expect("the plan was checked before the deployment");
         let storage = self.has_storage().then(|| storage_address(self.site).to_string());
         let common = [
             ("SPLITBRAIN_HOST", host.to_string()),
@@ -244,7 +245,7 @@ impl<'a> Deployment<'a> {
         let addresses = (self.plan.deploy.judged_signal()).map(|_| Addresses::from_layout(self.site));
         let expand = |text: &String| (addresses.as_ref()).map_or(text.clone(), |all| all.expand(text, host));
         let env = part.env.iter().map(|(key, value)| (key.clone(), expand(value)));
-        let lists = part.lists();
+        let lists = part.server_list_variables.iter();
         let lists = lists.map(|(key, pattern)| (key.clone(), self.list(&self.servers, pattern)));
         common.into_iter().chain(env).chain(lists).collect()
     }
@@ -268,12 +269,6 @@ impl<'a> Deployment<'a> {
         } else {
             &part.command
         };
-        let added = self.plan.deploy.added();
-        let keys = if self.servers.contains(&host) {
-            added.server
-        } else {
-            added.candidate
-        };
         let (mut script, mut arguments, mut name) = (shell::script(command), Vec::new(), name);
         if part.observe.is_some() {
             script = observer::program_script() + &Addresses::from_layout(self.site).expand(&script, host);
@@ -283,7 +278,7 @@ impl<'a> Deployment<'a> {
             script = format!("\"$0\" \"$1\" \"$2\" \"$3\" </dev/null || exit; {script}");
             arguments = wait.argv;
         }
-        script.insert_str(0, &keys.folder.as_deref().map(shell::link_entries).unwrap_or_default());
+        script.insert_str(0, &part.folder.as_deref().map(shell::link_entries).unwrap_or_default());
         let shell = ["/bin/sh".to_string(), "-c".to_string(), script];
         let mut processes = vec![ProcessSpec {
             host,
@@ -318,27 +313,21 @@ pub(super) fn built_in_servers(plan: &Plan) -> Option<Selection<'_>> {
     Selection::parse(plan.deploy.server_system.as_ref()?).ok()
 }
 
-pub(super) fn hosts(plan: &Plan) -> Vec<HostSpec> {
+pub(super) fn hosts(plan: &Model) -> Vec<HostSpec> {
     let host = |name, role| HostSpec {
         name,
         role,
         accepts_operations: role == HostRole::Candidate || !plan.deploy.has_candidates(),
     };
-    if plan.uses_containers_of_user() {
+    if plan.placement.has_containers_of_user() {
         return plan
             .compose
             .containers
             .iter()
             .map(|it| host(it.host, it.role))
             .collect();
-    } else if plan.attaches_to_machines() {
-        return plan
-            .deploy
-            .added()
-            .targets
-            .iter()
-            .map(|it| host(it.host, it.role))
-            .collect();
+    } else if plan.placement == Placement::AttachedMachines {
+        return plan.deploy.targets.iter().map(|it| host(it.host, it.role)).collect();
     }
     let mut hosts = match built_in_servers(plan) {
         Some(selection) => selection.hosts(plan),
@@ -359,15 +348,12 @@ pub(super) fn hosts(plan: &Plan) -> Vec<HostSpec> {
 }
 
 /// Returns settings of an observer. Only the judged election has keys and jobs, but any host can read the effects.
-fn key_settings(deploy: &Deploy, is_judged: bool) -> KeySettings {
-    let (added, shape) = (deploy.added(), LeaderShape::of(deploy));
+fn key_settings(plan: &Model, is_judged: bool) -> KeySettings {
+    let signal = plan.deploy.judged_signal().filter(|_| is_judged);
     KeySettings {
-        observe: match is_judged {
-            true => added.judged_signal(deploy).clone(),
-            false => Default::default(),
-        },
-        is_keyed: is_judged && shape.is_keyed,
-        is_pool: is_judged && !shape.has_leaders,
-        columns: added.effects.columns,
+        observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
+        is_keyed: is_judged && plan.shape.is_keyed,
+        is_pool: is_judged && !plan.shape.has_leaders,
+        columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
     }
 }

@@ -37,8 +37,8 @@ use crate::services::{self, Selection};
 use deployment::{built_in_servers, log_name};
 use shell::{assignment, is_variable_name, split_assignments};
 use splitbrain_core::added::Client;
-use splitbrain_core::deploy::{DeployedProgram, Observe};
-use splitbrain_core::keys::LeaderShape;
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::model::{Deploy, DeployedProgram, Model, OwnGuarantee, Subject};
 use splitbrain_core::script::Trigger;
 use splitbrain_core::secrets::is_secret_name;
 use splitbrain_core::system::{ProgramRequirement, Requirements};
@@ -92,21 +92,22 @@ impl System for CustomSystem {
     }
 
     fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
-        deployment::hosts(plan)
+        deployment::hosts(&Model::of(plan))
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
-        promises(plan, Vec::new())
+        promises(&Model::of(plan), Vec::new())
     }
 
     fn check_plan(&self, plan: &Plan) -> Result<(), String> {
+        let plan = &Model::decode(plan)?;
         options::validate_third_party_plan(plan, &self.manifest())?;
         client_system::parse_work_duration(plan)?;
         time_bounds::check_plan(plan)?;
         shapes::check_plan(plan)?;
         trigger_lines::check(&plan.deploy)?;
-        clients::check_plan(plan, &self.hosts(plan))?;
-        if plan.has_supervised_programs() {
+        clients::check_plan(plan, &deployment::hosts(plan))?;
+        if plan.placement.is_supervised() {
             return observation::check_plan(plan);
         }
         let deploy = &plan.deploy;
@@ -129,7 +130,7 @@ impl System for CustomSystem {
     }
 
     fn belief_source(&self, plan: &Plan) -> String {
-        belief_source(&plan.deploy).unwrap_or_else(|| self.manifest().belief_source.to_string())
+        belief_source(&Deploy::of(&plan.deploy)).unwrap_or_else(|| self.manifest().belief_source.to_string())
     }
 
     fn server_timeout(&self, plan: &Plan) -> Option<Nanos> {
@@ -137,6 +138,7 @@ impl System for CustomSystem {
     }
 
     fn trigger_lines(&self, plan: &Plan) -> TriggerLogPatterns {
+        let plan = &Model::of(plan);
         let server = plan.deploy.server.as_ref().filter(|_| plan.deploy.has_candidates());
         if server.is_some_and(|server| server.observe.is_some()) {
             return trigger_lines::with_declared(
@@ -153,7 +155,8 @@ impl System for CustomSystem {
     }
 
     fn requirements(&self, plan: &Plan) -> Requirements {
-        let (hosts, server) = (self.hosts(plan), plan.deploy.server.as_ref());
+        let plan = &Model::of(plan);
+        let (hosts, server) = (deployment::hosts(plan), plan.deploy.server.as_ref());
         let mut all = match built_in_servers(plan) {
             Some(selection) => {
                 let CoordinationService { programs, ports, .. } = selection.service;
@@ -173,13 +176,7 @@ impl System for CustomSystem {
                 HostRole::Server => server,
                 _ => None,
             };
-            let added = plan.deploy.added();
-            let keys = if host.role == HostRole::Server {
-                added.server
-            } else {
-                added.candidate
-            };
-            let program = part.and_then(program_of).map(|program| in_folder(program, keys.folder));
+            let program = part.and_then(|part| Some(in_folder(program_of(part)?, part.folder.as_deref())));
             all.programs.extend(program.map(|program| (host.name, program)));
             let tool = part.and_then(|part| observation::required_tool(plan, part.observe.as_ref()?));
             all.programs.extend(tool.map(|tool| (host.name, tool)));
@@ -215,8 +212,8 @@ fn program_of(part: &DeployedProgram) -> Option<ProgramRequirement> {
 }
 
 /// A relative path names an entry of the `folder` of the project, which appears only when the program starts.
-fn in_folder(mut program: ProgramRequirement, folder: Option<String>) -> ProgramRequirement {
-    let path = folder.map(|folder| Path::new(&folder).join(&program.path));
+fn in_folder(mut program: ProgramRequirement, folder: Option<&str>) -> ProgramRequirement {
+    let path = folder.map(|folder| Path::new(folder).join(&program.path));
     if let Some(path) = path.filter(|path| program.path.contains('/') && path.exists()) {
         program.path = path.display().to_string();
     }
@@ -247,7 +244,7 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
         is_variable_name(key)
             && (!key.starts_with("SPLITBRAIN_") || [Observe::TOKEN_VARIABLE, Client::PASSWORD_VARIABLE].contains(&key))
     };
-    let mut variables = part.env.keys().chain(part.lists().map(|(name, _)| name));
+    let mut variables = part.env.keys().chain(part.server_list_variables.keys());
     if let Some(invalid) = variables.find(|key| !valid(key)) {
         return Err(format!(
             "invalid variable '{invalid}' in [deploy.{name}]: expected letters, digits and '_', without the prefix \
@@ -269,7 +266,7 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
 }
 
 /// Returns the default promises, replaced by those that a definition has `declared`, and then by those of the plan.
-pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
+pub(crate) fn promises(plan: &Model, declared: Vec<Promise>) -> Vec<Promise> {
     use Guarantee::*;
     use Holds::{Always, Never};
     const DEFAULT: &str = "assumed for every election; [deploy.promises] in the plan can change it";
@@ -297,7 +294,7 @@ pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
         Promise::for_stability(),
     ];
     promises.extend(time_bounds::step_down_and_progress(plan).unwrap_or_default());
-    if plan.deploy.judged_signal().is_none() && LeaderShape::of(&plan.deploy).is_single() {
+    if plan.subject == Subject::Candidates && plan.shape.is_single() {
         promises.extend(storage_promises(plan, plan.deploy.uses_fencing_tokens));
     }
     observation::adapt_promises(plan, &mut promises);
@@ -315,6 +312,10 @@ pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
         add_or_replace_promise(&mut promises, promise);
     }
     for (guarantee, holds) in &plan.deploy.promises {
+        // The checker of an added guarantee reads the plan itself.
+        let OwnGuarantee::Released(guarantee) = guarantee else {
+            continue;
+        };
         let known = promises.iter().find(|known| known.guarantee == *guarantee);
         let planned = Promise {
             time_bound: known.and_then(|known| known.time_bound),

@@ -2,38 +2,36 @@
 use super::deployment::{built_in_servers, hosts};
 use crate::kubernetes;
 use splitbrain_core::added::Column;
-use splitbrain_core::deploy::{Deploy, Observe};
+use splitbrain_core::deploy;
+use splitbrain_core::model::{Deploy, Model, Observe, Placement, Subject};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::system::ProgramRequirement;
-use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Promise};
 use splitbrain_definitions::signal;
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
 
 pub(super) const CHANGEABLE: &str = "[deploy.promises] in the plan can change it";
 
-pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     let deploy = &plan.deploy;
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
-    let added = deploy.added();
-    for (role, observe, keys) in [
-        ("candidate", deploy.candidate.observe.as_ref(), &added.candidate.observe),
-        ("server", server, &added.server.observe),
-    ] {
-        let has_job_rows = added.effects.has(Column::Job);
-        let observe = observe.filter(|observe| !deploy.leads_by_writes() || Some(*observe) != deploy.judged_signal());
-        let checked = observe.map_or(Ok(()), |observe| signal::check_with_keys(observe, keys, has_job_rows));
+    for (role, observe) in [("candidate", deploy.candidate.observe.as_ref()), ("server", server)] {
+        let observe = observe.filter(|it| plan.subject != Subject::Database || Some(*it) != deploy.judged_signal());
+        let checked = observe.map_or(Ok(()), |observe| {
+            signal::check_with_keys(&observe.released(), &observe.further_keys(), plan.shape.has_job_rows)
+        });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
     }
     if deploy.has_candidates() && server.is_some_and(|observe| observe.work.is_some()) {
         return Err("the run judges the election of the candidates: remove work from [deploy.server.observe]".into());
     }
     check_effects(plan)?;
-    let lacks_port = |host: &HostSpec| host.accepts_operations && !added.host_ports.contains_key(&host.name);
+    let lacks_port = |host: &HostSpec| host.accepts_operations && !deploy.host_ports.contains_key(&host.name);
     let sources = deploy
         .judged_signal()
         .into_iter()
         .flat_map(|it| it.url.iter().chain(&it.command));
-    let mut sources = sources.chain(added.client.iter().map(|client| &client.url));
+    let mut sources = sources.chain(deploy.client.iter().map(|client| &client.url));
     if sources.any(|source| source.replace("${port}", "").contains("{port}"))
         && let Some(host) = hosts(plan).into_iter().find(lacks_port)
     {
@@ -72,8 +70,9 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         let name = kind.name();
         return Err(format!("the fault {name} needs the candidate protocol: remove it"));
     }
-    let promises_exclusion = (deploy.promises.get(&Guarantee::Exclusion)).is_some_and(|holds| holds.0 != Holds::Never);
-    if promises_exclusion && !observe.is_sampled() && observe.line_delay() > Observe::MAX_HOLD {
+    let promises_exclusion =
+        (deploy.promises.get(&Guarantee::Exclusion.into())).is_some_and(|holds| holds.0 != Holds::Never);
+    if promises_exclusion && !observe.is_sampled() && observe.line_delay() > deploy::Observe::MAX_HOLD {
         return Err(
             "log lines with a delay above 300ms cannot prove exclusion: remove the promise, or use work".into(),
         );
@@ -81,7 +80,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     Ok(())
 }
 
-fn check_effects(plan: &Plan) -> Result<(), String> {
+fn check_effects(plan: &Model) -> Result<(), String> {
     let Some(effects) = &plan.deploy.effects else {
         return Ok(());
     };
@@ -101,7 +100,7 @@ fn check_effects(plan: &Plan) -> Result<(), String> {
 }
 
 /// Adapts the default promises of a candidate to an observed program, and adds those about work and effects.
-pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     use Guarantee::*;
     let deploy = &plan.deploy;
     let new = |guarantee, holds, reason: &str| promise(guarantee, holds, &format!("{reason}; {CHANGEABLE}"));
@@ -117,10 +116,10 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     // Kubernetes replaces a killed container or a deleted pod at once, and it can lead before the run observes it.
     // So can the units of a machine that boots after a power cut.
     let progress = promises.iter_mut().find(|promise| promise.guarantee == Progress);
-    let replacing = match plan.attaches_to_pods() {
-        true => &[FaultKind::Kill, FaultKind::Terminate][..],
-        false if plan.attaches_to_machines() => &[FaultKind::Disk],
-        false => &[],
+    let replacing = match plan.placement {
+        Placement::AttachedPods => &[FaultKind::Kill, FaultKind::Terminate][..],
+        Placement::AttachedMachines => &[FaultKind::Disk],
+        _ => &[],
     };
     if let Some(progress) = progress.filter(|_| !replacing.is_empty()) {
         match &mut progress.holds {
@@ -145,7 +144,7 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
         ));
     }
     if let Some(step_down) = promises.iter_mut().find(|promise| promise.guarantee == StepDown) {
-        let unawaited = observe.delay.unwrap_or(Nanos::ZERO) - Observe::MAX_HOLD;
+        let unawaited = observe.delay.unwrap_or(Nanos::ZERO) - deploy::Observe::MAX_HOLD;
         step_down.time_bound = step_down.time_bound.map(|bound| bound + unawaited);
     }
     // A program that waits for a dead connection logs nothing and does nothing.
@@ -168,10 +167,10 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
 }
 
 /// Returns the program that the observer starts to read the signal, if it needs one.
-pub(super) fn required_tool(plan: &Plan, observe: &Observe) -> Option<ProgramRequirement> {
+pub(super) fn required_tool(plan: &Model, observe: &Observe) -> Option<ProgramRequirement> {
     let has_api = built_in_servers(plan).is_some_and(|servers| servers.service.name == kubernetes::SERVICE.name);
     let path = match (&observe.lease, &observe.url) {
-        (Some(_), _) if !has_api && !plan.attaches_to_pods() => "kubectl",
+        (Some(_), _) if !has_api && plan.placement != Placement::AttachedPods => "kubectl",
         (Some(_), _) => "curl",
         (None, Some(url)) if url.starts_with("https:") => "curl",
         _ => return None,
@@ -189,15 +188,14 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
     if deploy.leads_by_writes() {
         return Some("the writes that each server acknowledges to the clients".into());
     }
-    let added = deploy.added();
-    let effects = (deploy.effects.as_ref()).filter(|_| added.effects.has(Column::Job));
+    let effects = (deploy.effects.as_ref()).filter(|_| deploy.has_column(Column::Job));
     let sources = [
         ("the log line", &observe.elected),
         ("the page", &observe.url),
         ("the command", &observe.command),
         ("the Lease", &observe.lease),
         ("the work line", &observe.work),
-        ("the job line", &added.judged_signal(deploy).job),
+        ("the job line", &observe.job),
         ("the effects", &effects.map(|effects| effects.command.clone())),
     ];
     (sources.iter()).find_map(|(kind, value)| Some(format!("{kind} '{}', read on each replica", value.as_ref()?)))

@@ -2,7 +2,7 @@
 use super::deployment::{Deployment, built_in_servers};
 use super::time_bounds;
 use crate::kubernetes;
-use splitbrain_core::deploy::DeployedProgram;
+use splitbrain_core::model::DeployedProgram;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::hosts::Addresses;
 use splitbrain_definitions::observer::{GATE_PORT, KubernetesApi, ObserverSettings, Step};
@@ -61,7 +61,7 @@ impl Deployment<'_> {
     /// Returns the settings of an observer without any step.
     pub(super) fn observer(&self, host: Name, part: Option<&DeployedProgram>, is_judged: bool) -> ObserverSettings {
         let deploy = &self.plan.deploy;
-        let recovery = time_bounds::recovery(self.plan).expect("the plan was checked before the deployment");
+        let recovery = time_bounds::recovery(&self.plan).expect("the plan was checked before the deployment");
         let setup_timeout = if recovery > SETUP_TIMEOUT {
             recovery * 2
         } else {
@@ -69,13 +69,13 @@ impl Deployment<'_> {
         };
         let effects = deploy.effects.as_ref();
         let effects = effects.filter(|effects| effects.host(&self.hosts) == Some(host));
-        let api = built_in_servers(self.plan).filter(|servers| servers.service.name == kubernetes::SERVICE.name);
-        let mut observe = part.and_then(|part| part.observe.clone());
+        let api = built_in_servers(&self.plan).filter(|servers| servers.service.name == kubernetes::SERVICE.name);
+        let mut observe = part.and_then(|part| Some(part.observe.as_ref()?.released()));
         for source in observe
             .iter_mut()
             .flat_map(|it| it.url.iter_mut().chain(&mut it.command))
         {
-            *source = deploy.added().with_port(source, host);
+            *source = deploy.with_port(source, host);
         }
         ObserverSettings {
             host,
@@ -88,7 +88,7 @@ impl Deployment<'_> {
                 servers: self.server_addresses(),
                 token: kubernetes::TOKEN.to_string(),
             }),
-            workload: deploy.workload.clone().filter(|_| is_judged),
+            workload: deploy.workload.as_ref().filter(|_| is_judged).map(|it| it.released()),
             effects: effects.map(|effects| effects.command.clone()),
             writers: self.uses_containers().then(|| self.container_words()),
         }
@@ -105,8 +105,8 @@ impl Deployment<'_> {
             .any(|part| part.setup.is_some());
         let is_setup = |step: &Step| matches!(step, Step::Repeat { key, .. } if key == "setup");
         let reads_values = settings.workload.is_some() && (!has_setup || settings.steps.iter().any(is_setup));
-        if self.plan.has_supervised_programs() {
-            let must_succeed = self.plan.attaches();
+        if self.plan.placement.is_supervised() {
+            let must_succeed = self.plan.placement.is_attached();
             let effects = settings.effects.as_ref().map(|_| Step::SkipEffects { must_succeed });
             settings
                 .steps
@@ -126,7 +126,7 @@ impl Deployment<'_> {
                 .filter(|other| other.hostname == *hostname)
                 .count()
                 == 1;
-            let address = (!self.plan.attaches()).then(|| self.site.host_locations[&host].ip.to_string());
+            let address = (!self.plan.placement.is_attached()).then(|| self.site.host_locations[&host].ip.to_string());
             let own = [
                 Some(host.to_string()),
                 container.container.clone(),
@@ -149,8 +149,8 @@ impl Deployment<'_> {
     }
 
     fn server_ready_command(&self) -> Option<String> {
-        match built_in_servers(self.plan) {
-            Some(selection) => selection.ready_command(self.plan),
+        match built_in_servers(&self.plan) {
+            Some(selection) => selection.ready_command(&self.plan),
             None => self.plan.deploy.server.as_ref()?.ready.clone(),
         }
     }

@@ -1,16 +1,16 @@
 //! Checks the keys of a plan for leaders of keys, for several holders and for jobs, and derives their promises.
 use super::observation::CHANGEABLE;
 use splitbrain_core::added::{Column, ObserveKeys};
-use splitbrain_core::keys::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
+use splitbrain_core::model::{LeaderShape, MAX_KEYS, Model, has_key_group, too_many_keys};
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{FaultKind, Guarantee, Holds, Plan, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Promise};
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
 use std::collections::BTreeSet;
 
-pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
-    let (deploy, added, shape) = (&plan.deploy, plan.deploy.added(), LeaderShape::of(&plan.deploy));
+pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
+    let (deploy, shape) = (&plan.deploy, plan.shape);
     let signal = deploy.judged_signal();
-    if added
+    if deploy
         .keys
         .as_ref()
         .is_some_and(|keys| keys.names().nth(MAX_KEYS).is_some())
@@ -23,17 +23,18 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
         .count();
     let work = signal.and_then(|signal| signal.work.as_deref());
     let has_key_lines = shape.is_keyed && signal.is_some_and(|signal| signal.elected.is_some());
+    let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
     let problems = [
         (
-            deploy.has_candidates() && added.server.observe != ObserveKeys::default(),
+            deploy.has_candidates() && server.is_some_and(|it| it.further_keys() != ObserveKeys::default()),
             "the run judges the candidates: remove job, finished, key and guessed from [deploy.server.observe]",
         ),
         (
-            added.keys.is_some() && !shape.is_keyed,
+            deploy.keys.is_some() && !shape.is_keyed,
             "keys in [deploy] needs a signal with keys, such as elected = 'acquired (?P<key>\\S+)'",
         ),
         (
-            added.keys.as_ref().is_some_and(|keys| keys.names().next().is_none()),
+            deploy.keys.as_ref().is_some_and(|keys| keys.names().next().is_none()),
             "keys in [deploy] is empty: list the keys that must have a leader, or remove it",
         ),
         (
@@ -41,12 +42,12 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
             "the leaders have keys, so work needs the group (?P<key>...) too",
         ),
         (
-            has_key_lines && plan.attaches_to_containers(),
+            has_key_lines && plan.placement.has_attached_containers(),
             "the log of a running container does not show which keys it leads: use url, command or lease, or let the \
              run start the project",
         ),
         (
-            added.holders.is_some() && !shape.has_leaders,
+            deploy.holders.is_some() && !shape.has_leaders,
             "holders needs leaders: add elected and deposed to the table observe, or remove holders",
         ),
         (
@@ -65,8 +66,10 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     ];
     match problems.into_iter().find(|(is_present, _)| *is_present) {
         Some((_, problem)) => Err(problem.to_string()),
-        None if deploy.effects.is_some() => check_columns(added.effects.columns.as_deref(), shape),
-        None => Ok(()),
+        None => deploy
+            .effects
+            .iter()
+            .try_for_each(|effects| check_columns(effects.columns.as_deref(), shape)),
     }
 }
 
@@ -95,9 +98,9 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
 }
 
 /// Adds the promises about jobs, and removes those that the shape makes meaningless.
-pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     use Guarantee::*;
-    let shape = LeaderShape::of(&plan.deploy);
+    let shape = plan.shape;
     promises.retain(|promise| match promise.guarantee {
         OrderedEffects => !shape.has_job_rows,
         LeaderPerEpoch | EpochsInRealTime => shape.has_leaders && shape.holders == 1,

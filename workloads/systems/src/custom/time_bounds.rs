@@ -12,7 +12,8 @@
 //! twice, because servers renew all leases when they elect their own leader. An option overrides each bound.
 use super::deployment::built_in_servers;
 use crate::zookeeper::server as zookeeper;
-use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
+use splitbrain_core::model::Model;
+use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Promise};
 use splitbrain_frame::options;
 
 const RECOVERY: &str = "recovery";
@@ -47,7 +48,7 @@ const OTHER_SERVERS_RECOVERY: Nanos = Nanos::secs(5);
 const REACTION: Nanos = Nanos::secs(1);
 
 /// Returns an error if the failure timeout or a bound is invalid.
-pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     let valid = Nanos::millis(10)..=Nanos::secs(3600);
     if let Some(timeout) = plan.deploy.failure_timeout.filter(|timeout| !valid.contains(timeout)) {
         return Err(format!(
@@ -59,7 +60,7 @@ pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
 }
 
 /// Returns the time within which a leader must be elected while no fault is active.
-pub(super) fn recovery(plan: &Plan) -> Result<Nanos, String> {
+pub(super) fn recovery(plan: &Model) -> Result<Nanos, String> {
     let needed = failover(plan).or(server_recovery(plan)).unwrap_or_default();
     let is_untimed = plan.deploy.has_clients() && plan.deploy.failure_timeout.is_none();
     let least = if is_untimed { DATABASE_RECOVERY } else { MIN_RECOVERY };
@@ -67,7 +68,7 @@ pub(super) fn recovery(plan: &Plan) -> Result<Nanos, String> {
 }
 
 /// Returns the promises `step-down` and `progress`, each only if it has a bound.
-pub(super) fn step_down_and_progress(plan: &Plan) -> Result<Vec<Promise>, String> {
+pub(super) fn step_down_and_progress(plan: &Model) -> Result<Vec<Promise>, String> {
     let step_down = with_option(plan, Guarantee::StepDown, STEP_DOWN, default_step_down(plan)?)?;
     let estimate = failover(plan).map(|bound| {
         let source = "twice the failure-timeout, plus the recovery time of the servers";
@@ -84,7 +85,7 @@ pub(super) fn step_down_and_progress(plan: &Plan) -> Result<Vec<Promise>, String
 }
 
 /// Returns whether an option of the plan sets the bound of the guarantee.
-pub(super) fn is_set_by_option(plan: &Plan, guarantee: Guarantee) -> bool {
+pub(super) fn is_set_by_option(plan: &Model, guarantee: Guarantee) -> bool {
     let option = match guarantee {
         Guarantee::Recovery => RECOVERY,
         Guarantee::StepDown => STEP_DOWN,
@@ -94,15 +95,15 @@ pub(super) fn is_set_by_option(plan: &Plan, guarantee: Guarantee) -> bool {
     plan.options.contains_key(option)
 }
 
-fn server_recovery(plan: &Plan) -> Option<Nanos> {
+fn server_recovery(plan: &Model) -> Option<Nanos> {
     built_in_servers(plan).map(|selection| (selection.service.recovery_time)(plan))
 }
 
-fn failover(plan: &Plan) -> Option<Nanos> {
+fn failover(plan: &Model) -> Option<Nanos> {
     Some(plan.deploy.failure_timeout? * 2 + server_recovery(plan).unwrap_or(OTHER_SERVERS_RECOVERY))
 }
 
-fn default_step_down(plan: &Plan) -> Result<Option<Promise>, String> {
+fn default_step_down(plan: &Model) -> Result<Option<Promise>, String> {
     let timeout = plan.deploy.failure_timeout;
     if built_in_servers(plan).is_some_and(|selection| selection.service.name == zookeeper::SERVICE.name) {
         let (session, source) = match timeout {
@@ -128,7 +129,7 @@ fn default_step_down(plan: &Plan) -> Result<Option<Promise>, String> {
 
 /// Returns the promise with the bound that `option` sets, or `default` if the plan does not set the option.
 fn with_option(
-    plan: &Plan,
+    plan: &Model,
     guarantee: Guarantee,
     option: &str,
     default: Option<Promise>,
@@ -138,7 +139,7 @@ fn with_option(
         let source = format!("the option {option} in the plan");
         return Ok(Some(bounded(guarantee, with_working_timers(), bound, &source)));
     }
-    let planned = plan.deploy.promises.get(&guarantee);
+    let planned = plan.deploy.promises.get(&guarantee.into());
     if default.is_none() && planned.is_some_and(|holds| holds.0 != Holds::Never) {
         return Err(format!(
             "the promise {} needs a time: set the option {option}, or failure-timeout in [deploy]",
@@ -163,7 +164,7 @@ fn bounded(guarantee: Guarantee, holds: Holds, bound: Nanos, source: &str) -> Pr
 mod tests {
     use super::super::{CustomSystem, SYSTEM_NAME};
     use super::*;
-    use splitbrain_core::Environment;
+    use splitbrain_core::{Environment, Plan};
     use splitbrain_frame::System;
 
     fn plan(deploy: &str) -> Plan {
@@ -212,7 +213,7 @@ mod tests {
             r#"{"failure-timeout":"2h"}"#,
             r#"{"promises":{"step-down":"always"}}"#,
         ] {
-            let error = check_plan(&plan(deploy)).unwrap_err();
+            let error = check_plan(&Model::of(&plan(deploy))).unwrap_err();
             assert!(error.contains("failure-timeout"), "{error}");
         }
     }

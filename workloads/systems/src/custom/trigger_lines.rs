@@ -1,5 +1,5 @@
 //! Combines the table `[deploy.triggers]` with the log lines that the servers of a deployment have anyway.
-use splitbrain_core::deploy::Deploy;
+use splitbrain_core::model::Deploy;
 use splitbrain_core::script::Trigger;
 use splitbrain_frame::manifest::TriggerLogPatterns;
 use std::sync::{Mutex, PoisonError};
@@ -13,7 +13,7 @@ const LOGGED: [Trigger; 4] = [
 ];
 
 pub(super) fn check(deploy: &Deploy) -> Result<(), String> {
-    match deploy.added().triggers.keys().find(|trigger| !LOGGED.contains(trigger)) {
+    match deploy.triggers.keys().find(|trigger| !LOGGED.contains(trigger)) {
         Some(other) => Err(format!(
             "no log line can show the event {}: in [deploy.triggers], use only {}",
             other.name(),
@@ -26,7 +26,7 @@ pub(super) fn check(deploy: &Deploy) -> Result<(), String> {
 /// A declared line replaces that of the servers. Each distinct result stays in memory until the process ends.
 pub(super) fn with_declared(deploy: &Deploy, of_servers: TriggerLogPatterns) -> TriggerLogPatterns {
     static KNOWN: Mutex<Vec<TriggerLogPatterns>> = Mutex::new(Vec::new());
-    let declared = deploy.added().triggers;
+    let declared = &deploy.triggers;
     if declared.is_empty() {
         return of_servers;
     }

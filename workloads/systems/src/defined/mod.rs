@@ -19,6 +19,7 @@ use crate::declared::{self, Settings};
 use crate::services::Selection;
 use splitbrain_core::definition::Definition;
 use splitbrain_core::deploy::Deploy;
+use splitbrain_core::model::{self, Model};
 use splitbrain_core::system::Requirements;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
@@ -101,22 +102,22 @@ impl DefinedSystem {
 
     /// Returns the deployment of the definition with the servers and the promises of the plan.
     fn deploy_for(&self, plan: &Plan) -> Result<Deploy, String> {
-        let (name, mut own) = (&self.definition.name, plan.deploy.clone());
+        let (name, mut own) = (&self.definition.name, model::Deploy::decode(&plan.deploy)?);
         let (servers, promises) = (own.server_system.take(), std::mem::take(&mut own.promises));
-        if own != Deploy::default() {
+        if own != model::Deploy::default() {
             return Err(format!(
                 "{name} has its own deployment, so [deploy] can set only servers and promises: remove the other keys, \
                  --failure-timeout and --file, and use the options in `splitbrain list system {}`",
                 plan.system
             ));
         }
-        let mut deploy = self.deploy.clone();
+        let mut deploy = model::Deploy::decode(self.deploy)?;
         deploy.promises.extend(promises);
         let chosen = servers.as_deref().map(Selection::parse).transpose()?;
         let Some(default) = selection(self.deploy) else {
             return match chosen {
                 Some(_) => Err(format!("{name} does not support --servers: remove it, and use --nodes")),
-                None => Ok(deploy),
+                None => Ok(deploy.encode()),
             };
         };
         let service = default.service;
@@ -137,7 +138,7 @@ impl DefinedSystem {
             count: count.or(default.count.filter(|_| plan.nodes == 0)),
         };
         deploy.server_system = Some(merged.to_string());
-        Ok(deploy)
+        Ok(deploy.encode())
     }
 
     fn settings<'a>(&self, plan: &'a Plan) -> Settings<'a> {
@@ -181,7 +182,7 @@ impl DefinedSystem {
         let expanded = self.expand(plan)?;
         let timeout = expanded.deploy.failure_timeout;
         let declared = self.settings(plan).promises(&self.definition.promises, timeout)?;
-        let mut promises = custom::promises(&expanded, declared);
+        let mut promises = custom::promises(&Model::decode(&expanded)?, declared);
         if !has_epochs(self.deploy) {
             use Guarantee::{EpochsInRealTime, EpochsPerObserver, LeaderPerEpoch};
             let is_stated = |guarantee| {
@@ -289,7 +290,8 @@ fn manifest(definition: &'static Definition, deploy: &'static Deploy) -> Manifes
             true => "none: the program writes to its own resource",
             false => general.token_source,
         },
-        belief_source: custom::belief_source(deploy).map_or(general.belief_source, |text| text.leak()),
+        belief_source: custom::belief_source(&model::Deploy::of(deploy))
+            .map_or(general.belief_source, |text| text.leak()),
         required_programs: required,
         operations: deploy.observer_operations().unwrap_or(general.operations),
         options: Vec::from_iter(options).leak(),

@@ -2,7 +2,7 @@
 use super::files;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use splitbrain_host::processes::tree::ProcStat;
 use splitbrain_host::threads::spawn_named;
 use std::io::Write;
@@ -54,8 +54,8 @@ impl<'a> ComposeCommand<'a> {
         for file in files::merged_files(self.settings, &|name| std::env::var(name).ok()) {
             command.arg("--file").arg(file);
         }
-        for profile in self.settings.options().profiles {
-            command.args(["--profile", &profile]);
+        for profile in &self.settings.profiles {
+            command.args(["--profile", profile]);
         }
         self.run(command, arguments, &[])
     }
@@ -71,8 +71,8 @@ impl<'a> ComposeCommand<'a> {
     fn command(&self) -> Command {
         let mut command = Command::new(self.words[0]);
         command.args(&self.words[1..]).args(["--ansi", "never"]);
-        command.envs(self.settings.variables());
-        for file in self.settings.options().env_files {
+        command.envs(&self.settings.env);
+        for file in &self.settings.env_files {
             command.arg("--env-file").arg(files::folder(self.settings).join(file));
         }
         command

@@ -1,5 +1,5 @@
 //! Selects the files that Compose merges. With `--file`, Compose itself ignores `COMPOSE_FILE` and the override file.
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use std::path::{Path, PathBuf};
 
 /// Names that Compose finds without `--file`.
@@ -28,7 +28,7 @@ pub(super) fn folder(settings: &Compose) -> &Path {
 /// Returns the files in the order of their merge. `variable` reads the environment of this process.
 pub(super) fn merged_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
     let (file, folder) = (PathBuf::from(&settings.file), folder(settings));
-    let further = match (settings.options().files, listed_files(settings, variable)) {
+    let further = match (&settings.files, listed_files(settings, variable)) {
         (Some(files), _) => Vec::from_iter(files.iter().map(|name| folder.join(name))),
         (None, Some(listed)) => return listed,
         (None, None) if DEFAULT_NAMES.iter().any(|name| file.ends_with(name)) => Vec::from_iter(
@@ -62,7 +62,7 @@ fn listed_files(settings: &Compose, variable: &dyn Fn(&str) -> Option<String>) -
 }
 
 fn in_env_files(settings: &Compose, name: &str) -> Option<String> {
-    let mut files = settings.options().env_files;
+    let mut files = settings.env_files.clone();
     files.extend(files.is_empty().then(|| ".env".to_string()));
     let texts = files
         .iter()

@@ -26,6 +26,7 @@ mod model;
 mod mounts;
 mod project;
 mod quota;
+mod released;
 mod running;
 mod sharing;
 mod startup;
@@ -59,7 +60,7 @@ pub fn start(
 /// Checks whether Docker Compose is installed.
 pub fn check_requirements() -> Check {
     const NAME: &str = "docker compose";
-    match ComposeCommand::find(&Compose::default()) {
+    match ComposeCommand::find(&Default::default()) {
         Ok(compose) => Check::passed(NAME, &compose.version),
         Err(_) => Check::failed(NAME, "version 2 or later is not installed", command::REMEDY),
     }

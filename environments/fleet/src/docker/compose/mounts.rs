@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
 use bollard::query_parameters::CreateContainerOptions;
 use serde_json::{Value, json};
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -85,7 +85,7 @@ pub(super) fn select(sources: &BTreeMap<PathBuf, Source>, settings: &Compose) ->
         .map(|root| sources[*root].kilobytes)
         .sum::<u64>()
         .div_ceil(1024);
-    let limit = settings.options().copy_limit.unwrap_or(COPY_LIMIT);
+    let limit = settings.copy_limit.unwrap_or(COPY_LIMIT);
     match roots.iter().max_by_key(|root| sources[**root].kilobytes) {
         Some(largest) if megabytes > limit => bail!(
             "a run copies the writable mounts, but they have {megabytes} MB, and the limit is {limit} MB; the largest \

@@ -4,7 +4,8 @@ use super::json::{entries, entries_mut, items, items_mut, remove, text};
 use super::sharing;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
+use std::collections::BTreeMap;
 
 /// A compose project, with all variables and paths resolved.
 pub struct Project(pub(super) Value);
@@ -21,28 +22,27 @@ fn named_candidates(settings: &Compose) -> Vec<&str> {
 }
 
 impl Project {
-    /// Lets Compose resolve the files of `settings`.
-    ///
-    /// # Errors
-    /// Returns an error if Compose is missing, or refuses the files.
-    pub fn read(settings: &Compose) -> Result<Project> {
+    /// Like [`Project::read`].
+    #[doc(hidden)]
+    pub fn of(settings: &Compose) -> Result<Project> {
         let json = ComposeCommand::find(settings)?.on_files(&["config", "--format", "json"])?;
         let project = serde_json::from_slice(&json).context("Docker Compose printed an invalid project")?;
         Project::new(project, settings)
     }
 
-    /// Returns the first file that `COMPOSE_FILE` names, in the plan or in the environment.
-    pub fn listed_file(settings: &Compose) -> Option<String> {
-        let value = |name: &str| settings.env.get(name).cloned().or_else(|| std::env::var(name).ok());
+    /// Returns the first file that `COMPOSE_FILE` names, in `variables` or in the environment.
+    #[doc(hidden)]
+    pub fn file_in(variables: &BTreeMap<String, String>) -> Option<String> {
+        let value = |name: &str| variables.get(name).cloned().or_else(|| std::env::var(name).ok());
         let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into());
         value("COMPOSE_FILE")?.split(&separator).next().map(String::from)
     }
 
     pub(super) fn new(mut model: Value, settings: &Compose) -> Result<Project> {
-        let (options, services) = (settings.options(), model["services"].clone());
-        let named = options.scale.keys().chain(options.jobs.iter().flatten());
+        let services = model["services"].clone();
+        let named = settings.scale.keys().chain(settings.jobs.iter().flatten());
         if let Some(unknown) = named
-            .chain(&options.share.services)
+            .chain(&settings.share.services)
             .find(|name| services.get(name).is_none())
         {
             let known = Vec::from_iter(entries(&services).map(|(key, _)| key.as_str()));
@@ -54,7 +54,7 @@ impl Project {
         for (key, service) in entries_mut(&mut model, "services") {
             make_valid_input(service, &services);
             let replicas = service.get_mut("deploy").and_then(|deploy| remove(deploy, "replicas"));
-            if let Some(count) = options.scale.get(key).map(|count| json!(count)).or(replicas) {
+            if let Some(count) = settings.scale.get(key).map(|count| json!(count)).or(replicas) {
                 service["scale"] = count;
             }
         }
@@ -80,15 +80,11 @@ impl Project {
         counted.filter(|(name, count)| *count > 0 && !is_job(name)).collect()
     }
 
-    /// Returns each service whose containers are hosts, with its number of replicas. Of the services that share a
-    /// network, this is the candidate, or else the owner of the network.
-    ///
-    /// # Errors
-    /// Returns an error if a service reaches beyond the project without the consent of the plan, or if a candidate
-    /// cannot be a host.
-    pub fn host_services(&self, settings: &Compose) -> Result<Vec<(&str, u64)>> {
+    /// Like [`Project::host_services`].
+    #[doc(hidden)]
+    pub fn hosts(&self, settings: &Compose) -> Result<Vec<(&str, u64)>> {
         sharing::check(&self.0, settings)?;
-        let (candidates, jobs) = (named_candidates(settings), settings.options().jobs.unwrap_or_default());
+        let (candidates, jobs) = (named_candidates(settings), settings.jobs.clone().unwrap_or_default());
         let mut hosts = self.lasting_services();
         hosts.retain(|(name, _)| !jobs.iter().any(|job| job == name));
         let lasting = hosts.clone();
@@ -151,9 +147,10 @@ impl Project {
         }
     }
 
-    /// Returns `true` if only a start can tell whether `service` keeps running.
-    pub fn may_be_job(&self, service: &str, settings: &Compose) -> bool {
-        settings.options().jobs.is_none()
+    /// Like [`Project::may_be_job`].
+    #[doc(hidden)]
+    pub fn may_end(&self, service: &str, settings: &Compose) -> bool {
+        settings.jobs.is_none()
             && !named_candidates(settings).contains(&service)
             && self.service(service)["scale"].as_u64().unwrap_or(1) == 1
             && !["always", "unless-stopped", "any"].contains(&self.restart_policy(service))

@@ -19,7 +19,7 @@ use crate::output::Output;
 use crate::user_containers::ContainerHosts;
 use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use splitbrain_core::{HostRole, Name, environment};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::ProcessIsolation;
@@ -46,17 +46,14 @@ impl RunningProject {
     /// Reads the project, and returns an error if its copy could affect the machine.
     #[doc(hidden)]
     pub fn check(settings: &Compose) -> Result<Project> {
-        let project = Project::read(settings)?;
+        let project = Project::of(settings)?;
         sharing::check(&project.0, settings)?;
         Ok(project)
     }
 
-    /// Starts a copy of the project, and waits until it is healthy and its jobs have ended. `sidecars` selects the
-    /// image of the agents.
-    ///
-    /// # Errors
-    /// Returns an error if the project does not start. Everything that was created is then removed.
-    pub fn start(config: &HostBackendConfig, settings: &Compose, sidecars: &environment::Docker) -> Result<Self> {
+    /// Like [`RunningProject::start`].
+    #[doc(hidden)]
+    pub fn start_copy(config: &HostBackendConfig, settings: &Compose, sidecars: &environment::Docker) -> Result<Self> {
         let (engine, mut project) = (Engine::connect()?, RunningProject::check(settings)?);
         sharing::make_private(&mut project.0, settings)
             .into_iter()

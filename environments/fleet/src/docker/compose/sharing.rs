@@ -3,7 +3,7 @@ use super::files;
 use super::json::{entries, entries_mut, items, path, remove, text};
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
@@ -54,7 +54,7 @@ fn is_of_kernel(source: &Path) -> bool {
 }
 
 fn is_shared_path(source: &Path, settings: &Compose) -> bool {
-    let (source, shared) = (real_path(source), settings.options().share.paths);
+    let (source, shared) = (real_path(source), &settings.share.paths);
     shared
         .iter()
         .any(|shared| source.starts_with(real_path(&files::folder(settings).join(shared))))
@@ -112,7 +112,7 @@ fn rights_on_machine(service: &Value) -> Vec<String> {
 
 /// Returns an error that names each service that reaches beyond the project without the consent of the plan.
 pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
-    let share = settings.options().share;
+    let share = &settings.share;
     for (kind, names) in [("volumes", &share.volumes), ("networks", &share.networks)] {
         if let Some(name) = names.iter().find(|name| model[kind].get(name).is_none()) {
             bail!("unknown name '{name}' in {kind} of [compose.share]: use a key of `{kind}` in the compose file");
@@ -139,7 +139,7 @@ pub(super) fn check(model: &Value, settings: &Compose) -> Result<()> {
 /// Replaces the external networks and volumes of a project. Returns a note for each thing that is replaced or shared,
 /// and for each service with rights on the machine.
 pub(super) fn make_private(model: &mut Value, settings: &Compose) -> Vec<String> {
-    let share = settings.options().share;
+    let share = &settings.share;
     let mut notes = Vec::from_iter(share.paths.iter().map(|path| format!("sharing the path {path}")));
     let mut has_bridge = false;
     for (key, service) in entries_mut(model, "services") {

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use bollard::models::HealthStatusEnum;
 use bollard::query_parameters::ListContainersOptions;
 use splitbrain_core::Name;
-use splitbrain_core::compose::Compose;
+use splitbrain_core::model::Compose;
 use splitbrain_host::threads::map_concurrently;
 use std::time::{Duration, Instant};
 
@@ -110,7 +110,7 @@ impl Startup<'_> {
 
     fn progress(&self, container: &Container, awaits_port: bool) -> Result<Progress> {
         let (state, service) = (self.run.engine.state(&container.name)?, &container.service);
-        let is_job = self.settings.options().jobs.is_some_and(|jobs| jobs.contains(service));
+        let is_job = self.settings.jobs.as_ref().is_some_and(|jobs| jobs.contains(service));
         let host = container
             .host
             .filter(|host| container.name == container_of(self.name, *host));
@@ -128,7 +128,7 @@ impl Startup<'_> {
                     Progress::Running
                 }
                 (Some(true), ..) => {
-                    match host.filter(|_| awaits_port && self.project.may_be_job(service, self.settings)) {
+                    match host.filter(|_| awaits_port && self.project.may_end(service, self.settings)) {
                         Some(_) if !self.listens(&sidecar_of(&container.name))? => {
                             Progress::Pending("end or to open a port (`jobs` in [compose] avoids this wait)")
                         }

@@ -6,7 +6,8 @@ use super::subnets::{Subnet, relocate};
 use super::{mounts, sharing};
 use serde_json::{Value, json};
 use splitbrain_core::HostRole;
-use splitbrain_core::compose::{Compose, ComposeContainer};
+use splitbrain_core::compose::ComposeContainer;
+use splitbrain_core::model::Compose;
 use std::path::{Path, PathBuf};
 
 fn settings(table: Value) -> Compose {
@@ -16,7 +17,7 @@ fn settings(table: Value) -> Compose {
 fn hosts(services: Value, table: Value) -> Result<String, String> {
     let settings = settings(table);
     let names = Project::new(json!({"services": services}), &settings).and_then(|project| {
-        let hosts = project.host_services(&settings)?.into_iter();
+        let hosts = project.hosts(&settings)?.into_iter();
         Ok(Vec::from_iter(hosts.map(|(name, count)| format!("{name}:{count}"))).join(" "))
     });
     names.map_err(|error| error.to_string())
@@ -28,7 +29,7 @@ fn copy(mut model: Value, table: Value) -> (Value, String) {
     let settings = settings(table);
     let mut project = Project::new(model, &settings).unwrap();
     let mut containers = Vec::new();
-    for (service, count) in project.host_services(&settings).unwrap() {
+    for (service, count) in project.hosts(&settings).unwrap() {
         containers.extend((1..=count).map(|n| {
             ComposeContainer {
                 host: if count == 1 {
@@ -216,7 +217,7 @@ fn the_start_waits_only_for_services_that_may_be_jobs() {
         Vec::from_iter(
             entries(&services)
                 .map(|(name, _)| name)
-                .filter(|name| project.may_be_job(name, &settings)),
+                .filter(|name| project.may_end(name, &settings)),
         )
     };
     assert_eq!(doubtful(json!({"candidates": "app"})), ["create"]);

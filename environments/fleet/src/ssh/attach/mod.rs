@@ -10,9 +10,9 @@ use super::vagrant;
 use crate::Fleet;
 use crate::fleet::{AttachedMachine, PowerCommand};
 use anyhow::{Context, Result, bail, ensure};
-use splitbrain_core::added::ProgramKeys;
 use splitbrain_core::added::machines::Machine;
-use splitbrain_core::{Environment, HostRole, Name, Plan};
+use splitbrain_core::model::{DeployedProgram, Model, Ssh};
+use splitbrain_core::{Environment, HostRole, Name};
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::proto::UnitSettings;
 use splitbrain_host::remote::Remote;
@@ -38,19 +38,22 @@ const VAGRANT_POWER_CUT: &str = r#"export VAGRANT_CHECKPOINT_DISABLE=1
     for _ in 1 2 3; do vagrant up --no-provision "$SPLITBRAIN_MACHINE" && exit; done; exit 1"#;
 
 /// Returns the tables of the plan that have units, the candidates first.
-fn tables(plan: &Plan) -> Vec<(HostRole, ProgramKeys)> {
-    let added = plan.deploy.added();
-    let mut tables = vec![(HostRole::Candidate, added.candidate), (HostRole::Server, added.server)];
+fn tables(plan: &Model) -> Vec<(HostRole, &DeployedProgram)> {
+    let mut tables = Vec::from_iter(
+        [HostRole::Candidate, HostRole::Server]
+            .into_iter()
+            .zip(plan.deploy.programs()),
+    );
     tables.retain(|(_, keys)| !keys.units.is_empty());
     tables
 }
 
-fn selects(keys: &ProgramKeys, name: &str, groups: &[String]) -> bool {
+fn selects(keys: &DeployedProgram, name: &str, groups: &[String]) -> bool {
     keys.machines.is_empty() || keys.machines.iter().any(|pattern| is_named(pattern, name, groups))
 }
 
 /// Returns the machines that a table with units selects, each with its position among all machines.
-fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
+fn selected_machines(plan: &Model) -> Result<Vec<(usize, ListedMachine)>> {
     let tables = tables(plan);
     let is_selected = |name: &str, groups: &[String]| tables.iter().any(|(_, keys)| selects(keys, name, groups));
     let check_patterns = |known: &[(&str, &[String])]| {
@@ -86,10 +89,14 @@ fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
 }
 
 /// Returns the table `[ssh]`. Without hosts and without an inventory, the key `machines` lists the hosts.
-pub fn ssh_settings(plan: &Plan) -> splitbrain_core::environment::Ssh {
+pub fn ssh_settings(plan: &Model) -> Ssh {
     let mut settings = plan.ssh.clone();
-    if settings.hosts.is_empty() {
-        for name in tables(plan).into_iter().rev().flat_map(|(_, keys)| keys.machines) {
+    if settings.hosts.is_empty() && settings.inventory.is_none() {
+        for name in tables(plan)
+            .into_iter()
+            .rev()
+            .flat_map(|(_, keys)| keys.machines.clone())
+        {
             settings.hosts.extend((!settings.hosts.contains(&name)).then_some(name));
         }
     }
@@ -97,7 +104,7 @@ pub fn ssh_settings(plan: &Plan) -> splitbrain_core::environment::Ssh {
 }
 
 /// Examines `machines`, each for its `units`. Returns one error for all machines that cannot be used.
-fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Vec<Survey>> {
+fn examine(plan: &Model, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Vec<Survey>> {
     let needs_mark = plan.environment != Environment::Vagrant;
     let surveys = map_concurrently(machines, |(machine, units)| {
         Survey::take(&machine.host, units, needs_mark).with_context(|| machine.name.clone())
@@ -119,7 +126,7 @@ fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Ve
 ///
 /// # Errors
 /// Returns an error if a machine has not opted in, is in use, or does not run its units.
-pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
+pub fn targets(plan: &Model) -> Result<Vec<Machine>> {
     let (tables, listed) = (tables(plan), selected_machines(plan)?);
     let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(&t.1, &it.name, &it.groups)));
     let wanted = Vec::from_iter(listed.iter().map(|(_, machine)| {
@@ -186,14 +193,14 @@ fn host_name(listed: &str, survey: &Survey, taken: &[Machine]) -> Name {
 ///
 /// # Errors
 /// Returns the errors of [`targets`], and those of [`Fleet::start`].
-pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
-    let (added, mut listed) = (plan.deploy.added(), selected_machines(plan)?);
+pub fn start(config: HostBackendConfig, plan: &Model) -> Result<Arc<Fleet>> {
+    let (deploy, mut listed) = (&plan.deploy, selected_machines(plan)?);
     let mut machines = Vec::new();
-    for target in &added.targets {
+    for target in &deploy.targets {
         let at = listed.iter().position(|(_, machine)| machine.name == target.name);
         machines.push(listed.remove(at.with_context(|| format!("the machine {} is no longer listed", target.name))?));
     }
-    let units = added.targets.iter().map(|target| target.units.clone());
+    let units = deploy.targets.iter().map(|target| target.units.clone());
     examine(
         plan,
         &Vec::from_iter(machines.iter().map(|(_, machine)| machine).zip(units)),
@@ -214,7 +221,7 @@ pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
             address: target.address,
             units: UnitSettings {
                 units: target.units.clone(),
-                systemd_restarts: added.systemd_restarts,
+                systemd_restarts: deploy.systemd_restarts,
             },
             power: script.map(|(script, dir)| PowerCommand {
                 script,
@@ -223,6 +230,6 @@ pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
             }),
         })
     };
-    let machines = machines.into_iter().zip(&added.targets).map(attach);
+    let machines = machines.into_iter().zip(&deploy.targets).map(attach);
     Fleet::attach(config, machines.collect::<Result<_>>()?)
 }

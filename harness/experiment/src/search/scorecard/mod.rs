@@ -25,6 +25,7 @@ use crate::plan_file::shell_quote;
 use crate::registry::Registry;
 use crate::shard::Shard;
 use rows::{Attempt, Charges, Standing};
+use splitbrain_core::model::Model;
 use splitbrain_core::{Nanos, Plan, Severity, seed};
 use splitbrain_report::scorecard::{Change, Row, Scorecard};
 use splitbrain_search::FindingKind;
@@ -343,7 +344,7 @@ impl<'a> Card<'a> {
             }
             card.rows.push(row);
         }
-        (card.name, card.title, card.seconds) = (self.name, plan.title(), self.seconds);
+        (card.name, card.title, card.seconds) = (self.name, Model::of(plan).title(), self.seconds);
         card
     }
 }

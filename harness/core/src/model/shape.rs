@@ -1,6 +1,6 @@
 //! The shape of leadership that a plan describes.
+use super::{Deploy, Observe};
 use crate::added::Column;
-use crate::deploy::{Deploy, Observe};
 
 /// Maximum number of keys with leaders in one run. Jobs do not count.
 pub const MAX_KEYS: usize = 100_000;
@@ -17,7 +17,6 @@ pub fn has_key_group(pattern: &str) -> bool {
 
 /// What leads, and how many hosts may lead it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeaderShape {
     /// Number of hosts that may lead one key at the same time.
     pub holders: usize,
@@ -42,21 +41,23 @@ impl Default for LeaderShape {
 impl LeaderShape {
     /// Returns the shape of the election that a run judges.
     pub fn of(deploy: &Deploy) -> LeaderShape {
-        let (added, signal) = (deploy.added(), deploy.judged_signal());
-        let keys = added.judged_signal(deploy);
+        let signal = deploy.judged_signal();
         let has_keys = |signal: &Observe| match (&signal.lease, signal.is_sampled()) {
             (Some(lease), _) => lease.contains([',', '*']),
-            (None, true) => keys.key.is_some(),
+            (None, true) => signal.key.is_some(),
             (None, false) => (signal.elected.as_ref().or(signal.work.as_ref())).is_some_and(|line| has_key_group(line)),
         };
         let shows_leaders = |signal: &Observe| signal.is_sampled() || signal.elected.is_some() || signal.work.is_some();
-        let (has_job_lines, has_job_rows) = (keys.job.is_some(), added.effects.has(Column::Job));
+        let (has_job_lines, has_job_rows) = (
+            signal.is_some_and(|it| it.job.is_some()),
+            deploy.has_column(Column::Job),
+        );
         LeaderShape {
-            holders: added.holders.map_or(1, |holders| holders.get() as usize),
-            is_keyed: signal.map_or(added.keys.is_some(), has_keys),
+            holders: deploy.holders.map_or(1, |holders| holders.get() as usize),
+            is_keyed: signal.map_or(deploy.keys.is_some(), has_keys),
             has_leaders: !(has_job_lines || has_job_rows) || signal.is_none_or(shows_leaders),
             has_job_lines,
-            has_job_ends: keys.finished.is_some(),
+            has_job_ends: signal.is_some_and(|it| it.finished.is_some()),
             has_job_rows,
         }
     }

@@ -1,0 +1,160 @@
+//! The added events.
+use super::client_events::{ClientsStarted, ContentsPart, OperationBatch};
+use crate::deploy::WriterRun;
+use crate::secrets::Secrets;
+use crate::{Body, Epoch, Name, Reign, Token};
+use serde::{Deserialize, Serialize};
+
+/// An event of a host that is no variant of [`Body`] and [`UnsolicitedEvent`](crate::UnsolicitedEvent).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum AddedEvent {
+    /// The host has started a job.
+    Job {
+        /// Name of the job.
+        key: String,
+        /// First characters of the log line.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        line: String,
+    },
+    /// The host has finished a job.
+    JobFinished {
+        /// Name of the job.
+        key: String,
+    },
+    /// The host started to believe that it leads a key.
+    KeyElected {
+        /// What the host leads.
+        key: String,
+        /// Epoch of the leadership of this key, or [`Epoch::NONE`].
+        #[serde(default, skip_serializing_if = "Epoch::is_none")]
+        epoch: Epoch,
+        /// Fencing token for this key.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        token: Option<Token>,
+        /// Number of the reign. It is higher than the earlier ones of this process and this key.
+        reign: Reign,
+    },
+    /// The host stopped believing that it leads a key.
+    KeyDeposed {
+        /// What the host led.
+        key: String,
+        /// Reign that ended.
+        reign: Reign,
+        /// Short reason why the leadership ended.
+        why: String,
+    },
+    /// An observed program logged a line that only the leader of a key may write.
+    KeyWorked {
+        /// Key of the work.
+        key: String,
+        /// First characters of the line.
+        line: String,
+    },
+    /// A batch of the effects of one key or one job, reported during a `scan` operation.
+    KeyEffects {
+        /// Key or job of the rows.
+        key: String,
+        /// The rows, which are numbered among those of the key.
+        runs: Vec<WriterRun>,
+    },
+    /// The host has started the clients of a database.
+    Clients(ClientsStarted),
+    /// The clients have completed operations.
+    Operations(OperationBatch),
+    /// A client has read the set at the end of the run.
+    Contents(ContentsPart),
+    /// An observed program logged a line that contradicts the guessed patterns of the plan.
+    Contradicted {
+        /// First characters of the line.
+        line: String,
+    },
+}
+
+impl AddedEvent {
+    /// Names of the variants in JSON.
+    pub(crate) const NAMES: &[&str] = &[
+        "job",
+        "job-finished",
+        "key-elected",
+        "key-deposed",
+        "key-worked",
+        "key-effects",
+        "clients",
+        "operations",
+        "contents",
+        "contradicted",
+    ];
+
+    /// Returns the key of an event about leadership, and the event as a run without keys has it.
+    pub fn without_key(self, host: Name) -> Option<(String, Body)> {
+        self.of_key(host).map(|(key, body)| (key.to_string(), body))
+    }
+
+    pub(crate) fn of_key(&self, host: Name) -> Option<(&str, Body)> {
+        Some(match *self {
+            AddedEvent::KeyElected {
+                ref key,
+                epoch,
+                token,
+                reign,
+            } => (
+                key,
+                Body::Elected {
+                    host,
+                    epoch,
+                    token,
+                    reign,
+                },
+            ),
+            AddedEvent::KeyDeposed {
+                ref key,
+                reign,
+                ref why,
+            } => (
+                key,
+                Body::Deposed {
+                    host,
+                    reign,
+                    why: why.clone(),
+                },
+            ),
+            AddedEvent::KeyWorked { ref key, ref line } => (
+                key,
+                Body::Worked {
+                    host,
+                    line: line.clone(),
+                },
+            ),
+            AddedEvent::KeyEffects { ref key, ref runs } => (
+                key,
+                Body::Effects {
+                    host,
+                    runs: runs.clone(),
+                },
+            ),
+            _ => return None,
+        })
+    }
+
+    /// Masks the secrets in all texts. `shorten` also limits their length, which would merge different keys.
+    pub(crate) fn mask(&mut self, secrets: &Secrets, shorten: impl Fn(&str) -> String) {
+        let (key, texts) = match self {
+            AddedEvent::JobFinished { key } | AddedEvent::KeyElected { key, .. } => (Some(key), Vec::new()),
+            AddedEvent::Job { key, line: text }
+            | AddedEvent::KeyDeposed { key, why: text, .. }
+            | AddedEvent::KeyWorked { key, line: text } => (Some(key), vec![text]),
+            AddedEvent::KeyEffects { key, runs } => (Some(key), runs.iter_mut().map(|run| &mut run.writer).collect()),
+            AddedEvent::Contradicted { line } => (None, vec![line]),
+            AddedEvent::Clients(_) => (None, Vec::new()),
+            AddedEvent::Operations(batch) => (
+                None,
+                batch.groups.iter_mut().flat_map(|group| &mut group.error).collect(),
+            ),
+            AddedEvent::Contents(part) => (None, part.error.iter_mut().collect()),
+        };
+        key.into_iter().for_each(|key| *key = secrets.mask(key));
+        texts.into_iter().for_each(|text| *text = shorten(text));
+    }
+}

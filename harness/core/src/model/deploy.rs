@@ -1,0 +1,243 @@
+//! The table `[deploy]` of a plan, which describes a user's own service.
+use super::observe::{Effects, Observe, WorkloadCommands};
+use super::variants::OwnGuarantee;
+use crate::added::machines::Machine;
+use crate::added::{Client, Column, KeyList};
+use crate::deploy::HoldsText;
+use crate::script::Trigger;
+use crate::{Name, Nanos, is_default};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+/// A user's own service, as described in the section `[deploy]` of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct Deploy {
+    /// Built-in servers as `NAME[@VERSION][:COUNT]`, for example `"etcd@3.6.16:5"`; the names are `etcd`, `zookeeper`,
+    /// `redis`, `nats`, `consul`, `kubernetes`, `hazelcast`, [`postgres` and
+    /// `redis-sentinel`](#postgres-and-redis-sentinel) (`--servers`).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "servers")]
+    pub server_system: Option<String>,
+    /// Whether leaders send fencing tokens with their writes.
+    #[serde(rename = "tokens")]
+    pub uses_fencing_tokens: bool,
+    /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time bounds](#time-bounds).
+    #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub failure_timeout: Option<Nanos>,
+    /// Table of the program on the candidate hosts `c1`, `c2`, ...; the top-level key `candidates` sets their number
+    /// (default: 3). Default: required, unless the servers are observed.
+    pub candidate: DeployedProgram,
+    /// Table of your own program on the server hosts `s1`, `s2`, ...; the top-level key `nodes` sets their number
+    /// (default: 3); cannot be combined with `servers`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<DeployedProgram>,
+    /// [Table](#deployeffects) of a command that lists who wrote to the program's own resource.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub effects: Option<Effects>,
+    /// [Table](#deployworkload) of commands that write to the system and read from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub workload: Option<WorkloadCommands>,
+    /// Table of the guarantees that your program promises. Default: [for each guarantee](#deploypromises).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("propertyNames" = {"$ref": "#/$defs/Guarantee"})))]
+    pub promises: BTreeMap<OwnGuarantee, HoldsText>,
+    /// What reports call the system, unless the plan has a `name`. Default: the name of the plan file, or of its folder
+    /// if the file has a general name such as `plan.toml`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub title: Option<String>,
+    /// Number of replicas that [may lead at once](keys.md#holders), for each key. Default: `1`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub holders: Option<NonZeroU32>,
+    /// [Keys](keys.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keys: Option<KeyList>,
+    /// Table of the [log lines that show events](triggers.md#events-of-your-own-program): a regular expression for each
+    /// of `vote`, `renewed`, `server-elected` and `session-moved`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub triggers: BTreeMap<Trigger, String>,
+    /// Lists of option tables, from each of which a [search](search.md#real-hosts) draws one for each run, as in
+    /// `[[{ ttl = "2s" }, {}]]`; an empty table keeps the defaults.
+    #[serde(skip_serializing_if = "is_default")]
+    pub variations: Vec<Vec<BTreeMap<String, String>>>,
+    /// [Table](clients.md) with the URL of a database, which Splitbrain writes to and reads from.
+    #[serde(skip_serializing_if = "is_default")]
+    pub client: Option<Client>,
+    /// With `units`: whether systemd may [restart a killed unit](../guides/machines.md#faults) as its `Restart=` says.
+    /// Default: `false`; the unit stays down for the time of the fault.
+    #[serde(skip_serializing_if = "is_default")]
+    pub systemd_restarts: bool,
+    /// Value of `{port}` for each host, as in `{ db1 = 5432, db2 = 5433 }`; it applies to `url` and `command` of the
+    /// signal, and to the URL of the clients.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_ports: BTreeMap<Name, u16>,
+    /// Shell command on the control host that [repairs an attached cluster](search.md#attached-clusters) that has not
+    /// recovered between two runs, for example by restoring a snapshot.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restore: Option<String>,
+    /// List of the machines with `units`, each with `host`, `role`, `name`, `hostname`, `address` and `units`; a run
+    /// stores it with its plan, and a new run ignores it. Default: from the machines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub targets: Vec<Machine>,
+}
+
+impl Default for Deploy {
+    fn default() -> Deploy {
+        Deploy {
+            server_system: None,
+            uses_fencing_tokens: true,
+            failure_timeout: None,
+            candidate: DeployedProgram::default(),
+            server: None,
+            effects: None,
+            workload: None,
+            promises: BTreeMap::new(),
+            title: None,
+            holders: None,
+            keys: None,
+            triggers: BTreeMap::new(),
+            variations: Vec::new(),
+            client: None,
+            systemd_restarts: false,
+            host_ports: BTreeMap::new(),
+            restore: None,
+            targets: Vec::new(),
+        }
+    }
+}
+
+impl Deploy {
+    /// Returns the candidate program, and the server program if the plan has one.
+    pub fn programs(&self) -> impl Iterator<Item = &DeployedProgram> + Clone {
+        std::iter::once(&self.candidate).chain(&self.server)
+    }
+
+    /// Like [`Deploy::programs`].
+    pub fn programs_mut(&mut self) -> impl Iterator<Item = &mut DeployedProgram> {
+        std::iter::once(&mut self.candidate).chain(&mut self.server)
+    }
+
+    /// Returns `false` if the plan has only observed servers, which elect a leader among themselves.
+    pub fn has_candidates(&self) -> bool {
+        let own = &self.candidate;
+        let has_keys = own.has_start() || own.observe.is_some() || own.setup.is_some() || own.ready.is_some();
+        has_keys || !own.env.is_empty() || self.server.as_ref().is_none_or(|server| server.observe.is_none())
+    }
+
+    /// Returns the table `observe` of the election that the run judges. Returns `None` if the candidates implement the
+    /// candidate protocol.
+    pub fn judged_signal(&self) -> Option<&Observe> {
+        match self.has_candidates() {
+            true => self.candidate.observe.as_ref(),
+            false => self.server.as_ref()?.observe.as_ref(),
+        }
+    }
+
+    /// Returns `true` if the programs are systemd units that run already.
+    pub fn has_units(&self) -> bool {
+        self.programs().any(|program| !program.units.is_empty())
+    }
+
+    /// Returns `true` if clients on the hosts choose and record their own operations.
+    pub fn has_clients(&self) -> bool {
+        self.client.is_some() || self.workload.iter().any(|it| it.set.is_some() || it.get.is_some())
+    }
+
+    /// Returns `true` if the plan has no signal, so that a server leads while it acknowledges writes.
+    pub fn leads_by_writes(&self) -> bool {
+        self.has_clients()
+            && self
+                .judged_signal()
+                .is_some_and(|signal| signal.released() == Default::default())
+    }
+
+    /// Returns `true` if the rows of the effects have this column.
+    pub fn has_column(&self, column: Column) -> bool {
+        let mut columns = self.effects.iter().flat_map(|effects| effects.columns.iter().flatten());
+        columns.any(|own| *own == column)
+    }
+
+    /// Returns the operations that the observers of an unmodified program support. Returns `None` if the candidates
+    /// implement the candidate protocol.
+    pub fn observer_operations(&self) -> Option<&'static [&'static str]> {
+        self.judged_signal().map(|_| match self.workload {
+            Some(_) if !self.has_clients() => &["observe", "insert", "scan"][..],
+            _ => &["observe"],
+        })
+    }
+
+    /// Replaces `{port}` with the port of `host`, if it has one.
+    pub fn with_port(&self, template: &str, host: Name) -> String {
+        let port = self.host_ports.get(&host);
+        port.map_or_else(|| template.into(), |port| template.replace("{port}", &port.to_string()))
+    }
+}
+
+/// A program that runs on all hosts of one role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Program"))]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct DeployedProgram {
+    /// Shell code for `/bin/sh`; it may contain `&&`, `;` and pipes, and faults reach all its processes
+    /// (`--candidate`). Default: required.
+    pub command: String,
+    /// Regular files that are copied into the working directory, relative to the plan file; the copy of `a/b.py` is
+    /// `b.py`, so the names must differ (`--file`).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<String>,
+    /// Only for the server: TCP ports; the first start of a candidate waits up to 25 s until all servers accept
+    /// connections on them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<u16>,
+    /// Files in the working directory that are copied into the logs of the run; their names must differ.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<String>,
+    /// Additional environment variables; [secret values](../../SECURITY.md#secrets) are masked in stored files.
+    /// Default: `{}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub env: BTreeMap<String, String>,
+    /// Environment variables with one entry per server, separated by commas; the value is a template in which `{ip}`
+    /// and `{name}` stand for the address and the name of a server. Default: `{}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "lists")]
+    pub server_list_variables: BTreeMap<String, String>,
+    /// Command that the first host of the role repeats until it succeeds, once in a run; it runs after the servers
+    /// accept connections, and before the candidates start.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub setup: Option<String>,
+    /// Command that each host repeats after its first start until it succeeds; candidates wait for the servers, and
+    /// faults wait for all hosts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready: Option<String>,
+    /// [Table](#observe) that says where the program shows that it leads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observe: Option<Observe>,
+    /// systemd units that [run already](../guides/machines.md) on the machines of `ssh` or `vagrant`, instead of
+    /// `command`; `observe` reads the log of the first one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub units: Vec<String>,
+    /// With `units`: names of machines or of groups of the inventory, in which `*` stands for any text. Default: all
+    /// machines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub machines: Vec<String>,
+    /// `local` and `docker`: [folder of the project](#the-folder-of-a-project), relative to the plan file, whose
+    /// entries appear in the working directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub folder: Option<String>,
+}
+
+impl DeployedProgram {
+    fn has_start(&self) -> bool {
+        let has_files = !self.files.is_empty() || !self.logs.is_empty();
+        has_files || !self.command.is_empty() || !self.ports.is_empty() || !self.server_list_variables.is_empty()
+    }
+
+    /// Returns `true` if a key says how to start the program. An engine or systemd needs no such key.
+    pub fn describes_start(&self) -> bool {
+        let of_splitbrain = [crate::deploy::Observe::TOKEN_VARIABLE, Client::PASSWORD_VARIABLE];
+        self.has_start() || self.env.keys().any(|name| !of_splitbrain.contains(&name.as_str()))
+    }
+}

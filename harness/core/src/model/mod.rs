@@ -1,0 +1,34 @@
+//! The typed model of plans and events, which the product uses instead of the released types.
+//!
+//! Users of the library construct [`Plan`](crate::Plan) by its fields and match [`Body`](crate::Body) by its variants,
+//! so these types cannot grow. The types of this module promise nothing. Each key is an ordinary field, and each kind
+//! of fault is an ordinary variant.
+//!
+//! ```text
+//! file or flags -> Written -> Plan -> Model
+//!                  history -> Event -> TypedEvent
+//! ```
+//!
+//! A released value keeps what it has no field for as *unknown fields*. Only the private module `released` knows where.
+//! A function with a released signature decodes its argument once, and passes the model on.
+mod connection;
+mod deploy;
+mod event;
+mod hosts;
+mod observe;
+mod plan;
+mod script;
+mod shape;
+mod variants;
+mod written;
+
+pub(crate) use connection::ConnectionKeys;
+pub use deploy::{Deploy, DeployedProgram};
+pub use event::{TypedEvent, TypedHeader};
+pub use hosts::{Compose, Ssh};
+pub use observe::{Effects, Observe, WorkloadCommands};
+pub use plan::{Model, Placement, Subject};
+pub(crate) use script::ScriptEntry;
+pub use shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
+pub use variants::{AddedFault, OwnGuarantee, OwnKind, OwnWorkload};
+pub use written::{Written, WrittenFaults};

@@ -1,0 +1,160 @@
+//! The tables of `[deploy]` that say what to watch in an unmodified program: its signal, its effects and its data.
+use crate::added::{Column, KeySelector, ObserveKeys};
+use crate::deploy::{self, Selector};
+use crate::{HostRole, HostSpec, Name, Nanos, is_default, time};
+use serde::{Deserialize, Serialize};
+
+/// Table `observe` of a program. It selects where the program shows that it leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct Observe {
+    /// Regular expression for the log line of a new leader; the optional group `(?P<epoch>\d+)` is the epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub elected: Option<String>,
+    /// Regular expression for the line of a leader that steps down; not needed if the program exits instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub deposed: Option<String>,
+    /// Regular expression for a line that only a leader may write; it can be combined with every source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub work: Option<String>,
+    /// File that these expressions read instead of standard output and standard error; it may be rotated or truncated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub log: Option<String>,
+    /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` needs `curl`, and accepts
+    /// any certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
+    /// JSON body; with it, the request is a POST.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub post: Option<String>,
+    /// Command whose output is read like a page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `curl` with
+    /// `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals), and otherwise `kubectl`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
+    /// Condition that holds on the page of a leader. Default: required with `url` and `command`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leader: Option<Selector>,
+    /// Position of the epoch on the page or in the Lease; the epoch 0 counts as no epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<Selector>,
+    /// Time between two requests. Default: `"100ms"` for `http`; otherwise `"250ms"`.
+    #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub interval: Option<Nanos>,
+    /// Longest time between an event and its line; increase it for an asynchronous logger. Default: `"100ms"`.
+    #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub delay: Option<Nanos>,
+    /// Only if `work` is the only source: time without a work line after which a replica no longer leads. Default:
+    /// `"2s"`.
+    #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub idle: Option<Nanos>,
+    /// Whether the history also gets all lines and status fields, as in the runs of
+    /// [`init`](init.md).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub survey: bool,
+    /// Regular expression for the line at the start of a [job](keys.md#jobs); the group `key` names the job.
+    #[serde(skip_serializing_if = "is_default")]
+    pub job: Option<String>,
+    /// Regular expression for the line at the end of a job, also with the group `key`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub finished: Option<String>,
+    /// Table that says where a page names the [keys](keys.md#keys); `leader` and `epoch` then read the entry of each
+    /// key.
+    #[serde(skip_serializing_if = "is_default")]
+    pub key: Option<KeySelector>,
+    /// Whether the patterns are [guesses](init.md#guessed-patterns), so that the verdict is unknown if the log
+    /// contradicts them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guessed: bool,
+    /// With `survey`: further [probes](init.md#probes), as the text of their file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub probes: Option<String>,
+}
+
+impl Observe {
+    /// Returns `true` if the signal is requested periodically. Returns `false` if it is read from log lines.
+    pub fn is_sampled(&self) -> bool {
+        self.url.is_some() || self.command.is_some() || self.lease.is_some()
+    }
+
+    /// Returns the longest time between an event in the program and its log line.
+    pub fn line_delay(&self) -> Nanos {
+        self.delay.unwrap_or(deploy::Observe::DEFAULT_DELAY)
+    }
+
+    /// Returns how long the observer waits for late log lines before it answers that its replica leads.
+    pub fn hold(&self) -> Nanos {
+        match self.is_sampled() {
+            true => Nanos::ZERO,
+            false => self.line_delay().min(deploy::Observe::MAX_HOLD),
+        }
+    }
+
+    /// Returns the keys that an observer gets beside those of the signal.
+    pub fn further_keys(&self) -> ObserveKeys {
+        ObserveKeys {
+            job: self.job.clone(),
+            finished: self.finished.clone(),
+            key: self.key.clone(),
+            guessed: self.guessed,
+            probes: self.probes.clone(),
+        }
+    }
+}
+
+/// Table `[deploy.effects]`: a command that lists who wrote to the program's own resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Effects {
+    /// Host that runs the command once, after the recovery; a server, or an observed candidate. Default: the first
+    /// host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on: Option<String>,
+    /// Prints one row for each write, in the order of the resource: `WRITER`, or `WRITER TOKEN`.
+    pub command: String,
+    /// Meaning of the fields of each row: `writer`, `token`, [`key`](keys.md#keys) or [`job`](keys.md#jobs). Default:
+    /// the writer, and optionally the token.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub columns: Option<Vec<Column>>,
+}
+
+impl Effects {
+    /// Returns the host that runs the command, or `None` if `hosts` contains no such host.
+    pub fn host(&self, hosts: &[HostSpec]) -> Option<Name> {
+        let names = hosts.iter().filter(|host| host.role != HostRole::Storage);
+        (names.map(|host| host.name)).find(|name| self.on.as_ref().is_none_or(|on| on == name.as_str()))
+    }
+}
+
+/// Table `[deploy.workload]`: commands that write to the tested system and read from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct WorkloadCommands {
+    /// Stores the number `{value}`, which is also in `$SPLITBRAIN_VALUE`; the exit status 0 acknowledges the write, and
+    /// any other status leaves its outcome unknown. Default: required without `set`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub write: String,
+    /// Prints all stored numbers; the final leader must have every acknowledged number. Default: required with `write`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub read: String,
+    /// Regular expression for the output of a write that certainly had no effect, whatever its exit status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejected: Option<String>,
+    /// Whether only hosts that believe that they lead run `write`.
+    #[serde(default, rename = "leader-only", skip_serializing_if = "std::ops::Not::not")]
+    pub is_leader_only: bool,
+    /// For `workload = "register"`: stores `{value}` in a register; the run then has [clients](clients.md#commands).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set: Option<String>,
+    /// Prints the register, or nothing if it is empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub get: Option<String>,
+}

@@ -1,0 +1,193 @@
+//! A decoded plan: what is tested, in which shape, and where its hosts come from.
+use super::{Compose, Deploy, LeaderShape, OwnWorkload, Ssh};
+use crate::added::machines::Machine;
+use crate::deploy::SYSTEM_NAME;
+use crate::plan::Workload;
+use crate::{Environment, Plan};
+
+/// A plan with all its keys as fields. It dereferences to the released [`Plan`], whose other fields it shares.
+#[derive(Clone, Debug)]
+pub struct Model {
+    released: Plan,
+    /// The table `[deploy]`.
+    pub deploy: Deploy,
+    /// The table `[compose]`.
+    pub compose: Compose,
+    /// The table `[ssh]`.
+    pub ssh: Ssh,
+    /// The key `workload`.
+    pub own_workload: OwnWorkload,
+    /// How the run learns who leads.
+    pub subject: Subject,
+    /// What leads, and how many hosts may lead it.
+    pub shape: LeaderShape,
+    /// Where the hosts come from.
+    pub placement: Placement,
+}
+
+/// How a run learns who leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// A built-in system, or a program that implements the candidate protocol.
+    Candidates,
+    /// An unmodified program with a signal or with jobs.
+    ObservedProgram,
+    /// A database without a signal. A server leads while it acknowledges writes.
+    Database,
+}
+
+/// Where the hosts of a plan come from. The environment and the keys `attach`, `selector` and `units` decide this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placement {
+    /// The simulator.
+    Simulator,
+    /// Namespaces on this machine.
+    Sandbox,
+    /// Containers that the run creates.
+    Containers,
+    /// Pods that the run creates.
+    Pods,
+    /// Machines that the plan lists.
+    ListedMachines,
+    /// Machines that another tool provides, for example Vagrant.
+    Provided,
+    /// A copy of the user's compose project.
+    ComposeProject,
+    /// Containers of the user that run already.
+    AttachedContainers,
+    /// Pods of the user that run already.
+    AttachedPods,
+    /// Machines on which the units of the user run already.
+    AttachedMachines,
+}
+
+impl Placement {
+    fn of(plan: &Plan, deploy: &Deploy) -> Placement {
+        match plan.environment {
+            Environment::Sim => Placement::Simulator,
+            Environment::Local => Placement::Sandbox,
+            Environment::Docker => Placement::Containers,
+            Environment::Ssh | Environment::Vagrant if deploy.has_units() => Placement::AttachedMachines,
+            Environment::Ssh => Placement::ListedMachines,
+            Environment::Kubernetes if plan.kubernetes.selector.is_some() => Placement::AttachedPods,
+            Environment::Kubernetes => Placement::Pods,
+            Environment::Compose if plan.compose.attach.is_some() => Placement::AttachedContainers,
+            Environment::Compose => Placement::ComposeProject,
+            _ => Placement::Provided,
+        }
+    }
+
+    /// Returns `true` if the run uses containers, pods or services that it has not started.
+    pub fn is_attached(self) -> bool {
+        self.has_attached_containers() || self == Placement::AttachedMachines
+    }
+
+    /// Returns `true` if the run uses containers or pods that it has not started. A restart can change their addresses.
+    pub fn has_attached_containers(self) -> bool {
+        matches!(self, Placement::AttachedContainers | Placement::AttachedPods)
+    }
+
+    /// Returns `true` if the hosts are the user's containers or pods, which [`Compose::containers`] lists.
+    pub fn has_containers_of_user(self) -> bool {
+        self.has_attached_containers() || self == Placement::ComposeProject
+    }
+
+    /// Returns `true` if the container engine, the cluster or systemd starts the tested programs.
+    pub fn is_supervised(self) -> bool {
+        self.has_containers_of_user() || self == Placement::AttachedMachines
+    }
+
+    /// Returns `true` if the hosts can read folders of this machine.
+    pub fn shares_folders(self) -> bool {
+        matches!(self, Placement::Sandbox | Placement::Containers)
+    }
+}
+
+impl std::ops::Deref for Model {
+    type Target = Plan;
+
+    fn deref(&self) -> &Plan {
+        &self.released
+    }
+}
+
+impl Model {
+    /// Decodes a plan.
+    ///
+    /// # Errors
+    /// Returns an error if a program has overwritten the unknown fields of the plan.
+    pub fn decode(plan: &Plan) -> Result<Model, String> {
+        let (deploy, unknown) = (Deploy::decode(&plan.deploy)?, plan.unknown_keys()?);
+        Ok(Model {
+            released: plan.clone(),
+            compose: Compose::decode(&plan.compose)?,
+            ssh: Ssh::decode(&plan.ssh)?,
+            own_workload: unknown.workload.unwrap_or(plan.workload.into()),
+            subject: match deploy.judged_signal() {
+                None => Subject::Candidates,
+                Some(_) if deploy.leads_by_writes() => Subject::Database,
+                Some(_) => Subject::ObservedProgram,
+            },
+            shape: LeaderShape::of(&deploy),
+            placement: Placement::of(plan, &deploy),
+            deploy,
+        })
+    }
+
+    /// Like [`Model::decode`], for a plan that was read from a file, or that the harness has checked.
+    ///
+    /// # Panics
+    /// Panics with the error of that function.
+    pub fn of(plan: &Plan) -> Model {
+        Model::decode(plan).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    /// Returns the plan in its released form.
+    pub fn released(&self) -> &Plan {
+        &self.released
+    }
+
+    /// Like [`Plan::subject`], but a user's system without a name has its title, or the name of its program.
+    pub fn title(&self) -> String {
+        if self.released.subject() != SYSTEM_NAME {
+            return self.released.subject().to_string();
+        }
+        let program = self.deploy.programs().find_map(|program| {
+            let words = program.command.split_whitespace();
+            let words = words.filter(|word| !word.contains('=') && !word.starts_with('-'));
+            let mut names = words.filter_map(|word| word.rsplit('/').next());
+            // A script or an archive says more than its interpreter.
+            let first = names.clone().next();
+            names.nth(1).filter(|name| name.contains('.')).or(first)
+        });
+        (self.deploy.title.as_deref().or(program))
+            .unwrap_or("your system")
+            .into()
+    }
+
+    /// Returns `true` if the clients add numbers to a set, which the end of the run reads.
+    pub fn clients_use_set(&self) -> bool {
+        match &self.deploy.client {
+            Some(client) => client.write.is_some() || !client.url.to_ascii_lowercase().starts_with("http"),
+            None => self.deploy.has_clients() && (self.deploy.workload.iter()).any(|both| !both.write.is_empty()),
+        }
+    }
+
+    /// Returns `true` if the clients write and read a register.
+    pub fn clients_use_register(&self) -> bool {
+        self.workload == Workload::Register && self.deploy.has_clients()
+    }
+
+    /// Returns a line for each container, pod or machine that the run attaches to.
+    pub fn attached_targets(&self) -> Vec<String> {
+        let describe = |machine: &Machine| {
+            let (role, units) = (machine.role.name(), machine.units.join(", "));
+            format!(
+                "{role} {}: {} at {}, {units}",
+                machine.host, machine.name, machine.address
+            )
+        };
+        let machines = self.deploy.targets.iter().map(describe);
+        self.released.compose.attached_containers().chain(machines).collect()
+    }
+}

@@ -1,0 +1,215 @@
+//! An entry of `[[script]]`, as files have it.
+use super::variants::{AddedFault, OwnKind};
+use crate::action::{Disk, Skew, TrafficShape, UnsyncedWrites};
+use crate::fault::{Grudge, Target};
+use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands};
+use crate::point::Point;
+use crate::script::{Condition, Cut, Injection};
+use crate::{Name, Nanos, is_default, time};
+use serde::{Deserialize, Serialize};
+use std::num::NonZeroU32;
+
+const NO_ANSWER: &str = "a request fault needs the error, as in requests = { answer = \"503\" }";
+
+/// One fault of a script.
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ScriptedFault"))]
+#[serde(
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    expecting = "a table with the keys of a fault"
+)]
+pub(crate) struct ScriptEntry {
+    /// Time from the start of the faults phase to the injection, less than `time-limit`; with `when`, earlier events
+    /// are ignored.
+    #[serde(with = "time::text", default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    pub at: Nanos,
+    /// Number of the fault's [episode](triggers.md#episodes); `at` then counts from the start of this episode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub episode: Option<NonZeroU32>,
+    /// Event that starts the fault, for example `elected` or `log:REGEX`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<Condition>,
+    /// With `when`: hosts whose events count: `leader`, `leader:KEY`, `non-leader`, `old-leader`, `role:ROLE` or
+    /// `host:NAME`. Default: all hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of: Option<Target>,
+    /// With `when`: number of events after which the fault starts. Default: `1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nth: Option<NonZeroU32>,
+    /// With `when`: time from the event to the injection. Default: `"0s"`.
+    #[serde(with = "time::text", default, skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    pub delay: Nanos,
+    /// Time from the injection to the healing, at least 1 ms.
+    #[serde(with = "time::text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
+    pub lasting: Nanos,
+    /// Event that starts the healing before `lasting` has passed; it has the values of `when`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until: Option<Condition>,
+    /// Any [kind of fault](faults.md#kinds).
+    pub fault: OwnKind,
+    /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shape: Option<Grudge>,
+    /// Hosts that the fault affects; the default is `leader` for `resign`, `leader-from-servers` and
+    /// `leader-from-storage`, and `role:candidate` for `candidates-from-servers`. Default: `"one"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<Target>,
+    /// Names of hosts that replace the random selection of the target `one`, `minority` or `majority`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hosts: Vec<Name>,
+    /// If no host leads, the target `leader` selects a random host and does not wait.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub or_any_host: bool,
+    /// Seed of the fault's random choices, which also depend on the seed of the run. Default: position of the fault in
+    /// the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seed: Option<u32>,
+    /// `packet`: [disturbances of the links](#scriptpackets). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packets: Option<TrafficShape>,
+    /// `clock`: [skew of the clocks](#scriptclock). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Skew>,
+    /// `disk`: [behaviour of the disk](#scriptdisk); cannot be combined with `unsynced`. Default: random, or a power
+    /// cut.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<Disk>,
+    /// `disk`: the fault is a power cut; `lost` deletes all unsynced writes, and `torn` keeps a part of the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsynced: Option<UnsyncedWrites>,
+    /// `partition`: the sender of a packet gets [an error](faults.md#rejecting-partitions).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reject: bool,
+    /// `terminate`: time from SIGTERM to SIGKILL. Default: `"3s"`.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub grace: Option<Nanos>,
+    /// `terminate`: the targets end [one after the other](faults.md#terminations), with this time from a restart to the
+    /// next SIGTERM.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub rolling: Option<Nanos>,
+    /// `connection`: [connections that fail](#scriptconnection). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection: Option<ConnectionFault>,
+    /// `requests`: [requests that fail](#scriptconnection); a stored plan has this table under the key `connection`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests: Option<ConnectionFault>,
+    /// `dns`: `fail` or `timeout`. Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<DnsFailure>,
+    /// `cpu`: [share of the time](#scriptcpu). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu: Option<CpuLimit>,
+    /// `corrupt`: [file and damage](#scriptcorrupt). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub corrupt: Option<Box<Corruption>>,
+    /// `command`: [your commands](#scriptcommand).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<Box<FaultCommands>>,
+    /// `point`: [system call](#scriptpoint). Default: a random sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point: Option<Box<Point>>,
+    /// `kill`: the server restarts with the program in `upgrade-to`; such entries replace the automatic upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub upgrade: bool,
+    /// [Record of the injection](#scriptinjected) in `schedule.toml`; a new run ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub injected: Option<Injection>,
+    /// `partition`: exactly [these links](faults.md#named-links), such as `["n2<>n4", "n1>n5"]`; replaces `shape`,
+    /// `target` and `hosts`. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]
+    #[cfg_attr(feature = "schema", schemars(extend("type" = ["array", "string"], "minItems" = 1)))]
+    pub cut: Option<Cut>,
+}
+
+impl ScriptEntry {
+    /// Returns the parameters of the fault, if its kind is an added one.
+    pub(crate) fn added_fault(&self) -> Result<Option<AddedFault>, &'static str> {
+        match (self.fault, self.requests, self.connection) {
+            (OwnKind::Requests, Some(table), None) | (OwnKind::Requests, None, Some(table)) => {
+                let requests = table.failing_requests().ok_or(NO_ANSWER)?;
+                Ok(Some(AddedFault::Requests(requests.clone())))
+            }
+            (OwnKind::Requests, None, None) => Err(NO_ANSWER),
+            (OwnKind::Requests, Some(_), Some(_)) => Err("requests and connection are the same table: remove one"),
+            (_, Some(_), _) => Err("requests is only a key of fault = \"requests\""),
+            (OwnKind::Released(_), None, _) => Ok(None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::script::ScheduledFault;
+
+    fn parse(keys: &str) -> Result<ScheduledFault, String> {
+        let text = format!(r#"{{"at":"1s","lasting":"2s","fault":"partition",{keys}}}"#);
+        serde_json::from_str(&text).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_cut_survives_a_round_trip_and_is_shown_as_written() {
+        let fault = parse(r#""cut":["n4 <> n2","n1>n5","n1<n3","n2>n4"],"reject":true"#).unwrap();
+        assert_eq!(fault.cut().unwrap().len(), 4);
+        assert_eq!(fault.to_string(), "at 1s: cut n1>n5 n2<>n4 n3>n1 for 2s");
+        let json = serde_json::to_string(&fault).unwrap();
+        let expected =
+            r#"{"at":"1s","lasting":"2s","fault":"partition","reject":true,"cut":["n1>n5","n2<>n4","n3>n1"]}"#;
+        assert_eq!(json, expected);
+        assert_eq!(serde_json::from_str::<ScheduledFault>(&json).unwrap(), fault);
+    }
+
+    #[test]
+    fn failing_requests_have_their_own_kind_in_both_spellings() {
+        let parse = |keys| serde_json::from_str::<ScheduledFault>(&format!(r#"{{"lasting":"2s",{keys}}}"#));
+        let fault = parse(r#""fault":"requests","requests":{"answer":"503"}"#).unwrap();
+        assert_eq!(
+            parse(r#""fault":"connection","connection":{"answer":"503"}"#).unwrap(),
+            fault
+        );
+        assert_eq!(
+            (fault.fault, fault.own_kind().name()),
+            (crate::FaultKind::Connection, "requests")
+        );
+        let json = serde_json::to_string(&fault).unwrap();
+        assert!(
+            json.ends_with(r#""fault":"requests","connection":{"answer":"503"}}"#),
+            "{json}"
+        );
+        assert_eq!(serde_json::from_str::<ScheduledFault>(&json).unwrap(), fault);
+        for (keys, error) in [
+            (r#""fault":"requests""#, "needs the error"),
+            (r#""fault":"requests","requests":{"port":80}"#, "needs the error"),
+            (r#""fault":"kill","requests":{"answer":"503"}"#, "only a key of"),
+        ] {
+            assert!(parse(keys).unwrap_err().to_string().contains(error), "{keys}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_cut_is_refused_with_a_remedy() {
+        for (keys, error) in [
+            (r#""cut":[]"#, "at least one link"),
+            (r#""cut":["n1"]"#, "expected A>B"),
+            (r#""cut":["n1->n2"]"#, "expected A>B"),
+            (r#""cut":["n1>n2>n3"]"#, "expected A>B"),
+            (r#""cut":["n1<>n1"]"#, "needs two hosts"),
+            (r#""cut":["n1>n2"],"target":"leader""#, "remove shape, target and hosts"),
+            (r#""cut":["n1>n2"],"cuts":1"#, "unknown field `cuts`"),
+            (
+                r#""shape":"single-link","target":"all","hosts":["n1","n2"]"#,
+                "use the key `cut`",
+            ),
+        ] {
+            assert!(parse(keys).unwrap_err().contains(error), "{keys}");
+        }
+        let pause = r#"{"lasting":"2s","fault":"pause","cut":["n1>n2"]}"#;
+        assert!(serde_json::from_str::<ScheduledFault>(pause).is_err());
+    }
+}

@@ -1,0 +1,177 @@
+//! Kinds of fault, guarantees and workloads, including those that the released enums have no variant for.
+//!
+//! An added variant has its own name in files and reports. A released value shows it as its *nearest* released variant.
+use crate::impairment::FailingRequests;
+use crate::plan::Workload;
+use crate::{Anomaly, FaultKind, Guarantee};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// Defines an enum with all variants of a released enum, and further ones.
+macro_rules! extended_enum {
+    (
+        $(#[$meta:meta])*
+        pub enum $Enum:ident extends $Released:ident: $what:literal {
+            $($(#[$attribute:meta])* $Variant:ident = $name:literal as $Nearest:ident,)*
+        }
+    ) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum $Enum {
+            /// A variant of the released enum.
+            Released($Released),
+            $($(#[$attribute])* $Variant,)*
+        }
+
+        impl $Enum {
+            /// Returns all variants. The released ones are first.
+            pub fn all() -> impl Iterator<Item = $Enum> + Clone {
+                $Released::ALL.map($Enum::Released).into_iter().chain([$($Enum::$Variant),*])
+            }
+
+            /// Name of the variant in plans, in histories and on the command line.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $Enum::Released(released) => released.name(),
+                    $($Enum::$Variant => $name,)*
+                }
+            }
+
+            /// Returns the variant that stands for this one in a released value.
+            pub const fn nearest(self) -> $Released {
+                match self {
+                    $Enum::Released(released) => released,
+                    $($Enum::$Variant => $Released::$Nearest,)*
+                }
+            }
+
+            /// Reads the name of any variant into a field of a released type.
+            pub fn deserialize_nearest<'de, D: Deserializer<'de>>(name: D) -> Result<$Released, D::Error> {
+                $Enum::deserialize(name).map($Enum::nearest)
+            }
+        }
+
+        impl From<$Released> for $Enum {
+            fn from(released: $Released) -> $Enum {
+                $Enum::Released(released)
+            }
+        }
+
+        impl std::str::FromStr for $Enum {
+            type Err = String;
+            fn from_str(s: &str) -> Result<$Enum, String> {
+                $Enum::all().find(|each| each.name().eq_ignore_ascii_case(s.trim())).ok_or_else(|| {
+                    let names = Vec::from_iter($Enum::all().map($Enum::name)).join(", ");
+                    format!(concat!("unknown ", $what, " '{}': expected one of {}"), s, names)
+                })
+            }
+        }
+
+        impl Serialize for $Enum {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.name())
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $Enum {
+            fn deserialize<D: Deserializer<'de>>(name: D) -> Result<$Enum, D::Error> {
+                String::deserialize(name)?.parse().map_err(de::Error::custom)
+            }
+        }
+
+        #[cfg(feature = "schema")]
+        impl schemars::JsonSchema for $Enum {
+            fn schema_name() -> std::borrow::Cow<'static, str> {
+                stringify!($Released).into()
+            }
+
+            fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
+                schemars::json_schema!({"enum": Vec::from_iter($Enum::all().map($Enum::name))})
+            }
+        }
+    };
+}
+
+extended_enum! {
+    /// A kind of fault.
+    pub enum OwnKind extends FaultKind: "fault" {
+        /// Chosen requests of a host get an error.
+        Requests = "requests" as Connection,
+    }
+}
+
+impl OwnKind {
+    /// Returns the name for messages, and the description for `list faults`.
+    const fn texts(self) -> (&'static str, &'static str) {
+        match self {
+            OwnKind::Released(kind) => (kind.display_name(), kind.describe()),
+            OwnKind::Requests => (
+                "request fault",
+                "chosen requests get an HTTP error, or writes are refused as read-only; only in a script",
+            ),
+        }
+    }
+
+    /// Name of the kind of fault for messages, for example `kill` or `packet fault`.
+    pub const fn display_name(self) -> &'static str {
+        self.texts().0
+    }
+
+    /// Description of the kind of fault for the output of `list faults`.
+    pub const fn describe(self) -> &'static str {
+        self.texts().1
+    }
+
+    /// Returns the kind for the list of the random faults.
+    ///
+    /// # Errors
+    /// Returns an error for an added kind. Only a script can have one.
+    pub fn at_random(self) -> Result<FaultKind, String> {
+        match self {
+            OwnKind::Released(kind) => Ok(kind),
+            added => Err(format!(
+                "a {} cannot be random: add a script entry with fault = \"{}\"",
+                added.display_name(),
+                added.name()
+            )),
+        }
+    }
+}
+
+/// The parameters of a fault of an added kind. A host injects it as an [`Impairment`](crate::impairment::Impairment).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AddedFault {
+    /// The requests that fail.
+    Requests(FailingRequests),
+}
+
+impl AddedFault {
+    /// Returns the kind of the fault.
+    pub fn kind(&self) -> OwnKind {
+        match self {
+            AddedFault::Requests(_) => OwnKind::Requests,
+        }
+    }
+}
+
+extended_enum! {
+    /// Guarantee that a system can promise. An added one is judged only by the checker with its name.
+    pub enum OwnGuarantee extends Guarantee: "guarantee" {
+        /// No time without an acknowledged write is longer than `max-outage`.
+        Outage = "outage" as Recovery,
+        /// Each value that a read returns stems from a write that was not rejected.
+        WrittenValues = "written-values" as DurableWrites,
+    }
+}
+
+impl OwnGuarantee {
+    /// Returns the guarantee that an anomaly of this checker breaks.
+    pub fn of(checker: &str, anomaly: &Anomaly) -> OwnGuarantee {
+        let is_own = |own: &OwnGuarantee| own.nearest() == anomaly.guarantee && own.name() == checker;
+        OwnGuarantee::all().find(is_own).unwrap_or(anomaly.guarantee.into())
+    }
+}
+
+extended_enum! {
+    /// Type of operations that a run invokes.
+    pub enum OwnWorkload extends Workload: "workload" {}
+}

@@ -1,0 +1,145 @@
+//! The carrier of an added event: a surveyed field without an address, whose value is the event as JSON.
+use crate::added::AddedEvent;
+use crate::deploy::{Selector, Sighting};
+use crate::{Body, Name, UnsolicitedEvent};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde_json::{Map, Value};
+
+impl AddedEvent {
+    fn from_json(json: &str) -> Option<AddedEvent> {
+        serde_json::from_str(json).ok()
+    }
+
+    fn into_sighting(self) -> Box<Sighting> {
+        Box::new(Sighting::Field {
+            url: String::new(),
+            place: Selector::default(),
+            value: serde_json::to_string(&self).expect("an event can be serialized"),
+        })
+    }
+
+    /// Returns this event as the content of an event of `host`.
+    pub fn into_body(self, host: Name) -> Body {
+        let sighting = self.into_sighting();
+        Body::Surveyed { host, sighting }
+    }
+}
+
+fn json_in(sighting: &Sighting) -> Option<&str> {
+    match sighting {
+        Sighting::Field { url, value, .. } if url.is_empty() => Some(value),
+        _ => None,
+    }
+}
+
+impl From<AddedEvent> for UnsolicitedEvent {
+    fn from(event: AddedEvent) -> UnsolicitedEvent {
+        let sighting = event.into_sighting();
+        UnsolicitedEvent::Surveyed { sighting }
+    }
+}
+
+impl UnsolicitedEvent {
+    /// Returns the added event that this value holds.
+    pub fn added(&self) -> Option<AddedEvent> {
+        match self {
+            UnsolicitedEvent::Surveyed { sighting } => AddedEvent::from_json(json_in(sighting)?),
+            _ => None,
+        }
+    }
+}
+
+impl Body {
+    /// Returns the added event that this value holds, and its host.
+    #[inline]
+    pub fn added(&self) -> Option<(Name, AddedEvent)> {
+        let (host, json) = self.added_json()?;
+        Some((host, AddedEvent::from_json(json)?))
+    }
+
+    /// Returns `true` if this value holds an added event.
+    #[inline]
+    pub fn is_added(&self) -> bool {
+        self.added_json().is_some()
+    }
+
+    #[inline]
+    fn added_json(&self) -> Option<(Name, &str)> {
+        match self {
+            Body::Surveyed { host, sighting } => Some((*host, json_in(sighting)?)),
+            _ => None,
+        }
+    }
+}
+
+/// The fields `f` and `value` of a line of the history.
+#[derive(Serialize, Deserialize)]
+struct Content {
+    f: Value,
+    value: Map<String, Value>,
+}
+
+impl Serialize for Body {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Some((host, json)) = self.added_json() else {
+            return Body::serialize(self, serializer);
+        };
+        let mut value: Map<String, Value> = serde_json::from_str(json).map_err(ser::Error::custom)?;
+        let f = value.remove("event").unwrap_or_default();
+        value.insert("host".to_string(), host.as_str().into());
+        Content { f, value }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Body {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Body, D::Error> {
+        let Content { f, mut value } = Content::deserialize(deserializer)?;
+        let body = if AddedEvent::NAMES.iter().any(|name| f == *name) {
+            let host = Name::deserialize(value.remove("host").unwrap_or_default());
+            value.insert("event".to_string(), f);
+            host.and_then(|host| Ok(AddedEvent::deserialize(Value::Object(value))?.into_body(host)))
+        } else {
+            let content = [("f".to_string(), f), ("value".to_string(), Value::Object(value))];
+            Body::deserialize(Value::Object(Map::from_iter(content)))
+        };
+        body.map_err(de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Event;
+    use crate::secrets::Secrets;
+    use crate::wire::CandidateLine;
+
+    #[test]
+    fn an_added_event_has_an_ordinary_line_in_the_protocol_and_in_the_history() {
+        let job = AddedEvent::Job {
+            key: "41".into(),
+            line: String::new(),
+        };
+        let sent = r#"{"event":"job","key":"41"}"#;
+        let line = CandidateLine::parse(sent.as_bytes()).unwrap();
+        assert_eq!(line, CandidateLine::Event(job.clone().into()));
+        assert_eq!(line.to_json(), sent);
+        let stored = r#"{"index":0,"time":5,"process":"c1","type":"info","f":"job","value":{"host":"c1","key":"41"}}"#;
+        let event: Event = serde_json::from_str(stored).unwrap();
+        assert_eq!(event.body.added(), Some(("c1".parse().unwrap(), job)));
+        assert_eq!(serde_json::to_string(&event).unwrap(), stored);
+    }
+
+    #[test]
+    fn the_field_key_selects_the_key_of_an_election_and_secrets_are_masked() {
+        let secrets = Secrets::new(["hunter2".to_string()]);
+        let parse = |line: &str| CandidateLine::parse_masked(line.as_bytes(), &secrets).map(|line| line.to_json());
+        assert_eq!(
+            parse(r#"{"event":"elected","key":7,"epoch":2,"reign":1}"#).unwrap(),
+            r#"{"event":"key-elected","key":"7","epoch":2,"reign":1}"#
+        );
+        assert_eq!(
+            parse(r#"{"event":"deposed","key":"a","reign":1,"why":"hunter2"}"#).unwrap(),
+            r#"{"event":"key-deposed","key":"a","reign":1,"why":"<secret>"}"#
+        );
+    }
+}
