@@ -92,3 +92,47 @@ pub const OF_01F00819: Release = Release {
     simulated: "terminate,partition",
     live_run: "observed",
 };
+
+pub const OF_110E19C7: Release = Release {
+    folder: "released-110e19c7",
+    commit: Some("110e19c7"),
+    runs: &[
+        ("valid", Some("")),
+        ("invalid", Some("")),
+        ("cut", Some("")),
+        ("keys", Some("-o redis-bin=ANY")),
+        ("keys-kept", Some("-o redis-bin=ANY")),
+        ("keys-on-page", Some("-o redis-bin=ANY")),
+        ("holders", Some("-o redis-bin=ANY")),
+        ("jobs", Some("-o redis-bin=ANY")),
+        ("jobs-twice", Some("-o redis-bin=ANY")),
+        ("clients", Some("")),
+        ("clients-lost", Some("")),
+        ("requests", Some("-o redis-bin=ANY")),
+        ("nightly", Some("")),
+    ],
+    json_commands: &[
+        "check store/keys/latest",
+        "check store/keys-kept/latest",
+        "check store/jobs/latest",
+        "check store/jobs-twice/latest",
+        "check store/clients/latest",
+        "check store/clients-lost/latest",
+        "check store/holders/latest store/requests/latest store/cut/latest",
+        "list scenarios",
+    ],
+    drawn: &[
+        "--env sim --faults kill,pause,partition --targets standby,standbys",
+        "--scenario leader-is-isolated",
+        "--scenario leader-freezes,leader-flaps",
+        "discovered.toml -o redis-bin=ANY --scenario lock-server-returns-errors",
+        "discovered.toml -o redis-bin=ANY --scenario lock-server-restarts",
+        "discovered.toml -o redis-bin=ANY --faults kill,connection",
+    ],
+    targeted: (
+        &["raft", "etcd-election -o etcd-bin=ANY"],
+        "partition,kill,pause,connection",
+    ),
+    simulated: "kill,pause --targets standby,standbys",
+    live_run: "keys",
+};

@@ -1,4 +1,4 @@
-//! Programs that users wrote against the libraries of release 0.2.0. Tier 2 also builds and runs the candidates in Go,
+//! Programs that users wrote against the libraries of the releases. Tier 2 also builds and runs the candidates in Go,
 //! Java and Python (module `protocol_libraries` of the target `services`).
 use crate::cases::OF_3B0FB431;
 use splitbrain_core::wire::CandidateLine;
@@ -51,5 +51,23 @@ fn lines_of_candidates_are_accepted() {
     assert!(lines.lines().count() > 10);
     for line in lines.lines() {
         CandidateLine::parse(line.as_bytes()).unwrap();
+    }
+}
+
+/// The program reads plans with the keys that release 110e19c7 has added, and runs them.
+mod user_of_110e19c7 {
+    include!("released-110e19c7/library.rs");
+
+    #[test]
+    fn simulates_named_links() {
+        simulate(crate::cases::OF_110E19C7.bench().dir.path());
+    }
+
+    #[test]
+    fn runs_keys_and_jobs() {
+        if let Err(error) = crate::user_namespaces::check() {
+            return eprintln!("skipped, because the machine forbids user namespaces: {error}");
+        }
+        run_on_hosts(crate::cases::OF_110E19C7.bench().dir.path(), crate::common::PROGRAM);
     }
 }

@@ -1,8 +1,8 @@
 //! Holds this build against what each release offered and stored.
 //!
-//! The folder `released` contains the recorded data of release 0.2.0 (commit 3b0fb431), and `released-01f00819` that of
-//! commit 01f00819. A later build may offer more, but not less. Never edit the data to make a test pass. The script
-//! `record` of each folder shows how it was recorded.
+//! The folder `released` contains the recorded data of release 0.2.0 (commit 3b0fb431), and each folder
+//! `released-COMMIT` that of a later release. A later build may offer more, but not less. Never edit the data to make a
+//! test pass. The script `record` of each folder shows how it was recorded.
 #[path = "../common/mod.rs"]
 mod common;
 
@@ -14,6 +14,8 @@ mod old_seeds;
 mod public_items;
 #[path = "released-01f00819/public_items.rs"]
 mod public_items_01f00819;
+#[path = "released-110e19c7/public_items.rs"]
+mod public_items_110e19c7;
 mod release;
 mod stored;
 #[path = "../../../../environments/local/tests/common/user_namespaces.rs"]

@@ -1,5 +1,5 @@
 //! Commands, flags, plan keys, JSON keys, routes and the faults of a seed.
-use crate::cases::OF_01F00819;
+use crate::cases::{OF_01F00819, OF_110E19C7};
 use crate::common::server::Server;
 use crate::common::{Bench, Ran};
 use crate::release::{Release, for_each_release, json, run};
@@ -118,11 +118,30 @@ fn json_keys_of_commands_on_hosts_remain() {
     OF_01F00819.assert_kept("json-keys-on-hosts.txt", found);
 }
 
+/// The scorecard runs on real hosts, and finds what the baseline of the release knows.
+#[test]
+#[ignore = "nightly: runs a scorecard"]
+fn a_scorecard_keeps_its_json_keys_and_its_baseline() {
+    let line = "search --env local --nodes 3 --mutant stale-leader --name nightly --seed 1 --only-scorecard \
+                --scenario leader-is-isolated,lock-server-restarts --baseline store/nights/baseline.toml --json";
+    let ran = run(&OF_110E19C7.bench(), line).exits(0);
+    let mut found = Vec::new();
+    key_paths("scorecard", &json(&ran)["scorecard"], &mut found);
+    found.push(format!("result: {}", json(&ran)["scorecard"]["rows"][0]["result"]));
+    OF_110E19C7.assert_kept("scorecard.txt", found);
+}
+
 fn names_of_systems_options_and_mutants_remain(release: &Release) {
     let (bench, mut found) = (Bench::new(), Vec::new());
     for topic in ["systems", "workloads", "faults", "checkers", "models", "environments"] {
         names(topic, &json(&run(&bench, &format!("list {topic} --json"))), &mut found);
     }
+    // Earlier releases have no scenarios.
+    names(
+        "scenarios",
+        &serde_json::from_str(&run(&bench, "list scenarios --json").out).unwrap_or_default(),
+        &mut found,
+    );
     release.assert_kept("names.txt", found);
 }
 
@@ -164,12 +183,17 @@ fn plans_and_seeds_give_the_same_faults(release: &Release) {
     release.assert_kept("faults.txt", found);
 }
 
-/// A dry run of these plans needs docker or a cluster, so this test only reads them.
+/// A dry run of these plans needs docker, a cluster or machines, so this test only reads them.
 #[test]
 fn plans_for_containers_and_pods_keep_their_keys() {
     let bench = OF_01F00819.bench();
     let files = ["attach.toml", "selector.toml"].map(|name| bench.dir.path().join(name));
-    for file in files.into_iter().chain([bench.latest("compose").join("plan.toml")]) {
+    let later = ["project", "units", "discovered"].map(|name| OF_110E19C7.path(&format!("inputs/{name}.toml")));
+    for file in files
+        .into_iter()
+        .chain(later)
+        .chain([bench.latest("compose").join("plan.toml")])
+    {
         let text = std::fs::read_to_string(&file).unwrap();
         let (mut written, mut read) = (Vec::new(), Vec::new());
         key_paths("", &toml::from_str(&text).unwrap(), &mut written);

@@ -56,6 +56,11 @@ macro_rules! for_each_release {
             fn of_01f00819() {
                 super::$test(&crate::cases::OF_01F00819);
             }
+
+            #[test]
+            fn of_110e19c7() {
+                super::$test(&crate::cases::OF_110E19C7);
+            }
         }
     )*};
 }

@@ -1,5 +1,5 @@
-//! Runs, schedules, matrices, corpora, baselines, searches, sweeps and bisections that the releases have stored.
-use crate::cases::OF_01F00819;
+//! Runs, schedules, matrices, corpora, baselines, searches, scorecards, sweeps and bisections of the releases.
+use crate::cases::{OF_01F00819, OF_110E19C7};
 use crate::common::server::Server;
 use crate::release::{Release, for_each_release, json, run};
 use serde_json::Value;
@@ -131,6 +131,30 @@ fn search_sweep_and_bisection_are_shown() {
             .replace("%2E", ".");
         assert!(page.contains(&expected), "{route} lacks {expected}");
     }
+}
+
+#[test]
+fn scorecard_is_shown() {
+    let bench = OF_110E19C7.bench();
+    let search = newest_result(&bench.store().join("searches"));
+    let server = Server::start(&bench);
+    for (route, expected) in [
+        (format!("/search?id={search}"), "leader-is-isolated"),
+        (format!("/search?id={search}"), "lock-server-restarts"),
+        ("/trends".to_string(), "leader-crashes"),
+    ] {
+        assert!(server.get(&route, 200).contains(expected), "{route} lacks {expected}");
+    }
+}
+
+#[test]
+fn nightly_baseline_is_that_of_its_scorecard() {
+    let bench = OF_110E19C7.bench();
+    let add = |file| run(&bench, &format!("baseline add store/searches/latest --baseline {file}")).exits(0);
+    let again = add("store/nights/baseline.toml");
+    assert!(again.out.contains(": 0 added"), "{}", again.out);
+    let new = add("new.toml");
+    assert!(new.out.contains(": 2 added"), "{}", new.out);
 }
 
 #[test]
