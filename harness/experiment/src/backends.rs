@@ -13,10 +13,9 @@ pub use start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedRun
 
 use crate::error::Error;
 use crate::harness::Harness;
-use crate::resolved_plan::ResolvedPlan;
 use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::plan::Plan;
-use splitbrain_core::{Environment, FaultKind, Nanos};
+use splitbrain_core::{Environment, FaultKind, Header, Nanos};
 #[cfg(feature = "hosts")]
 use splitbrain_fleet::{docker, kubernetes, ssh};
 use splitbrain_host::doctor::Check;
@@ -344,10 +343,10 @@ pub fn backend_for_environment(environment: Environment) -> &'static Backend {
 }
 
 /// Makes the checks of a start that need no host.
-pub(crate) fn check_start(resolved: &ResolvedPlan) -> Result<(), Error> {
-    match resolved.plan.placement {
+pub(crate) fn check_start(plan: &Model, header: &Header) -> Result<(), Error> {
+    match plan.placement {
         Placement::Simulator => Ok(()),
-        _ => with_hosts!(hosts::check_start(resolved)),
+        _ => with_hosts!(hosts::check_start(plan, header)),
     }
 }
 

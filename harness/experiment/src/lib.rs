@@ -19,73 +19,42 @@
 mod feature;
 
 pub mod backends;
-mod baseline;
-mod baseline_additions;
-mod binary;
-mod cancellation;
-mod checker;
-mod compose_plan;
-pub mod corpus;
-mod debug_log;
-mod definition_file;
 mod error;
-pub mod event_loop;
-mod executor;
 pub mod exit_code;
-mod fault_inputs;
 mod harness;
 mod init;
-mod judge;
-mod machine_plan;
-mod matrix;
-mod memory;
-mod messages;
-pub mod named_plans;
-mod plan_check;
 pub mod plan_file;
-mod plan_keys;
-mod plan_text;
-mod progress;
-mod project_folder;
-mod registry;
-mod replay;
-mod resimulation;
-mod resolved_plan;
-mod run;
-mod run_steps;
-mod search;
-mod shard;
-mod stalls;
-mod steering;
-mod sweep;
-pub mod text_file;
-pub mod uploads;
+mod plans;
+mod runs;
+mod series;
 pub mod version;
-mod written_plan;
 
-pub use baseline::{Baseline, BaselineAddition, KnownAnomaly};
-pub use cancellation::Cancellation;
-pub use checker::{Checker, violation};
-pub use debug_log::write_debug_log;
 pub use error::{Error, ErrorKind};
-pub use executor::scratch::abandoned_temp_dirs;
 pub use exit_code::{FailOn, FailingResult};
 pub use harness::Harness;
+pub use harness::cancellation::Cancellation;
+pub use harness::checker::{Checker, violation};
+pub use harness::progress::Progress;
+pub use harness::registry::Registry;
+pub use harness::shard::Shard;
 pub use init::Discovery;
-pub use judge::{Outcome, Run, format_violation, to_json};
-pub use matrix::{MatrixOptions, MatrixOutcome, ParseRunFlags, PendingMatrix, is_shard_dir, planned_run_count};
-pub use progress::Progress;
-pub use registry::Registry;
-pub use replay::restore_recorded_faults;
-pub use run::{Experiment, RunFolder, RunOptions, random_seed};
-pub use search::{
+pub use plans::{named_plans, text_file, uploads};
+pub use runs::debug_log::write_debug_log;
+pub use runs::event_loop;
+pub use runs::judge::{Outcome, Run, format_violation, to_json};
+pub use runs::replay::restore_recorded_faults;
+pub use runs::run::{Experiment, RunFolder, RunOptions, random_seed};
+pub use series::baseline::{Baseline, BaselineAddition, KnownAnomaly};
+pub use series::corpus;
+pub use series::executor::scratch::abandoned_temp_dirs;
+pub use series::matrix::{MatrixOptions, MatrixOutcome, ParseRunFlags, PendingMatrix, is_shard_dir, planned_run_count};
+pub use series::search::{
     BisectOptions, Bisection, DEFAULT_MIN_REPRODUCTION_PERCENT, DistinctCrash, Doubt, MinimalFault,
     MutantBaselineEntry, MutantOptions, MutantSearchResults, RepeatOptions, Scenarios, ScorecardOptions, ScoredSearch,
     SearchGoal, SearchOptions, SearchOutcome, SearchStrategy, ShrinkOptions, ShrunkMutant, ShrunkSchedule,
     StoredFinding, TestedVersion, Varied, VersionChange, VersionResult, read_mutant_baseline, write_mutant_baseline,
 };
-pub use shard::Shard;
-pub use sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
+pub use series::sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
 
 pub use splitbrain_core as types;
 pub use splitbrain_core::{

@@ -1,12 +1,13 @@
 //! Reads, completes and writes plans, and converts a plan to the command that repeats it.
-pub use crate::definition_file::scale_times_to_definition;
+use crate::backends;
 use crate::error::Error;
-pub use crate::plan_text::scale_default_times;
-use crate::plan_text::{self, split_version, system_name};
-use crate::registry::Registry;
-use crate::text_file::{self, expand_home};
-pub use crate::written_plan::{MISSING_KINDS, WrittenPlan};
-use crate::{backends, compose_plan, definition_file, machine_plan, named_plans, plan_keys, project_folder, uploads};
+use crate::harness::registry::Registry;
+pub use crate::plans::definition_file::scale_times_to_definition;
+pub use crate::plans::plan_text::scale_default_times;
+use crate::plans::plan_text::{self, split_version, system_name};
+use crate::plans::text_file::{self, expand_home};
+pub use crate::plans::written_plan::{MISSING_KINDS, WrittenPlan};
+use crate::plans::{compose_plan, definition_file, machine_plan, named_plans, plan_keys, project_folder, uploads};
 use splitbrain_core::deploy::{Deploy, DeployedProgram};
 use splitbrain_core::model::{self, Model, Written};
 use splitbrain_core::secrets;

@@ -3,7 +3,7 @@
 //! The same table of flags is used to parse the command line and to print the command that repeats a run. A flag
 //! overrides the plan file.
 use super::{BACKENDS, HOST_FLAGS};
-use crate::plan_keys;
+use crate::plans::plan_keys;
 use serde_json::Value;
 use splitbrain_core::Plan;
 

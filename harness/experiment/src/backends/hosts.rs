@@ -2,15 +2,14 @@
 use super::start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedProject, StartedRun};
 use super::{HealOptions, HealReport};
 use crate::error::Error;
-use crate::fault_inputs;
 use crate::harness::Harness;
-use crate::resolved_plan::ResolvedPlan;
+use crate::plans::fault_inputs;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::model::{Model, Placement};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{Environment, Nanos, Plan};
+use splitbrain_core::{Environment, Header, Nanos, Plan};
 use splitbrain_definitions::signal::{LinePatterns, without_escape_sequences};
 use splitbrain_fleet::IsSignal;
 use splitbrain_fleet::docker::compose::RunningProject;
@@ -118,8 +117,7 @@ fn connection_failure(plan: &Plan, message: String) -> Error {
 }
 
 /// Makes the checks of a start that need no host.
-pub fn check_start(resolved: &ResolvedPlan) -> Result<(), Error> {
-    let ResolvedPlan { plan, header, .. } = resolved;
+pub fn check_start(plan: &Model, header: &Header) -> Result<(), Error> {
     match plan.placement {
         Placement::Sandbox => drop(local_mounts(plan, &Requirements::default())?),
         Placement::Pods => kubernetes::check_settings(&plan.kubernetes)?,
@@ -193,7 +191,7 @@ fn local_mounts(plan: &Model, requirements: &Requirements) -> anyhow::Result<Vec
     for command in plan.released().deploy.commands() {
         mounts.extend(mounts_for_shell_command(command));
     }
-    for entry in crate::project_folder::entries(plan) {
+    for entry in crate::plans::project_folder::entries(plan) {
         // The interpreter of a virtual environment can lie outside of it.
         mounts.extend(mounts_for_program(&entry.join("pyvenv.cfg").display().to_string()));
         mounts.retain(|automatic| !automatic.target.starts_with(&entry));
@@ -317,7 +315,7 @@ fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<
     let mut settings = launch.plan.hosts.clone();
     if launch.plan.environment == Environment::Docker {
         settings.mounts.extend(fetched_folders(requirements));
-        let entries = crate::project_folder::entries(&Model::of(launch.plan));
+        let entries = crate::plans::project_folder::entries(&Model::of(launch.plan));
         settings
             .mounts
             .extend(entries.iter().map(|entry| entry.display().to_string()));

@@ -1,7 +1,7 @@
 //! Input and result of the start of a run, and the start of a simulation.
 use crate::error::Error;
 use crate::harness::Harness;
-use crate::uploads::Uploads;
+use crate::plans::uploads::Uploads;
 use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{FaultBypass, Plan, World};

@@ -2,11 +2,12 @@
 use super::plan;
 use crate::error::Error;
 use crate::harness::Harness;
-use crate::judge::Run;
-use crate::progress::Progress;
-use crate::run::{Experiment, RunOptions};
-use crate::steering::{Order, Orders};
-use crate::{compose_plan, plan_file};
+use crate::harness::progress::Progress;
+use crate::plan_file;
+use crate::plans::compose_plan;
+use crate::runs::judge::Run;
+use crate::runs::run::{Experiment, RunOptions};
+use crate::runs::steering::{Order, Orders};
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::fault::Target;
 use splitbrain_core::model::Model;

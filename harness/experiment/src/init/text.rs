@@ -1,6 +1,6 @@
 //! Formats a discovery as a commented plan.
 use super::Discovery;
-use crate::plan_text::scale_default_times;
+use crate::plans::plan_text::scale_default_times;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::model::Model;

@@ -1,0 +1,306 @@
+//! Completes and checks a plan whose hosts are the user's containers or pods.
+#[cfg(feature = "hosts")]
+mod engine;
+
+use crate::error::Error;
+use crate::plans::text_file;
+use splitbrain_core::compose::ComposeContainer;
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::model::{Compose, DeployedProgram, Model, Placement};
+use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos, Plan};
+use splitbrain_nemesis::host_support;
+use splitbrain_runner::run_store::{MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Plan that belongs to the compose file in the same folder.
+const PLAN_BESIDE: &str = "splitbrain.toml";
+const POD_LOG_DELAY: Nanos = Nanos::secs(2);
+/// Folders of the store that do not hold the runs of a plan.
+const STORE_FOLDERS: [&str; 5] = ["corpus", "init", MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER];
+
+/// Returns `true` if `path` has the extension of a compose file.
+pub fn is_compose_file(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension == "yaml" || extension == "yml")
+}
+
+/// Returns the text of the plan for a compose file: its key `x-splitbrain`, the plan beside it, or a plan without a
+/// signal.
+pub fn plan_text(file: &Path, max_megabytes: u64) -> Result<String, Error> {
+    let settings = Compose {
+        file: file.display().to_string(),
+        ..Compose::default()
+    };
+    let beside = file.with_file_name(PLAN_BESIDE);
+    let embedded: Option<serde_json::Value> = match with_hosts!(engine::embedded_plan(&settings).map_err(refused)) {
+        Ok(embedded) => embedded,
+        // The plan may have the variables or the files without which the project is invalid.
+        Err(_) if beside.is_file() => None,
+        Err(error) => return Err(error),
+    };
+    match embedded {
+        Some(plan) => toml::to_string(&plan).map_err(|e| format!("x-splitbrain in {} is no plan: {e}", file.display())),
+        None if beside.is_file() => {
+            text_file::read(&beside, max_megabytes).map_err(|why| format!("failed to read {}: {why}", beside.display()))
+        }
+        None => Ok("environment = \"compose\"".to_string()),
+    }
+    .map_err(Error::usage_error)
+}
+
+/// Derives the hosts from the running containers, or else from the compose file unless the plan has them already.
+pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
+    match plan.environment {
+        _ if plan.compose.attach.is_none() => {}
+        Environment::Local | Environment::Compose => plan.environment = Environment::Compose,
+        other => {
+            return Err(Error::usage_error(format!(
+                "--attach needs the environment compose: remove --env {other}"
+            )));
+        }
+    }
+    if plan.kubernetes.selector.is_some() && !plan.attaches_to_pods() {
+        return Err(Error::usage_error("--selector needs --env kubernetes"));
+    }
+    let model = &Model::decode(plan).map_err(Error::usage_error)?;
+    let is_resolved = !model.compose.containers.is_empty() && !model.placement.is_attached();
+    if !model.placement.has_containers_of_user() || is_resolved {
+        return Ok(());
+    }
+    let mut compose = model.compose.clone();
+    let (project, replicas): (Option<String>, Vec<Replica>) =
+        with_hosts!(engine::replicas(model, &mut compose).map_err(refused))?;
+    let mut services = BTreeMap::new();
+    for replica in &replicas {
+        *services.entry(replica.service.as_str()).or_insert(0) += 1;
+    }
+    let candidates = candidate_services(model, &services)?;
+    compose.containers.clear();
+    compose.restarting.clear();
+    if let Some(project) = project.filter(|_| plan.name == splitbrain_core::deploy::SYSTEM_NAME) {
+        plan.name = plan_name(&project);
+        compose.project = Some(plan.name.clone());
+    }
+    for replica in &replicas {
+        let number = (services[replica.service.as_str()] > 1).then_some(replica.number);
+        let host = host_name(&replica.service, number, &compose.containers);
+        compose.restarting.extend(replica.has_restart_policy.then_some(host));
+        compose.containers.push(ComposeContainer {
+            host,
+            service: replica.service.clone(),
+            role: match candidates.contains(&replica.service) {
+                true => HostRole::Candidate,
+                false => HostRole::Server,
+            },
+            container: replica.container.clone(),
+            hostname: replica.hostname.clone(),
+        });
+    }
+    compose
+        .containers
+        .sort_by_key(|container| container.role == HostRole::Candidate);
+    let containers = &compose.containers;
+    if let Some(on) = plan.deploy.effects.as_mut().and_then(|effects| effects.on.as_mut())
+        && let Some(container) = containers.iter().find(|container| container.service == *on)
+    {
+        *on = container.host.to_string();
+    }
+    plan.compose = compose.encode();
+    // A line passes through the engine, or through the kubelet and the API server, and through the control process.
+    let delay = if model.placement == Placement::AttachedPods {
+        POD_LOG_DELAY
+    } else {
+        Observe::MAX_HOLD
+    };
+    let signals = plan
+        .deploy
+        .programs_mut()
+        .filter_map(|(_, program)| program.observe.as_mut());
+    for observe in signals.filter(|observe| observe.elected.is_some() || observe.work.is_some()) {
+        observe.delay.get_or_insert(delay);
+    }
+    Ok(())
+}
+
+/// Returns the plan without the hosts of the services that have turned out to be `jobs`.
+pub fn without_jobs(plan: &Model, jobs: &[String]) -> Plan {
+    let mut compose = plan.compose.clone();
+    compose.jobs.get_or_insert_default().extend_from_slice(jobs);
+    compose
+        .containers
+        .retain(|container| !jobs.contains(&container.service));
+    Plan {
+        compose: compose.encode(),
+        ..plan.released().clone()
+    }
+}
+
+/// Returns `true` if only a start of the project can tell whether all hosts of the resolved plan keep running.
+pub fn may_have_jobs(plan: &Model) -> bool {
+    let has_doubt: Result<bool, Error> = match plan.placement {
+        Placement::ComposeProject => with_hosts!(engine::may_have_jobs(&plan.compose).map_err(refused)),
+        _ => Ok(false),
+    };
+    has_doubt == Ok(true)
+}
+
+/// Returns the image and the start of each container of the resolved plan. Both are empty for a running container.
+pub fn programs(plan: &Model) -> Result<Vec<(String, String)>, Error> {
+    match plan.placement {
+        Placement::ComposeProject => with_hosts!(engine::programs(&plan.compose).map_err(refused)),
+        _ => Ok(vec![Default::default(); plan.compose.containers.len()]),
+    }
+}
+
+fn refused(error: anyhow::Error) -> Error {
+    Error::usage_error(format!("{error:#}"))
+}
+
+struct Replica {
+    service: String,
+    number: u64,
+    container: Option<String>,
+    hostname: Option<String>,
+    has_restart_policy: bool,
+}
+
+/// Returns the services of the candidates. The list is empty if the servers elect among themselves.
+fn candidate_services(plan: &Model, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
+    let known = Vec::from_iter(services.keys().copied());
+    let Some(named) = &plan.compose.candidates else {
+        let replicated = services
+            .iter()
+            .filter(|(_, count)| **count > 1 && plan.deploy.has_candidates());
+        return Ok(replicated.map(|(name, _)| (*name).to_string()).collect());
+    };
+    let named = Vec::from_iter(named.split(',').map(|name| name.trim().to_string()));
+    match named.iter().find(|name| !known.contains(&name.as_str())) {
+        Some(name) => Err(Error::usage_error(format!(
+            "unknown service '{name}' in [compose]: expected {}",
+            known.join(", ")
+        ))),
+        None => Ok(named),
+    }
+}
+
+/// Returns the name of a project as the name of a plan.
+fn plan_name(project: &str) -> String {
+    let plain = project
+        .to_ascii_lowercase()
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    let is_usable = plain.starts_with(char::is_alphabetic) && !STORE_FOLDERS.contains(&plain.as_str());
+    let name = if is_usable { plain } else { format!("project-{plain}") };
+    format!("{name:.40}")
+}
+
+/// Returns the name of a service as the name of a host, for example `my-app-2` for the second replica of `My_App`.
+fn host_name(service: &str, replica: Option<u64>, taken: &[ComposeContainer]) -> Name {
+    let numbers = replica.is_none().then_some(None).into_iter();
+    let numbers = numbers.chain((replica.unwrap_or(2)..).map(Some));
+    let is_free = |name: &Name| taken.iter().all(|container| container.host != *name);
+    let mut names = numbers.map(|number| Name::resembling(service, number));
+    names.find(is_free).expect("the numbers do not end")
+}
+
+/// Returns an error if the plan has a setting that the compose file replaces, or that a container does not support.
+pub fn check(plan: &Model) -> Result<(), String> {
+    let deploy = &plan.deploy;
+    let sets_program = |it: &DeployedProgram| it.describes_start() || it.observe.iter().any(|it| it.log.is_some());
+    let has_role = |role| plan.compose.containers.iter().any(|container| container.role == role);
+    let problem = if deploy.programs().any(sets_program)
+        || deploy.server_system.is_some()
+        || plan.system != splitbrain_core::deploy::SYSTEM_NAME
+        || plan.nodes + plan.candidates > 0
+        || !plan.hosts.mounts.is_empty()
+    {
+        "the containers have their programs: remove the system, the servers, the numbers of hosts, the mounts, \
+         and the keys command, files, ports, env, lists, log and logs"
+    } else if let Some(problem) = obstacle_to_attaching(plan) {
+        return Err(problem);
+    } else if plan
+        .fault_targets()
+        .any(|target| target.split_process_name().1.is_some())
+    {
+        "a fault hits a whole container: use the target host:NAME or leader"
+    } else if deploy.judged_signal().is_none() {
+        match plan.compose.file.as_str() {
+            "" => {
+                "the plan does not say where a leader shows: add [deploy.candidate.observe], see `splitbrain man plan`"
+            }
+            file => &format!("the plan does not say where a leader shows: run `splitbrain init {file}`"),
+        }
+    } else if deploy.has_candidates() != has_role(HostRole::Candidate) {
+        "[deploy.candidate.observe] and candidates in [compose] belong together; if all services elect among \
+         themselves, use only [deploy.server.observe]"
+    } else {
+        return Ok(());
+    };
+    Err(problem.to_string())
+}
+
+fn obstacle_to_attaching(plan: &Model) -> Option<String> {
+    let names = |is_wanted: &dyn Fn(&FaultKind) -> bool| {
+        Vec::from_iter(
+            FaultKind::ALL
+                .iter()
+                .filter(|kind| is_wanted(kind))
+                .map(|kind| kind.name()),
+        )
+    };
+    let works_in_pods = |kind: &FaultKind| host_support(*kind).in_attached_pods;
+    let needs_own_copy = |kind: &FaultKind| !host_support(*kind).in_attached_containers;
+    let has_address = |text: &&String| text.contains("{ip}") || text.contains("{ip:");
+    match plan.placement {
+        Placement::AttachedPods if !plan.fault_kinds().iter().all(works_in_pods) => Some(format!(
+            "running pods support the faults {}: remove the others",
+            names(&works_in_pods).join(", ")
+        )),
+        Placement::AttachedContainers if plan.fault_kinds().iter().any(needs_own_copy) => Some(format!(
+            "the faults {} need containers that the run has started: remove them, or do not attach",
+            names(&needs_own_copy).join(" and ")
+        )),
+        Placement::AttachedPods | Placement::AttachedContainers
+            if plan.released().deploy.templates().iter().any(has_address) =>
+        {
+            Some(
+                "a restart can change the address of an attached container: replace {ip} with 127.0.0.1 or a name"
+                    .into(),
+            )
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_project_gives_a_valid_name_that_no_command_uses() {
+        let names = ["my_shop", "3scale", "matrix", &"x".repeat(50)].map(plan_name);
+        assert_eq!(names, ["my-shop", "project-3scale", "project-matrix", &"x".repeat(40)]);
+    }
+
+    #[test]
+    fn long_and_unusual_names_of_services_stay_distinct() {
+        let mut taken = Vec::new();
+        for (service, replica) in [
+            ("My_App", Some(2)),
+            ("3scale", None),
+            ("a-very-long-service-a", None),
+            ("a-very-long-service-b", None),
+        ] {
+            let (host, service, role) = (host_name(service, replica, &taken), service.into(), HostRole::Server);
+            taken.push(ComposeContainer {
+                host,
+                service,
+                role,
+                container: None,
+                hostname: None,
+            });
+        }
+        let names = taken.iter().map(|container| container.host.as_str());
+        assert!(names.eq(["my-app-2", "s3scale", "a-very-long-ser", "a-very-long-s-2"]));
+    }
+}

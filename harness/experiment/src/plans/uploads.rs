@@ -1,0 +1,142 @@
+//! Uploads the files of the user's program to the hosts.
+//!
+//! All files are read once, before the run starts. The run's folder contains copies of the files, so the run can be
+//! repeated even if the original files have changed.
+use crate::error::Error;
+use crate::plans::text_file::expand_home;
+use splitbrain_core::deploy::Deploy;
+use splitbrain_core::model;
+use splitbrain_core::{HostRole, HostSpec, Plan};
+use splitbrain_host::backend::{HostBackend, HostFile};
+use splitbrain_runner::run_store::RunDir;
+use std::collections::BTreeSet;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+/// Folder for the copied files, in the folder of the run.
+const FOLDER: &str = "files";
+
+/// Files to upload for a run. Each file is paired with a host role, and all hosts with that role receive the file.
+#[derive(Debug, Default)]
+pub struct Uploads(Vec<(HostRole, HostFile)>);
+
+/// Prepends `folder` to all relative file paths in `deploy`. In a plan file, these paths are relative to the folder of
+/// the plan file.
+pub fn resolve_paths(deploy: &mut Deploy, folder: &Path) {
+    let mut all = model::Deploy::of(deploy);
+    for part in all.programs_mut() {
+        for file in &mut part.files {
+            *file = folder.join(&file).display().to_string();
+        }
+        if let Some(project) = &mut part.folder {
+            *project = folder.join(expand_home(project.as_str())).display().to_string();
+        }
+    }
+    *deploy = all.encode();
+}
+
+/// Prepends the current folder to all relative file paths in `deploy`.
+pub(crate) fn make_paths_absolute(deploy: &mut Deploy) -> Result<(), Error> {
+    let failed = |e| Error::harness_error(format!("failed to find the current folder: {e}"));
+    resolve_paths(deploy, &std::env::current_dir().map_err(failed)?);
+    Ok(())
+}
+
+impl Uploads {
+    /// Reads the files that the plan lists for upload. Also changes each path in the plan, so that it points to the
+    /// file's copy in the run's folder.
+    pub fn read(plan: &mut Plan) -> Result<Uploads, Error> {
+        check_command(plan)?;
+        let mut uploads = Uploads::default();
+        for (kind, part) in plan.deploy.programs_mut() {
+            let role = kind.parse().expect("parts have the names of host roles");
+            let mut names = BTreeSet::new();
+            for path in &mut part.files {
+                let file = read(path)
+                    .map_err(|e| Error::usage_error(format!("failed to read {path} for the {kind} hosts: {e}")))?;
+                if !names.insert(file.name.clone()) {
+                    return Err(Error::usage_error(format!(
+                        "two files for the {kind} hosts have the name {file}: rename one, files are copied without \
+                         folders",
+                        file = file.name
+                    )));
+                }
+                *path = format!("{FOLDER}/{kind}/{}", file.name);
+                uploads.0.push((role, file));
+            }
+        }
+        Ok(uploads)
+    }
+
+    /// Copies all files to the folder of the run.
+    pub fn copy_to_run_dir(&self, dir: &RunDir) -> Result<(), String> {
+        for (role, file) in &self.0 {
+            let folder = dir.file_path(FOLDER).join(role.name());
+            let mode = if file.executable { 0o755 } else { 0o644 };
+            let path = folder.join(&file.name);
+            let write = || {
+                std::fs::create_dir_all(&folder)?;
+                let mut copy = std::fs::File::options()
+                    .create_new(true)
+                    .write(true)
+                    .mode(mode)
+                    .open(&path)?;
+                std::io::Write::write_all(&mut copy, &file.content)
+            };
+            write().map_err(|e| format!("failed to write {file}: {e}", file = path.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the files for the hosts with this role.
+    pub fn for_role(&self, role: HostRole) -> impl Iterator<Item = &HostFile> {
+        self.0.iter().filter(move |file| file.0 == role).map(|file| &file.1)
+    }
+
+    /// Uploads each file to all hosts that need it.
+    pub fn send(&self, hosts: &[HostSpec], backend: &dyn HostBackend) -> Result<(), Error> {
+        for host in hosts {
+            for file in self.for_role(host.role) {
+                backend.write_file(host.name, file).map_err(Error::harness_error)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an error if the candidate's command needs a local file that is not uploaded.
+fn check_command(plan: &Plan) -> Result<(), Error> {
+    let part = &model::Deploy::of(&plan.deploy).candidate;
+    let uploaded = |word: &str| {
+        let mut names = part.files.iter().map(|file| Path::new(file).file_name());
+        names.any(|name| name == Some(word.as_ref()))
+    };
+    let has_folder = part.folder.is_some();
+    let is_local = |word: &&str| !has_folder && Path::new(word).is_relative() && Path::new(word).is_file();
+    let mut words = part.command.split_whitespace();
+    match words.find(|word| is_local(word) && !uploaded(word.strip_prefix("./").unwrap_or(word))) {
+        None => Ok(()),
+        Some(word) => {
+            let name = Path::new(word).file_name().unwrap_or_default().display();
+            Err(Error::usage_error(format!(
+                "the command '{command}' needs the file {word}, which is not uploaded: add --file {word}, and write \
+                 ./{name} in the command; for an installed program, use its absolute path",
+                command = part.command
+            )))
+        }
+    }
+}
+
+fn read(path: &str) -> Result<HostFile, String> {
+    let path = Path::new(path);
+    let meta = path.metadata().map_err(|e| e.to_string())?;
+    if !meta.is_file() {
+        return Err("not a regular file; pack a folder into an archive and unpack it in the command".to_string());
+    }
+    let name = path.file_name().and_then(|name| name.to_str());
+    Ok(HostFile {
+        name: name.ok_or("its name is not UTF-8")?.to_string(),
+        content: std::fs::read(path).map_err(|e| e.to_string())?,
+        executable: meta.permissions().mode() & 0o111 != 0,
+    })
+}

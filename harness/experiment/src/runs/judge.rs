@@ -1,0 +1,392 @@
+//! Judges a history, and creates the reports of a run. This step needs no hosts.
+use crate::backends::backend_for_environment;
+use crate::error::Error;
+use crate::exit_code::FailOn;
+use crate::harness::Harness;
+use crate::plan_file;
+use crate::runs::resimulation;
+use serde::Serialize;
+use splitbrain_core::clients::ClientFigures;
+use splitbrain_core::environment::Isolation;
+use splitbrain_core::escape::escape_json;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::history::{Build, History};
+use splitbrain_core::model::TypedHeader;
+use splitbrain_core::{Anomaly, Body, Environment, Event, Validity, Verdict, verdict};
+use splitbrain_host::isolation::is_real_root_user;
+use splitbrain_nemesis::{Platform, faults_that_seed_lost};
+use splitbrain_report::findings::{Finding, group_anomalies};
+use splitbrain_report::{Attachments, Logs, TerminalOptions, Vote};
+use splitbrain_runner::{RunOutcome, run_store};
+use splitbrain_search::{CoverageGrid, Observer};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+/// Name of the plan in the folder of a run that shrinking has stored.
+pub(crate) const MINIMAL_FILE: &str = "minimal.toml";
+/// Fragments of error messages that suggest that a sandboxed program could not access a file.
+const ACCESS_ERRORS: [&str; 8] = [
+    "ClassNotFound",
+    "No such file",
+    "not found",
+    "No module",
+    "Unable to access",
+    "Permission denied",
+    "not permitted",
+    "Read-only",
+];
+
+/// A history with its verdicts. `Display` and `Debug` print the verdicts, and omit the events.
+pub struct Run {
+    /// Header and events.
+    pub history: History,
+    /// Verdict of each checker that applies.
+    pub verdicts: Vec<Verdict>,
+    /// Absolute path of the run's folder. `None` if only a history file was read.
+    pub dir: Option<PathBuf>,
+    /// How the run ended. `None` if the history was read from a store.
+    pub ending: Option<RunOutcome>,
+    /// Errors that occurred when the files of the run were written.
+    pub file_errors: Vec<String>,
+    marked_lines: &'static [&'static str],
+    /// Votes that explain an anomaly, and that the history lacks.
+    votes: Vec<Vote>,
+}
+
+/// Result of a run. This struct is written to `verdicts.json` and printed by `--json`.
+#[derive(Serialize)]
+pub struct Outcome<'a> {
+    /// Worst verdict of all checkers.
+    pub validity: Validity,
+    /// Summary of the result in one sentence.
+    #[serde(rename = "sentence")]
+    pub summary: String,
+    /// Seed of all random decisions.
+    pub seed: u64,
+    /// Command that repeats the run.
+    #[serde(rename = "replay")]
+    pub replay_command: String,
+    /// Versions that the programs on the hosts have reported, by program name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub versions: BTreeMap<String, String>,
+    /// Build of Splitbrain that recorded the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub harness: Option<Build>,
+    /// Number of events in the history.
+    pub events: usize,
+    /// Number of bytes in an incomplete last line of the history.
+    #[serde(rename = "torn")]
+    pub partial_line_bytes: usize,
+    /// Whether the history is complete. The history of a killed run is incomplete.
+    #[serde(rename = "whole")]
+    pub complete: bool,
+    /// Folder of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "run")]
+    pub run_dir: Option<PathBuf>,
+    /// Reason why the run failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "failed")]
+    pub failure_reason: Option<String>,
+    /// Errors that occurred when the files of the run were written.
+    #[serde(skip_serializing_if = "<[String]>::is_empty")]
+    pub errors: &'a [String],
+    /// Number of faults of each kind in each election phase.
+    pub coverage: CoverageGrid,
+    /// The anomalies of all verdicts, grouped by their cause.
+    pub findings: Vec<Finding<'a>>,
+    /// Verdict of each checker.
+    pub verdicts: &'a [Verdict],
+}
+
+impl Outcome<'_> {
+    /// Formats the outcome as indented JSON.
+    pub fn to_json(&self) -> String {
+        to_json(self)
+    }
+}
+
+impl Harness {
+    /// Judges a stored run again. `path` is the folder of a run, or a history file.
+    ///
+    /// # Errors
+    /// Returns an error if the history is missing or invalid.
+    pub fn check(&self, path: &Path) -> Result<Run, Error> {
+        Ok(self.judge(run_store::read_history(path)?, path))
+    }
+
+    /// Judges a history that was read from `path`.
+    pub fn judge(&self, history: History, path: &Path) -> Run {
+        let verdicts = self.registry.judge(&history.header, &history.events);
+        self.judged_run(history, verdicts, path)
+    }
+
+    /// Combines a history that was read from `path` with its verdicts.
+    pub fn judged_run(&self, history: History, verdicts: Vec<Verdict>, path: &Path) -> Run {
+        let plan = &history.header.plan;
+        let absolute = || path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
+        Run {
+            marked_lines: self.registry.marked_lines(plan),
+            votes: resimulation::missing_votes(&self.registry, &history, &verdicts).unwrap_or_default(),
+            history,
+            verdicts,
+            dir: path.is_dir().then(absolute),
+            ending: None,
+            file_errors: Vec::new(),
+        }
+    }
+}
+
+impl Run {
+    /// Returns the worst verdict of all checkers.
+    pub fn validity(&self) -> Validity {
+        verdict::worst_validity(&self.verdicts)
+    }
+
+    /// Returns the verdict of the checker with this name, if the checker applies to the run.
+    pub fn verdict(&self, checker: &str) -> Option<&Verdict> {
+        self.verdicts.iter().find(|verdict| verdict.checker == checker)
+    }
+
+    /// Returns the failure of the harness or of a host that occurred after the start of the run.
+    pub fn error(&self) -> Option<Error> {
+        let failure = self.failure().filter(|_| !self.has_seen_no_signal());
+        let mut lines = failure.map_or(Vec::new(), |why| self.explain_failure(why));
+        lines.extend(self.file_errors.iter().cloned());
+        (!lines.is_empty()).then(|| Error::harness_error(lines.join("\n  ")))
+    }
+
+    pub(crate) fn failure(&self) -> Option<&str> {
+        match &self.ending {
+            Some(RunOutcome::Failed(why)) => Some(why),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the run ended only because an observed program never showed a leader. The checker `signals`
+    /// explains this, and the verdict is unknown.
+    fn has_seen_no_signal(&self) -> bool {
+        let History { header, events, .. } = &self.history;
+        let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
+        let has_other_cause = |event: &Event| {
+            let is_long_stall =
+                matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
+            is_long_stall
+                || matches!(
+                    event.body,
+                    Body::Elected { .. }
+                        | Body::Exited { .. }
+                        | Body::Phase {
+                            phase: RunPhase::Faults
+                        }
+                )
+        };
+        header.plan.deploy.judged_signal().is_some()
+            && (header.hosts.iter()).all(|host| !host.accepts_operations || is_ready(host.name))
+            && !events.iter().any(has_other_cause)
+    }
+
+    fn explain_failure(&self, why: &str) -> Vec<String> {
+        let mut lines = vec![format!("the run failed: {why}")];
+        lines.extend((self.dir.iter()).map(|dir| format!("process logs: {}", dir.join("logs").display())));
+        let plan = &self.history.header.plan;
+        let platform = backend_for_environment(plan.environment).platform;
+        let is_isolated =
+            plan.hosts.isolation == Isolation::On && matches!(platform, Platform::Sandbox | Platform::Container);
+        if is_isolated && ACCESS_ERRORS.iter().any(|error| why.contains(error)) {
+            lines.push("the processes are isolated: --file PATH uploads a file, and --mount PATH adds a folder".into());
+            if why.contains("No module") {
+                let advice = "for a Python package, start the python of a virtual environment by its absolute path";
+                lines.push(advice.into());
+            }
+            if plan.environment == Environment::Local && is_real_root_user() && why.contains("Permission denied") {
+                lines.push("the processes run as the user `nobody`: check the permissions of their files".into());
+            }
+        }
+        lines
+    }
+
+    /// Returns the exit code that `splitbrain run` has for this run.
+    pub fn exit_code(&self, fail_on: &FailOn) -> u8 {
+        let results = Vec::from_iter(self.verdicts.iter().map(|verdict| verdict.validity));
+        self.exit_code_for_results(fail_on, &results)
+    }
+
+    /// Like [`Run::exit_code`], but `results` replace the verdicts, for example to ignore known anomalies.
+    pub fn exit_code_for_results(&self, fail_on: &FailOn, results: &[Validity]) -> u8 {
+        let has_failed = self.error().is_some();
+        let is_interrupted = !has_failed && self.ending == Some(RunOutcome::Interrupted);
+        let results = match has_failed || is_interrupted {
+            // Of a run that has ended early, only a violation counts.
+            true if !results.contains(&Validity::Invalid) => &[Validity::Valid],
+            _ => results,
+        };
+        fail_on.exit_code_of_work(results, is_interrupted, has_failed)
+    }
+
+    /// Deletes the disks of the hosts from the run's folder. The disks of one host can contain 100 MB.
+    pub fn remove_host_disks(&self) {
+        if let Some(dir) = &self.dir {
+            // Errors are ignored, because remaining files are harmless.
+            let _ = std::fs::remove_dir_all(dir.join(run_store::HOSTS_FOLDER));
+        }
+    }
+
+    /// Returns the content of `verdicts.json`.
+    pub fn outcome(&self) -> Outcome<'_> {
+        let Run { history, verdicts, .. } = self;
+        let mut observer = Observer::new(&history.header);
+        history.events.iter().for_each(|event| observer.process_event(event));
+        Outcome {
+            coverage: observer.finish(&[], Vec::new(), None).grid,
+            validity: verdict::worst_validity(verdicts),
+            summary: splitbrain_report::run_summary(&history.header, verdicts),
+            seed: history.header.seed,
+            replay_command: self.replay_command(),
+            versions: history.header.versions.clone(),
+            harness: history.header.harness.clone(),
+            events: history.events.len(),
+            partial_line_bytes: history.partial_line_bytes,
+            complete: history.is_complete(),
+            run_dir: self.dir.clone(),
+            failure_reason: self.failure().map(str::to_string),
+            errors: &self.file_errors,
+            findings: group_anomalies(&history.header.promises, verdicts),
+            verdicts,
+        }
+    }
+
+    /// Returns [`Run::outcome`] and, in the key `clients`, the figures of a run with clients.
+    #[doc(hidden)]
+    pub fn outcome_with_clients(&self) -> impl Serialize {
+        #[derive(Serialize)]
+        struct WithClients<'a> {
+            #[serde(flatten)]
+            outcome: Outcome<'a>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            clients: Option<ClientFigures>,
+        }
+        let clients = ClientFigures::of_run(&TypedHeader::of(&self.history.header), &self.history.events)
+            .map(|(_, figures)| figures);
+        WithClients {
+            outcome: self.outcome(),
+            clients,
+        }
+    }
+
+    /// Creates the HTML report.
+    pub fn html_report(&self) -> String {
+        self.render(|report| {
+            let mut attachments = Attachments::new(report);
+            attachments.logs.add_votes(self.votes.iter().copied());
+            if let Some(run) = &self.dir {
+                attachments.logs.marked_lines = self.marked_lines;
+                let hosts = Vec::from_iter(self.history.header.hosts.iter().map(|host| host.name));
+                let add = |host, process: &str, time, text: &str| {
+                    if !text.starts_with(splitbrain_core::point::RECORDED_LINE) {
+                        attachments.logs.add(host, process, time, text);
+                    }
+                };
+                splitbrain_host::logs::read_timed_lines(run, &hosts, add);
+                let command = |name, path: &Path| {
+                    format!("splitbrain {name} {}", plan_file::shell_quote(&path.to_string_lossy()))
+                };
+                let schedule = Some(run.join("schedule.toml")).filter(|file| file.is_file());
+                attachments.next_steps = vec![
+                    ("Find the necessary faults", command("shrink", run)),
+                    (
+                        "Repeat the same faults",
+                        command("run", schedule.as_ref().unwrap_or(run)),
+                    ),
+                    ("Search for other anomalies", command("search", &run.join("plan.toml"))),
+                ];
+                if run.join(MINIMAL_FILE).is_file() {
+                    attachments.next_steps.remove(0);
+                }
+            }
+            splitbrain_report::render_html_report(report, &attachments)
+        })
+    }
+
+    /// Summarizes the run in Markdown.
+    pub fn markdown_report(&self) -> String {
+        self.render(splitbrain_report::format_run_as_markdown)
+    }
+
+    /// Creates the JUnit report.
+    pub fn junit_report(&self, fail_on: &FailOn) -> String {
+        self.render(|report| splitbrain_report::render_junit_xml(report, fail_on.min_severity()))
+    }
+
+    /// Formats the result for a terminal.
+    pub fn terminal_report(&self, options: TerminalOptions) -> String {
+        let file = self.dir.as_ref().map(|run| run.join("report.html"));
+        let file = file
+            .filter(|file| file.is_file())
+            .map(|file| file.display().to_string());
+        let mut logs = Logs::default();
+        logs.add_votes(self.votes.iter().copied());
+        self.render(|report| splitbrain_report::format_run_briefly(report, &logs, file.as_deref(), options))
+    }
+
+    pub(crate) fn render(&self, render: impl FnOnce(&splitbrain_report::Run<'_>) -> String) -> String {
+        let History { header, events, .. } = &self.history;
+        render(&splitbrain_report::Run {
+            header,
+            events,
+            verdicts: &self.verdicts,
+            replay_command: &self.replay_command(),
+            title: &format!("{}, seed {}", header.plan.name, header.seed),
+            partial_line_bytes: self.history.partial_line_bytes,
+        })
+    }
+
+    fn replay_command(&self) -> String {
+        let header = &self.history.header;
+        if let Some(dir) = self
+            .dir
+            .as_ref()
+            .filter(|_| faults_that_seed_lost(&self.history).is_some())
+        {
+            return format!("splitbrain run {}", plan_file::shell_quote(&dir.to_string_lossy()));
+        }
+        plan_file::replay_command(&header.plan, header.seed, self.dir.as_deref())
+    }
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let header = &self.history.header;
+        let mut lines = vec![splitbrain_report::run_summary(header, &self.verdicts)];
+        let notable = self
+            .verdicts
+            .iter()
+            .filter(|verdict| verdict.validity != Validity::Valid);
+        lines.extend(notable.map(|verdict| format!("{}: {}", verdict.checker, verdict.summary)));
+        lines.extend(self.error().map(|error| error.message().to_string()));
+        lines.push(format!("seed: {}", header.seed));
+        lines.extend(self.dir.iter().map(|dir| format!("run: {}", dir.display())));
+        f.write_str(&splitbrain_core::escape::escape_lines(&lines.join("\n")))
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// Formats a violation as one line of text.
+pub fn format_violation(checker: &str, anomaly: &Anomaly) -> String {
+    format!(
+        "violation of {checker} at {time}: {title}",
+        time = anomaly.to,
+        title = anomaly.title
+    )
+}
+
+/// Formats a value as indented JSON with a newline at the end.
+pub fn to_json(value: &impl Serialize) -> String {
+    escape_json(&serde_json::to_string_pretty(value).expect("serialization to JSON cannot fail")) + "\n"
+}

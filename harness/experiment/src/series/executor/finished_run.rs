@@ -1,0 +1,151 @@
+//! What a series keeps of each run.
+use super::consequences::Consequences;
+use super::scratch::TempStore;
+use crate::error::Error;
+use crate::harness::Harness;
+use crate::plan_file;
+use crate::runs::judge::Run;
+use crate::runs::run::SCHEDULE_FILE;
+use splitbrain_core::deploy::SignalKey;
+use splitbrain_core::effects::FaultEffects;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::verdict::worst_validity;
+use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
+use splitbrain_search::{Observation, Observer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// Result of one run.
+pub struct FinishedRun {
+    pub observation: Observation,
+    pub consequences: Consequences,
+    /// For each kind of fault that was injected on real hosts, whether it had an effect.
+    pub effects: BTreeMap<FaultKind, bool>,
+    /// Description of the first crash of each real host, with the last lines of its log.
+    pub crashes: Vec<String>,
+    /// Temporary store that contains the run. A simulated run has no files.
+    pub folder: Option<TempStore>,
+    pub ended: Instant,
+    /// Whether a run on real hosts has reached its faults phase.
+    pub has_left_setup: bool,
+    /// Time from the start of a run on real hosts to its end.
+    pub duration: Duration,
+    /// Ids of the faults that had an effect on real hosts.
+    pub effective_faults: BTreeSet<u32>,
+    /// Measurements of all checkers, for a run on real hosts.
+    pub figures: BTreeMap<String, f64>,
+    /// Summary of the first checker without a verdict.
+    pub why_unknown: String,
+    /// Whether a line has matched the pattern `deposed`.
+    pub has_step_down_line: bool,
+    /// Whether the checker `signals` has no verdict.
+    pub doubts_signals: bool,
+    /// Whether the run has no verdict because the system had no leader: at its start, or after the faults.
+    pub lacks_leader: bool,
+    /// Whether the machine had no processor time to spare, or the control process was stopped.
+    pub was_overloaded: bool,
+    /// Verdict of an unknown run if its plan had lacked the kinds of fault that had no effect.
+    pub validity_without_idle_kinds: Option<Validity>,
+}
+
+impl FinishedRun {
+    pub fn failed(why: String) -> FinishedRun {
+        FinishedRun::new(Observation::for_failed_run(why), Consequences::default())
+    }
+
+    /// Returns the first fault of the script, if its kind was injected but never had an effect.
+    pub fn idle_fault<'a>(&self, plan: &'a Plan) -> Option<&'a ScheduledFault> {
+        plan.script
+            .first()
+            .filter(|fault| self.effects.get(&fault.fault) == Some(&false))
+    }
+
+    /// Creates a run that ends now, without the data of real hosts.
+    pub fn new(observation: Observation, consequences: Consequences) -> FinishedRun {
+        FinishedRun {
+            observation,
+            consequences,
+            duration: Duration::ZERO,
+            effective_faults: BTreeSet::new(),
+            figures: BTreeMap::new(),
+            why_unknown: String::new(),
+            has_step_down_line: false,
+            doubts_signals: false,
+            lacks_leader: false,
+            was_overloaded: false,
+            validity_without_idle_kinds: None,
+            effects: BTreeMap::new(),
+            crashes: Vec::new(),
+            folder: None,
+            ended: Instant::now(),
+            has_left_setup: false,
+        }
+    }
+}
+
+/// Runs the checkers on a stored run. Returns an error if the run's history or schedule cannot be read.
+pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -> Result<FinishedRun, Error> {
+    let Run { history, verdicts, .. } = harness.check(run)?;
+    let mut observer = Observer::new(&history.header);
+    history.events.iter().for_each(|event| observer.process_event(event));
+    if was_overloaded {
+        observer.set_overloaded();
+    }
+    let text = std::fs::read_to_string(run.join(SCHEDULE_FILE)).map_err(|e| e.to_string());
+    let schedule = text.and_then(|text| plan_file::parse(&text));
+    let failed = |e| Error::usage_error(format!("failed to read {}/{}: {e}", run.display(), SCHEDULE_FILE));
+    let script = schedule.map_err(failed)?.script;
+    let mut effects = FaultEffects::default();
+    history.events.iter().for_each(|event| effects.apply_event(event));
+    let effective = effects.effective_kinds();
+    let injected = script.iter().filter(|fault| fault.injected.is_some());
+    let restarts = verdicts.iter().filter(|it| it.checker == Guarantee::Restart.name());
+    let crashes = restarts.flat_map(|verdict| &verdict.anomalies);
+    let mut unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
+    let mut header = history.header.clone();
+    header.plan.script.retain(|fault| effective.contains(&fault.fault));
+    header.plan.faults.kinds.retain(|kind| effective.contains(kind));
+    let has_idle_kinds = header.plan.fault_kinds() != history.header.plan.fault_kinds();
+    let validity_without_idle_kinds = (unknown.is_some() && has_idle_kinds).then(|| {
+        let verdicts = harness.registry.judge(&header, &history.events);
+        unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
+        worst_validity(&verdicts)
+    });
+    let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
+    let has_begun = |phase| history.events.iter().any(|event| event.body == Body::Phase { phase });
+    let doubts_leader = |it: &Verdict| {
+        let is_liveness = matches!(it.checker.parse(), Ok(Guarantee::Recovery | Guarantee::FinalAgreement));
+        is_liveness && it.validity == Validity::Unknown
+    };
+    let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
+    Ok(FinishedRun {
+        lacks_leader: !has_begun(RunPhase::Faults)
+            || (has_begun(RunPhase::Final) && verdicts.iter().any(doubts_leader)),
+        was_overloaded: was_overloaded || has_stalled,
+        duration: Duration::ZERO,
+        effective_faults: effects.effective_faults().map(|(id, _)| id).collect(),
+        figures: figures.map(|figure| (figure.name.clone(), figure.value)).collect(),
+        why_unknown: unknown.map(|verdict| verdict.summary).unwrap_or_default(),
+        has_step_down_line: (history.events.iter()).any(|it| {
+            matches!(
+                it.body,
+                Body::Pattern {
+                    key: SignalKey::Deposed,
+                    similarity: None,
+                    ..
+                }
+            )
+        }),
+        doubts_signals: (verdicts.iter()).any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
+        validity_without_idle_kinds,
+        crashes: Vec::from_iter(crashes.filter_map(|crash| crash.explanation.first().cloned())),
+        effects: BTreeMap::from_iter(injected.map(|fault| (fault.fault, effective.contains(&fault.fault)))),
+        observation: observer.finish(&verdicts, script, None),
+        consequences: Consequences::of_run(&history.header, &verdicts),
+        folder: None,
+        ended: Instant::now(),
+        has_left_setup: has_begun(RunPhase::Faults),
+    })
+}

@@ -1,0 +1,211 @@
+//! Collects the findings of a search, and stores their runs.
+use super::confirmation::Confirmed;
+use super::session::Recorded;
+use super::summary::{DistinctCrash, Doubt, SearchOutcome, StoredFinding};
+use crate::error::Error;
+use crate::harness::progress::Progress;
+use crate::series::executor::consequences::Causes;
+use crate::series::executor::{FinishedRun, RunExecutor};
+use splitbrain_core::{Plan, fatal_lines};
+use splitbrain_search::statistics::ReproductionRate;
+use splitbrain_search::{FindingKind, Observation, Search};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// Maximum number of distinct crashes that a search stores. The last lines of a log can be different each time.
+const MAX_CRASHES: usize = 8;
+
+/// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
+pub struct Case {
+    pub plan: Plan,
+    pub observation: Observation,
+    pub folder: Option<PathBuf>,
+}
+
+/// The runs of one kind of anomaly.
+struct Examples {
+    first_run: Option<PathBuf>,
+    first_seconds: f64,
+    /// Run with the fewest faults before the anomaly.
+    simplest: Case,
+}
+
+pub struct Findings {
+    began: Instant,
+    outcome: SearchOutcome,
+    examples: BTreeMap<FindingKind, Examples>,
+    confirmations: BTreeMap<FindingKind, ReproductionRate>,
+    causes: Causes,
+    crash_signatures: BTreeSet<String>,
+}
+
+impl Findings {
+    pub fn new(plan: &Plan) -> Findings {
+        Findings {
+            began: Instant::now(),
+            outcome: SearchOutcome::new(plan),
+            examples: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
+            causes: Causes::default(),
+            crash_signatures: BTreeSet::new(),
+        }
+    }
+
+    /// Records a run with its repetitions in `search`.
+    pub fn add(
+        &mut self,
+        search: &mut Search,
+        runs: &RunExecutor,
+        plan: &Plan,
+        confirmed: Confirmed,
+    ) -> Result<Recorded, Error> {
+        let Confirmed {
+            run,
+            rates,
+            repetitions,
+            mut doubts,
+            is_needed,
+        } = confirmed;
+        let mut new = search.record_observation(plan, &run.observation);
+        self.outcome.episodes += run.observation.episode_count() as u64;
+        doubts.retain(|doubt| self.outcome.doubts.iter().all(|known| known.kind != doubt.kind));
+        let folder = self.keep(
+            search.summary.runs,
+            runs,
+            plan,
+            run,
+            &new,
+            is_needed || !doubts.is_empty(),
+        )?;
+        self.outcome.doubts.extend(doubts.into_iter().map(|finding| Doubt {
+            kind: finding.kind,
+            title: finding.title,
+            run: folder.clone(),
+        }));
+        self.confirmations.extend(rates);
+        for (plan, mut run) in repetitions {
+            // An episode alone has fewer kinds of fault, so a hazard can become a violation.
+            let Observation { findings, doubtful, .. } = &mut run.observation;
+            findings.retain(|finding| self.examples.contains_key(&finding.kind) || !doubtful.contains(&finding.kind));
+            let more = search.record_new_findings(&run.observation);
+            self.keep(search.summary.runs, runs, &plan, run, &more, false)?;
+            new.extend(more);
+        }
+        Ok(Recorded { new, folder })
+    }
+
+    /// Stores a run if it is needed, or if it has a `new` kind of anomaly, a new crash, the first failure, or a simpler
+    /// example.
+    fn keep(
+        &mut self,
+        number: u64,
+        runs: &RunExecutor,
+        plan: &Plan,
+        run: FinishedRun,
+        new: &[FindingKind],
+        is_needed: bool,
+    ) -> Result<Option<PathBuf>, Error> {
+        let observation = &run.observation;
+        self.causes.add_run(observation, &run.consequences);
+        let failure = (observation.failure.clone()).filter(|_| self.outcome.first_failure.is_none());
+        let mut crashes = run.crashes;
+        let known = &mut self.crash_signatures;
+        crashes.retain(|text| known.len() < MAX_CRASHES && known.insert(fatal_lines::signature(text)));
+        let simpler = Vec::from_iter(self.examples.iter_mut().filter(|(kind, examples)| {
+            let faults = observation.fault_count_before_finding(kind);
+            faults.is_some()
+                && faults < examples.simplest.observation.fault_count_before_finding(kind)
+                && observation.failure.is_none()
+        }));
+        // A run on hosts cannot be repeated exactly, so its history must be kept.
+        let is_example = !new.is_empty() || (!simpler.is_empty() && run.folder.is_some());
+        let folder = match is_needed || is_example || failure.is_some() || !crashes.is_empty() {
+            true => runs.persist_run(plan, run.folder)?.map(|dir| dir.path),
+            false => None,
+        };
+        let case = || Case {
+            plan: plan.clone(),
+            observation: observation.clone(),
+            folder: folder.clone(),
+        };
+        simpler.into_iter().for_each(|(_, examples)| examples.simplest = case());
+        for finding in observation.findings.iter().filter(|found| new.contains(&found.kind)) {
+            if run.consequences.cause_of(&finding.kind).is_none() {
+                runs.harness.report(Progress::Found { run: number, finding });
+            }
+            let examples = Examples {
+                first_run: folder.clone(),
+                first_seconds: (run.ended - self.began).as_secs_f64(),
+                simplest: case(),
+            };
+            self.examples.insert(finding.kind.clone(), examples);
+        }
+        self.outcome
+            .crashes
+            .extend(crashes.into_iter().map(|text| DistinctCrash {
+                text,
+                run: folder.clone(),
+            }));
+        if let Some(why) = failure {
+            self.outcome.first_failure = Some((why, folder.clone()));
+        }
+        Ok(folder)
+    }
+
+    pub fn elapsed(&self) -> std::time::Duration {
+        self.began.elapsed()
+    }
+
+    /// Returns the result of the search, and the simplest run for each of its findings.
+    pub fn finish(mut self, search: &Search) -> (SearchOutcome, Vec<Case>) {
+        let mut cases = Vec::new();
+        let is_found = |kind: &FindingKind| search.summary.findings.iter().any(|group| group.kind == *kind);
+        for group in &search.summary.findings {
+            let examples = self.examples.remove(&group.kind).expect("each kind has a first run");
+            self.outcome.doubts.retain(|doubt| doubt.kind != group.kind);
+            self.outcome.findings.push(StoredFinding {
+                group: group.clone(),
+                first_seconds: examples.first_seconds,
+                run: examples.first_run,
+                // A cause that stayed doubtful must not hide its consequences.
+                follows: self.causes.cause_of(&group.kind).filter(is_found),
+                confirmed: self.confirmations.remove(&group.kind),
+                minimal: None,
+            });
+            cases.push(examples.simplest);
+        }
+        self.outcome.summary = search.summary.clone();
+        self.outcome.seconds = self.began.elapsed().as_secs_f64();
+        self.outcome.total_seconds = self.outcome.seconds;
+        (self.outcome, cases)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Harness;
+    use crate::series::executor::simulate;
+
+    #[test]
+    fn the_first_run_with_each_message_of_a_crash_is_stored() {
+        let store = tempfile::tempdir().unwrap();
+        let harness = Harness::new(store.path());
+        let plan =
+            crate::plan_file::plan_from_text("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'")
+                .unwrap();
+        let (runs, mut findings) = (
+            RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap(),
+            Findings::new(&plan),
+        );
+        let is_stored = ["n1: epoch 3 is old", "n2: epoch 7 is old", "n1: no snapshot"].map(|text| {
+            let mut run = simulate(&harness, &plan).unwrap().unwrap();
+            run.crashes.push(text.to_string());
+            findings.keep(1, &runs, &plan, run, &[], false).unwrap().is_some()
+        });
+        assert_eq!(is_stored, [true, false, true]);
+        let listed = Vec::from_iter(findings.outcome.crashes.iter().map(|crash| crash.text.as_str()));
+        assert_eq!(listed, ["n1: epoch 3 is old", "n1: no snapshot"]);
+    }
+}

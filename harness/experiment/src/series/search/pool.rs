@@ -1,0 +1,205 @@
+//! Executes the runs of a search on real hosts. A run starts as soon as another one has ended, or the machine has room.
+//!
+//! The runs of the scorecard come first. The thread of a run also confirms its new findings (`confirmation`).
+use super::confirmation::{Confirmed, Confirmer};
+use super::exploration::Selections;
+use super::proposals::Proposals;
+use super::scenarios::Setting;
+use super::scorecard::Card;
+use super::session::{Budget, RunFinishedCallback};
+use super::timetable::Timetable;
+use crate::error::Error;
+use crate::harness::progress::Progress;
+use crate::series::executor::RunExecutor;
+use crate::series::executor::scheduler::{Queue, Room, schedule};
+use splitbrain_core::{FaultKind, Nanos, Plan};
+use splitbrain_search::Search;
+use std::time::{Duration, Instant};
+
+/// Time over which the load is measured before one more run starts. The load of a run comes in bursts.
+const LOAD_INTERVAL: Duration = Duration::from_millis(1500);
+/// The same for the short runs of the scorecard, in `local`.
+const SCORECARD_LOAD_INTERVAL: Duration = Duration::from_millis(700);
+
+/// What a search on real hosts has besides its patterns.
+pub struct OnHosts<'a> {
+    /// `None` if the search ends after the scorecard.
+    pub proposals: Option<Proposals<'a>>,
+    pub card: Option<Card<'a>>,
+    pub setting: Setting,
+    pub timetable: Timetable,
+}
+
+enum Purpose {
+    /// The run belongs to the row with this index.
+    Row(usize),
+    Exploration(Selections),
+}
+
+/// Executes runs until `budget` is used up, or until the user interrupts the search. Returns the largest number of
+/// runs that were active at the same time.
+pub fn run_on_hosts(
+    budget: &Budget,
+    hosts: &mut OnHosts,
+    search: &mut Search,
+    runs: &RunExecutor,
+    on_run: &mut RunFinishedCallback,
+) -> Result<usize, Error> {
+    let (deadline, confirmer) = (hosts.timetable.deadline, Confirmer::default());
+    let mut queue = HostSearch {
+        budget,
+        hosts,
+        search,
+        runs,
+        on_run,
+        remaining: budget.runs,
+        next: None,
+    };
+    schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
+        let Some(run) = runs.try_on_hosts(plan, stop)? else {
+            return Ok(None);
+        };
+        let has_time = || deadline.is_none_or(|end| Instant::now() < end);
+        let repeat = |plan: &Plan| has_time().then(|| runs.try_on_hosts(plan, stop).ok().flatten())?;
+        match purpose {
+            Purpose::Row(_) => Confirmed::settle_doubts(plan, run, repeat).map(Some),
+            Purpose::Exploration(_) => confirmer.confirm(plan, run, repeat).map(Some),
+        }
+    })
+}
+
+struct HostSearch<'a, 'h, 'c> {
+    budget: &'a Budget<'a>,
+    hosts: &'a mut OnHosts<'h>,
+    search: &'a mut Search,
+    runs: &'a RunExecutor<'a>,
+    on_run: &'a mut RunFinishedCallback<'c>,
+    remaining: u64,
+    /// The run of the scorecard that `peek` has announced.
+    next: Option<(usize, Plan)>,
+}
+
+impl HostSearch<'_, '_, '_> {
+    /// Handles a run that could not start. Returns it as a failed run, or `None` if it does not count.
+    fn refuse(&mut self, plan: &Plan, purpose: &Purpose, refusal: Error) -> Result<Option<Confirmed>, Error> {
+        let is_basic = |kind: &FaultKind| matches!(kind, FaultKind::Partition | FaultKind::Kill | FaultKind::Pause);
+        let OnHosts { proposals, card, .. } = &mut *self.hosts;
+        for fault in plan.script.iter().filter(|fault| !is_basic(&fault.fault)) {
+            proposals.iter_mut().for_each(|it| it.exploration.rule_out(fault));
+        }
+        let is_avoided = match (purpose, card) {
+            (Purpose::Row(index), Some(card)) if !plan.fault_kinds().iter().all(is_basic) => {
+                card.give_up(*index, refusal.message());
+                true
+            }
+            (Purpose::Row(_), _) => false,
+            (Purpose::Exploration(_), _) => proposals.as_mut().is_some_and(|it| it.avoid(plan, &refusal)),
+        };
+        self.remaining += u64::from(is_avoided);
+        match is_avoided {
+            true => Ok(None),
+            false => Ok(Some(self.runs.failure_of_refused_run(refusal)?.into())),
+        }
+    }
+}
+
+impl Queue for HostSearch<'_, '_, '_> {
+    type Job = (Plan, Purpose);
+    type Output = Result<Option<Confirmed>, Error>;
+
+    fn peek(&mut self) -> Option<Room> {
+        let OnHosts {
+            proposals,
+            card,
+            setting,
+            timetable,
+        } = &mut *self.hosts;
+        if self.remaining == 0 || timetable.has_ended() || self.runs.broken_cluster.get().is_some() {
+            return None;
+        }
+        let fits = |plan: &Plan| timetable.allows(timetable.faults_phase(plan));
+        self.next = (self.next.take().filter(|(_, plan)| fits(plan))).or_else(|| card.as_mut()?.take(fits));
+        if self.next.is_none() && !timetable.allows(proposals.as_ref()?.shortest_faults_phase) {
+            return None;
+        }
+        let is_quick = self.next.is_some() && setting.header.plan.environment == splitbrain_core::Environment::Local;
+        let max_delay = proposals.as_ref().map_or(Nanos::MAX, |it| it.max_scheduling_delay);
+        Some(match self.runs.lowered_jobs() {
+            Some(jobs) => Room::Among(jobs),
+            None if self.runs.follows_load => Room::ByLoad {
+                among: self.runs.jobs,
+                cpu: self.runs.cpu_demand,
+                max_delay: max_delay.min(setting.header.max_scheduling_delay()),
+                interval: if is_quick {
+                    SCORECARD_LOAD_INTERVAL
+                } else {
+                    LOAD_INTERVAL
+                },
+            },
+            None => Room::Among(self.runs.jobs),
+        })
+    }
+
+    fn take(&mut self) -> Result<(Plan, Purpose), Error> {
+        self.remaining -= 1;
+        let OnHosts {
+            proposals, timetable, ..
+        } = &mut *self.hosts;
+        let (plan, purpose) = match self.next.take() {
+            Some((index, plan)) => (plan, Purpose::Row(index)),
+            None => {
+                let proposals = proposals.as_mut().expect("peek has announced a run");
+                let (mut plan, selections) = proposals.next(self.search, timetable)?;
+                timetable.shorten(&mut plan);
+                (plan, Purpose::Exploration(selections))
+            }
+        };
+        timetable.start(&plan);
+        Ok((plan, purpose))
+    }
+
+    fn receive(&mut self, (plan, purpose): (Plan, Purpose), output: Self::Output) -> Result<bool, Error> {
+        let confirmed = output.or_else(|refusal| self.refuse(&plan, &purpose, refusal))?;
+        let OnHosts {
+            proposals,
+            card,
+            setting,
+            timetable,
+        } = &mut *self.hosts;
+        if let (Some(proposals), Purpose::Exploration(selections)) = (proposals.as_mut(), &purpose) {
+            proposals
+                .exploration
+                .note(selections, confirmed.as_ref().map(|it| &it.run));
+        }
+        let Some(mut confirmed) = confirmed else {
+            return Ok(false);
+        };
+        confirmed.ignore_idle_kinds(matches!(purpose, Purpose::Row(_)));
+        timetable.note_end(&confirmed.run);
+        let (Purpose::Row(index), Some(card)) = (purpose, card) else {
+            proposals
+                .iter_mut()
+                .for_each(|it| it.note_effects(&confirmed.run.effects));
+            let (must_end, _) = (self.budget).evaluate_run(self.search, self.runs, &plan, confirmed, self.on_run)?;
+            return Ok(must_end);
+        };
+        if let Some(proposals) = proposals {
+            proposals.exploration.note(&Vec::new(), Some(&confirmed.run));
+            (confirmed.run.idle_fault(&plan).into_iter()).for_each(|idle| proposals.exploration.rule_out(idle));
+        }
+        let needs_folder = card.record(index, &plan, &confirmed.run, setting);
+        confirmed.is_needed = needs_folder;
+        let (must_end, folder) = (self.budget).evaluate_run(self.search, self.runs, &plan, confirmed, self.on_run)?;
+        if needs_folder {
+            card.set_folder(index, folder);
+        }
+        for row in card.take_news() {
+            self.runs.harness.report(Progress::ScenarioEnded { row: &row });
+        }
+        Ok(must_end)
+    }
+
+    fn idle(&mut self) -> bool {
+        self.hosts.timetable.must_stop_runs()
+    }
+}

@@ -1,0 +1,219 @@
+//! Reads scenarios, and turns them into plans for a system.
+use crate::error::Error;
+use crate::harness::Harness;
+use crate::plans::text_file;
+use crate::runs::event_loop::create_history_header;
+use crate::runs::plan_check::process_names;
+use crate::runs::run;
+use splitbrain_core::deploy::HoldsText;
+use splitbrain_core::model::Model;
+use splitbrain_core::script::{ScheduledFault, Trigger};
+use splitbrain_core::{FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
+use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
+use splitbrain_search::series::{append, episode_ends};
+use splitbrain_systems::System;
+use std::path::{Path, PathBuf};
+
+/// Guarantees for which the key `excuse` of a scenario counts.
+const EXCUSABLE: [Guarantee; 4] = [
+    Guarantee::Exclusion,
+    Guarantee::ExclusiveWork,
+    Guarantee::OrderedEffects,
+    Guarantee::StepDown,
+];
+
+/// The built-in scenarios, and those of the user.
+#[derive(Clone, Debug)]
+pub struct Scenarios(pub(super) Vec<Scenario>);
+
+impl Default for Scenarios {
+    fn default() -> Scenarios {
+        Scenarios(Scenario::built_in())
+    }
+}
+
+impl Scenarios {
+    /// Adds the TOML files in `folders` to the built-in scenarios. A file replaces a scenario with its name.
+    ///
+    /// # Errors
+    /// Returns an error if a folder has no such file, or if a file is invalid.
+    pub fn read(folders: &[PathBuf]) -> Result<Scenarios, Error> {
+        let mut all = Scenario::built_in();
+        for path in Result::<Vec<_>, _>::from_iter(folders.iter().map(|it| files_in(it)))?.concat() {
+            let name = path.file_stem().unwrap_or_default().to_string_lossy();
+            let parsed =
+                text_file::read(&path, 1).and_then(|it| Scenario::parse(&name, &it).map_err(|e| e.to_string()));
+            let new =
+                parsed.map_err(|why| Error::usage_error(format!("invalid scenario {}: {why}", path.display())))?;
+            match all.iter_mut().find(|known| known.name == new.name) {
+                Some(known) => *known = new,
+                None => all.push(new),
+            }
+        }
+        Ok(Scenarios(all))
+    }
+
+    /// Returns the name and the incident of each scenario.
+    pub fn list(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|it| (it.name.as_str(), it.incident.as_str()))
+    }
+
+    /// Returns the scenario of a name such as `lock-server-restarts/redis`.
+    pub(super) fn find(&self, name: &str) -> Result<&Scenario, Error> {
+        let found = self
+            .0
+            .iter()
+            .find(|it| Some(it.name.as_str()) == name.split('/').next());
+        found.ok_or_else(|| Error::usage_error(format!("unknown scenario '{name}': see `splitbrain list scenarios`")))
+    }
+}
+
+fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    let failed = |why: &str| Error::usage_error(format!("failed to read the scenarios in {}: {why}", folder.display()));
+    let entries = std::fs::read_dir(folder).map_err(|error| failed(&error.to_string()))?;
+    let visible = entries
+        .flatten()
+        .filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut files = Vec::from_iter(visible.map(|entry| entry.path()));
+    files.retain(|path| path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml")));
+    files.sort();
+    match files.is_empty() {
+        true => Err(failed(
+            "the folder has no file NAME.toml; `splitbrain export scenarios` writes examples",
+        )),
+        false => Ok(files),
+    }
+}
+
+/// A cluster on which scenarios run.
+pub(super) struct Setting {
+    pub stage: Stage,
+    pub header: Header,
+    plan: Plan,
+}
+
+impl Setting {
+    pub fn new(plan: &Plan, system: &dyn System) -> Setting {
+        let header = create_history_header(plan, plan.seed.unwrap_or(0), system);
+        let plan = &Model::of(plan);
+        let machines = &plan.deploy.targets;
+        let effects = plan.deploy.effects.as_ref().and_then(|it| it.host(&header.hosts));
+        let role_of = |host: Name| {
+            let container = plan.compose.containers.iter().find(|it| it.host == host);
+            let unit = machines
+                .iter()
+                .find(|it| it.host == host)
+                .and_then(|it| it.units.first());
+            // Replicated servers that also hold the rows still have one role.
+            let is_apart = effects == Some(host) && plan.deploy.server_system.is_none() && plan.nodes == 2;
+            let other = if is_apart { "effects" } else { "servers" };
+            container
+                .map(|it| &it.service)
+                .or(unit)
+                .map_or(other.into(), String::clone)
+        };
+        let mut stage = Stage::new(&header, role_of);
+        stage.knows_main_server = (system.triggers(plan).iter()).any(|(event, _)| *event == Trigger::ServerElected);
+        stage.processes = process_names(plan, system, None).into_iter().collect();
+        let plan = plan.released().clone();
+        Setting { stage, header, plan }
+    }
+
+    /// Returns the plan in which `script` replaces all faults. Its time limit leaves room for slow recoveries.
+    pub fn with_script(&self, script: Vec<ScheduledFault>) -> Plan {
+        let recovery = self
+            .header
+            .guarantee_time_bound(Guarantee::Recovery)
+            .unwrap_or(Nanos::secs(30));
+        let ends = episode_ends(&script, self.stage.candidates.len()).into_iter();
+        Plan {
+            time_limit: ends.fold(Nanos::ZERO, |sum, end| sum + end + recovery + self.stage.timeout * 2),
+            script,
+            faults: Default::default(),
+            ..self.plan.clone()
+        }
+    }
+
+    /// Returns the plan that runs `cases` one after the other, with their usual times.
+    pub fn plan_of(&self, cases: &[&Case], seed: u64) -> Result<Plan, Error> {
+        let (mut script, mut rng) = (Vec::new(), seed::rng_for_label(seed, "scenario"));
+        let (invalid, mut calm) = (|why: ScenarioError| Error::usage_error(why.to_string()), Nanos::ZERO);
+        for case in cases {
+            let faults = case.usual_script(&self.stage, &mut rng).map_err(invalid)?;
+            append(&mut script, vec![faults], &mut rng);
+            calm += case
+                .time_without_faults(&self.stage)
+                .map_err(invalid)?
+                .unwrap_or_default();
+        }
+        let mut plan = self.with_script(script);
+        plan.time_limit += calm;
+        plan.seed = Some(seed);
+        (plan.deploy.promises).extend(
+            cases
+                .iter()
+                .flat_map(|case| self.excused_promises(case.scenario.excuse)),
+        );
+        Ok(plan)
+    }
+
+    /// Returns the case with this name. The name of a scenario is enough if it has only one case.
+    fn find_case(&self, scenarios: &Scenarios, name: &str) -> Result<Case, Error> {
+        let scenario = scenarios.find(name)?;
+        let unfit = |why| Error::usage_error(format!("the scenario {name} does not apply: it {why}"));
+        let cases = scenario.cases(&self.stage).map_err(unfit)?;
+        let is_only = cases.len() == 1 && name == scenario.name;
+        cases
+            .iter()
+            .find(|case| is_only || case.name == name)
+            .cloned()
+            .ok_or_else(|| {
+                let names = Vec::from_iter(cases.iter().map(|case| case.name.as_str())).join(", ");
+                Error::usage_error(format!("the scenario {name} needs a choice: use one of {names}"))
+            })
+    }
+
+    /// Returns the promises that must change so that `excuse` counts. A built-in system states its own assumptions.
+    pub fn excused_promises(&self, excuse: Option<FaultKind>) -> Vec<(Guarantee, HoldsText)> {
+        let is_described = self.plan.system == splitbrain_core::deploy::SYSTEM_NAME || self.plan.definition.is_some();
+        let Some(excuse) = excuse.filter(|_| is_described) else {
+            return Vec::new();
+        };
+        let promises = self.header.promises.iter();
+        let strict = promises.filter(|it| EXCUSABLE.contains(&it.guarantee) && !it.holds.excludes(excuse));
+        Vec::from_iter(strict.filter_map(|promise| {
+            let kinds = match &promise.holds {
+                Holds::Always => vec![excuse],
+                Holds::Unless(kinds) => [kinds, &[excuse][..]].concat(),
+                Holds::Never => return None,
+            };
+            Some((promise.guarantee, HoldsText(Holds::Unless(kinds))))
+        }))
+    }
+}
+
+impl Harness {
+    /// Returns the plan in which scenarios replace the faults of `plan`, as in a scorecard. Commas separate their
+    /// `names`.
+    ///
+    /// # Errors
+    /// Returns an error if the plan is invalid, or if the scenario does not apply to its system.
+    pub fn scenario_plan(&self, plan: &Plan, scenarios: &Scenarios, names: &str) -> Result<Plan, Error> {
+        let plain = Plan {
+            script: Vec::new(),
+            faults: splitbrain_core::plan::Faults {
+                lasting: plan.faults.lasting,
+                ..Default::default()
+            },
+            ..plan.clone()
+        };
+        let plan = self.prepare_series(&plain, true)?;
+        let setting = Setting::new(&plan, self.registry.system_of(&plan)?.as_ref());
+        let find = |name: &str| setting.find_case(scenarios, &name.trim().to_lowercase());
+        let cases: Vec<Case> = names.split(',').map(find).collect::<Result<_, _>>()?;
+        let plan = setting.plan_of(&Vec::from_iter(&cases), plan.seed.unwrap_or_else(run::random_seed))?;
+        let unfit = |why: Error| Error::usage_error(format!("the scenario {names} does not apply: {}", why.message()));
+        self.registry.resolve(&plan).map_err(unfit)?;
+        Ok(plan)
+    }
+}

@@ -1,0 +1,350 @@
+//! Runs each scenario on a fresh cluster, and fills its row of the scorecard.
+//!
+//! No scenario can therefore spoil another one, and each row has its own findings. A run without a verdict is repeated
+//! once. A row that is slower than the baseline is repeated until it has three times.
+//!
+//! Each scorecard has a scenario without faults. What it finds is not charged to the other rows.
+//!
+//! If an old leader never logs its step-down, a run cannot tell a split brain from a wrong pattern. Such a scenario is
+//! repeated after a *prologue*: another scenario in which the pattern has matched.
+mod files;
+mod permission;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+pub use files::{read_search, save_latest};
+pub use permission::Permission;
+
+use super::scenarios::{Scenarios, Setting};
+use super::summary::ScoredSearch;
+use crate::error::Error;
+use crate::harness::registry::Registry;
+use crate::harness::shard::Shard;
+use crate::plan_file::shell_quote;
+use crate::series::baseline::Baseline;
+use crate::series::executor::FinishedRun;
+use rows::{Attempt, Charges, Standing};
+use splitbrain_core::model::Model;
+use splitbrain_core::{Nanos, Plan, Severity, seed};
+use splitbrain_report::scorecard::{Change, Row, Scorecard};
+use splitbrain_search::FindingKind;
+use splitbrain_search::scenario::Case;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// Number of times of a row that must exceed the limit of the baseline.
+const SLOW_RUNS: usize = 3;
+
+/// Settings of [`crate::Harness::search_with_scorecard`] that [`crate::SearchOptions`] lacks.
+#[non_exhaustive]
+pub struct ScorecardOptions {
+    /// Known scenarios. The default is the built-in ones.
+    pub scenarios: Scenarios,
+    /// Names of the scenarios to run, or `all`. They run whatever faults and script the plan has. With `None`, each
+    /// scenario runs whose faults the plan allows.
+    pub selected: Option<Vec<String>>,
+    /// Number of runs of each scenario. The default is 1, and 0 omits the scorecard.
+    pub rounds: u32,
+    /// Whether the search ends after the scorecard.
+    pub is_alone: bool,
+    /// Known anomalies and times.
+    pub baseline: Baseline,
+    /// Time for all shrinking. On real hosts, the default is half of the time of the search.
+    pub shrink_time: Option<Nanos>,
+    /// Command that runs the plan, to which each row adds its scenario and its seed.
+    pub command: String,
+    /// Receives the result of a search on real hosts before its findings are shrunk.
+    pub before_shrinking: Box<dyn Fn(&ScoredSearch) + Send + Sync>,
+}
+
+impl Default for ScorecardOptions {
+    fn default() -> ScorecardOptions {
+        ScorecardOptions {
+            scenarios: Scenarios::default(),
+            selected: None,
+            rounds: 1,
+            is_alone: false,
+            baseline: Baseline::default(),
+            shrink_time: None,
+            command: "splitbrain run PLAN".into(),
+            before_shrinking: Box::new(|_| {}),
+        }
+    }
+}
+
+struct Entry {
+    /// The row with its figures, but without its result.
+    row: Row,
+    case: Option<Case>,
+    attempts: Vec<Attempt>,
+    started: u32,
+    repeats: usize,
+    needs_prologue: bool,
+}
+
+/// The scorecard while its runs are active.
+pub struct Card<'a> {
+    options: &'a ScorecardOptions,
+    name: String,
+    seed: u64,
+    fails_from: Severity,
+    entries: Vec<Entry>,
+    /// The next run of each of these entries.
+    waiting: VecDeque<(usize, Plan)>,
+    prologue: Option<Case>,
+    /// Kinds of finding that need no fault.
+    calm: Vec<FindingKind>,
+    /// Entries whose newest result is not reported yet.
+    news: BTreeSet<usize>,
+    /// Value of `--scenario` for each run, by its seed.
+    names: BTreeMap<u64, String>,
+    began: Instant,
+    seconds: f64,
+}
+
+impl<'a> Card<'a> {
+    /// Creates the rows of one shard. Fails if a selected name is unknown.
+    pub fn new(
+        registry: &Registry,
+        setting: &Setting,
+        permission: &Permission,
+        options: &'a ScorecardOptions,
+        shard: Shard,
+        fails_from: Severity,
+    ) -> Result<Card<'a>, Error> {
+        let selected = options.selected.as_deref();
+        let names = selected.filter(|names| names.iter().all(|name| name != "all"));
+        let mut entries = Vec::new();
+        let is_named = |scenario: &str| names.into_iter().flatten().any(|name| name == scenario);
+        for scenario in (options.scenarios.0.iter()).filter(|it| !it.is_foreign(&setting.stage) || is_named(&it.name)) {
+            let entry = |name: &str, case: Option<Case>, why: String| {
+                let mut row = Row::default();
+                (row.is_calm, row.is_pending) = (scenario.is_calm(), case.is_some());
+                (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
+                Entry {
+                    row,
+                    case,
+                    attempts: Vec::new(),
+                    started: 0,
+                    repeats: 0,
+                    needs_prologue: false,
+                }
+            };
+            let permission = permission.for_selection(selected, &scenario.name);
+            let check = |case: Case| {
+                let objection = |plan: Plan| match registry.resolve(&plan) {
+                    Ok(_) => plan.script.iter().find_map(|fault| permission.objection(fault)),
+                    Err(error) => Some(error.message().to_string()),
+                };
+                match setting
+                    .plan_of(&[&case], 0)
+                    .map_or_else(|e| Some(e.message().to_string()), objection)
+                {
+                    Some(why) => entry(&case.name, None, why),
+                    None => entry(&case.name.clone(), Some(case), "the search has ended before it".into()),
+                }
+            };
+            match scenario.cases(&setting.stage) {
+                Ok(cases) => entries.extend(cases.into_iter().map(check)),
+                Err(why) => entries.push(entry(&scenario.name, None, why.to_string())),
+            }
+        }
+        let selects = |name: &String, row: &str| row == name || row.split('/').next() == Some(name);
+        for name in selected.into_iter().flatten().filter(|name| *name != "all") {
+            let scenario = options.scenarios.find(name)?;
+            if entries.iter().all(|entry| !selects(name, &entry.row.scenario)) {
+                let remedy = format!("--scenario {} runs all that exist", scenario.name);
+                return Err(Error::usage_error(format!(
+                    "unknown choice in the scenario '{name}': {remedy}"
+                )));
+            }
+        }
+        let is_selected = |row: &str| names.is_none_or(|names| names.iter().any(|name| selects(name, row)));
+        let (calm, mut others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|it| it.row.is_calm);
+        others.retain(|it| is_selected(&it.row.scenario));
+        let own = others
+            .into_iter()
+            .enumerate()
+            .filter(|(index, _)| shard.contains(*index));
+        let mut card = Card {
+            options,
+            name: setting.header.plan.name.clone(),
+            seed: setting.header.seed,
+            fails_from,
+            entries: calm.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
+            waiting: VecDeque::new(),
+            prologue: None,
+            calm: Vec::new(),
+            news: BTreeSet::new(),
+            names: BTreeMap::new(),
+            began: Instant::now(),
+            seconds: 0.0,
+        };
+        let count = card.entries.len();
+        for index in (0..options.rounds).flat_map(|_| 0..count) {
+            let run = card.next_run_of(index, setting);
+            card.waiting.extend(run);
+        }
+        Ok(card)
+    }
+
+    fn next_run_of(&mut self, index: usize, setting: &Setting) -> Option<(usize, Plan)> {
+        let entry = &mut self.entries[index];
+        entry.started += 1;
+        let seed = seed::derive_seed(self.seed, &format!("{} {}", entry.row.scenario, entry.started));
+        let prologue = self.prologue.iter().filter(|_| entry.needs_prologue);
+        let cases = Vec::from_iter(prologue.chain([entry.case.as_ref()?]));
+        (self.names).insert(
+            seed,
+            Vec::from_iter(cases.iter().map(|case| case.name.as_str())).join(","),
+        );
+        Some((index, setting.plan_of(&cases, seed).ok()?))
+    }
+
+    fn repeat(&mut self, index: usize, setting: &Setting) {
+        self.entries[index].repeats += 1;
+        let again = self.next_run_of(index, setting);
+        again.into_iter().for_each(|run| self.waiting.push_front(run));
+    }
+
+    /// Returns the scenarios that apply.
+    pub fn cases(&self) -> impl Iterator<Item = &Case> {
+        self.entries.iter().filter_map(|entry| entry.case.as_ref())
+    }
+
+    /// Returns the first waiting run that `fits`, with the index of its row.
+    pub fn take(&mut self, fits: impl Fn(&Plan) -> bool) -> Option<(usize, Plan)> {
+        self.waiting
+            .remove(self.waiting.iter().position(|(_, plan)| fits(plan))?)
+    }
+
+    /// Notes that the runs of a row cannot start or have no effect, and drops the waiting ones.
+    pub fn give_up(&mut self, index: usize, why: &str) {
+        let Entry { row, attempts, .. } = &mut self.entries[index];
+        if attempts.is_empty() {
+            (row.summary, row.is_pending) = (why.to_string(), false);
+            self.waiting.retain(|(other, _)| *other != index);
+            self.news.insert(index);
+        }
+    }
+
+    fn charges(&self, index: usize) -> Charges<'_> {
+        Charges {
+            calm: if self.entries[index].row.is_calm {
+                &[]
+            } else {
+                &self.calm
+            },
+            fails_from: self.fails_from,
+        }
+    }
+
+    /// Adds a run to its row. Returns whether the row needs the folder of the run.
+    pub fn record(&mut self, index: usize, plan: &Plan, run: &FinishedRun, setting: &Setting) -> bool {
+        self.seconds = self.began.elapsed().as_secs_f64();
+        let seed = plan.seed.unwrap_or(0);
+        let (command, names) = (&self.options.command, shell_quote(&self.names[&seed]));
+        let attempt = match Attempt::of(
+            plan,
+            run,
+            self.fails_from,
+            format!("{command} --scenario {names} --seed {seed}"),
+        ) {
+            Ok(attempt) => attempt,
+            Err(why) => {
+                self.give_up(index, &why);
+                return false;
+            }
+        };
+        let is_survived = attempt.judge(self.charges(index)).0 == Standing::Survived;
+        if self.prologue.is_none() && run.has_step_down_line && is_survived {
+            let case = self.entries[index].case.clone();
+            self.prologue = case.filter(|case| case.scenario.excuse.is_none() && !case.scenario.is_calm());
+            for other in 0..self.entries.len() {
+                if self.prologue.is_some() && self.entries[other].needs_prologue {
+                    self.repeat(other, setting);
+                }
+            }
+        }
+        let entry = &mut self.entries[index];
+        entry.needs_prologue |= run.doubts_signals && !run.has_step_down_line;
+        attempt.measure(run, &mut entry.row);
+        if entry.row.is_calm {
+            self.calm
+                .extend(attempt.findings.iter().map(|found| found.kind.clone()));
+        }
+        entry.attempts.push(attempt);
+        self.news.insert(index);
+        let entry = &self.entries[index];
+        let (decisive, standing) = rows::decisive(&entry.attempts, self.charges(index)).expect("the row has a run");
+        let limit = self.options.baseline.time_limit(&self.name, &entry.row.scenario);
+        let times = entry.row.times();
+        let is_slow = limit.is_some_and(|limit| !times.is_empty() && times.iter().all(|time| *time > limit));
+        let wanted_repeats = match standing {
+            _ if entry.needs_prologue => usize::from(self.prologue.is_some()),
+            Standing::Spoiled | Standing::Leaderless => 1,
+            _ if is_slow && times.len() < SLOW_RUNS => SLOW_RUNS,
+            _ => 0,
+        };
+        let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
+        if entry.repeats < wanted_repeats && entry.row.runs == entry.started {
+            self.repeat(index, setting);
+        }
+        needs_folder
+    }
+
+    /// Sets the folder of the newest run of a row.
+    pub fn set_folder(&mut self, index: usize, folder: Option<PathBuf>) {
+        if let Some(attempt) = self.entries[index].attempts.last_mut() {
+            attempt.folder = folder;
+        }
+    }
+
+    fn row(&self, index: usize) -> Row {
+        let Entry { row, attempts, .. } = &self.entries[index];
+        rows::with_result(row, attempts, self.charges(index))
+    }
+
+    /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.
+    pub fn take_news(&mut self) -> Vec<Row> {
+        let awaits_calm = (self.entries.iter()).any(|it| it.row.is_calm && it.row.is_pending && it.attempts.is_empty());
+        let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
+        let (later, now): (BTreeSet<usize>, _) =
+            (self.news.iter()).partition(|index| awaits_calm && has_findings(index));
+        self.news = later;
+        now.into_iter().map(|index| self.row(index)).collect()
+    }
+
+    /// Compares the rows with the baseline.
+    pub fn finish(self, plan: &Plan) -> Scorecard {
+        let (baseline, mut card) = (&self.options.baseline, Scorecard::default());
+        for (index, entry) in self.entries.iter().enumerate() {
+            let (mut row, charges) = (self.row(index), self.charges(index));
+            let failing = Vec::from_iter(entry.attempts.iter().flat_map(|attempt| attempt.failing(charges)));
+            let is_new = |kind: &&FindingKind| match row.is_calm {
+                true => !baseline.knows_without_faults(plan, &row.scenario, kind),
+                false => !baseline.knows_in_scenario(plan, &row.scenario, kind),
+            };
+            let limit = baseline.time_limit(&self.name, &row.scenario);
+            let fastest = row
+                .times()
+                .iter()
+                .copied()
+                .reduce(f64::min)
+                .filter(|_| row.times().len() > 1);
+            if failing.iter().any(is_new) {
+                (row.fails, row.change) = (true, (!baseline.is_empty()).then_some(Change::New));
+            } else if let Some((fastest, limit)) = fastest.zip(limit).filter(|(fastest, limit)| fastest > limit) {
+                (row.fails, row.change) = (true, Some(Change::Slower));
+                row.summary = format!("each run took {fastest:.1} s or more, and the baseline allows {limit:.1} s");
+            } else if !failing.is_empty() {
+                row.change = Some(Change::Known);
+            }
+            card.rows.push(row);
+        }
+        (card.name, card.title, card.seconds) = (self.name, Model::of(plan).title(), self.seconds);
+        card
+    }
+}

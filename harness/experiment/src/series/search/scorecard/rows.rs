@@ -1,0 +1,165 @@
+//! Judges the runs of a scenario, and makes its row from them.
+use crate::series::executor::FinishedRun;
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::{FaultKind, Plan, Severity, Validity};
+use splitbrain_report::scorecard::{Row, RowResult};
+use splitbrain_search::{Finding, FindingKind};
+use std::path::PathBuf;
+
+/// One run of a scenario whose fault had an effect.
+pub struct Attempt {
+    /// Findings that follow from no other one, and that count. Violations are first.
+    pub findings: Vec<Finding>,
+    /// Kinds of all anomalies.
+    kinds: Vec<FindingKind>,
+    /// Why the run has no verdict.
+    doubt: Option<String>,
+    /// Whether the doubt is about the system, so that no other run can remove it.
+    is_doubt_lasting: bool,
+    command: String,
+    pub folder: Option<PathBuf>,
+}
+
+/// What a run says about its scenario. A row shows the last of these that one of its runs has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// The run has missed its target, or the machine has spoiled it.
+    Spoiled,
+    Survived,
+    /// The run fails only as the system does without a fault.
+    Masked,
+    /// The system had no leader, but nothing is proven.
+    Leaderless,
+    Hazard,
+    Violation,
+}
+
+/// Decides which findings are charged to a scenario.
+#[derive(Clone, Copy)]
+pub struct Charges<'a> {
+    /// What the system shows without any fault.
+    pub calm: &'a [FindingKind],
+    pub fails_from: Severity,
+}
+
+impl Charges<'_> {
+    /// A fault can excuse what is a violation without it, so the hazards of the same checker are not charged either.
+    fn includes(&self, kind: &FindingKind) -> bool {
+        !(self.calm.iter()).any(|calm| calm.checker == kind.checker && calm.severity >= kind.severity)
+    }
+}
+
+/// Says why a fault that was injected had no effect.
+fn explain_idle(fault: &ScheduledFault) -> String {
+    let requests = fault.connection.and_then(|it| it.failing_requests());
+    let why = match (fault.fault, requests.map(|it| it.answer.http_status())) {
+        (_, Some(Some(_))) => "the target sent no such request of HTTP/1",
+        (_, Some(None)) => "the target sent no write to Redis or PostgreSQL",
+        (FaultKind::Dns, _) => "the target sent no DNS query",
+        (FaultKind::Connection, _) => "the target had no open connection in use",
+        (kind, _) => return format!("the {} had no effect", kind.display_name()),
+    };
+    format!("no effect: {why}")
+}
+
+impl Attempt {
+    /// Returns the reason if the fault of the scenario had no effect. Another fault of the scenario may then have
+    /// caused an anomaly, which the search still reports.
+    pub fn of(plan: &Plan, run: &FinishedRun, fails_from: Severity, command: String) -> Result<Attempt, String> {
+        let seen = &run.observation;
+        if let Some(idle) = run.idle_fault(plan).filter(|_| seen.failure.is_none()) {
+            return Err(explain_idle(idle));
+        }
+        let is_own = |found: &&Finding| run.consequences.cause_of(&found.kind).is_none();
+        let counts = |found: &&Finding| !found.kind.brief || fails_from == Severity::Hazard;
+        let missed = plan.script.iter().find(|fault| !run.effects.contains_key(&fault.fault));
+        let missed = missed.map(|fault| format!("the {} found no target", fault.fault.display_name()));
+        let unknown = (seen.validity == Validity::Unknown).then(|| run.why_unknown.clone());
+        Ok(Attempt {
+            findings: seen.findings.iter().filter(is_own).filter(counts).cloned().collect(),
+            kinds: seen.findings.iter().map(|found| found.kind.clone()).collect(),
+            doubt: seen.failure.clone().or(unknown).or(missed),
+            is_doubt_lasting: run.lacks_leader && !run.was_overloaded,
+            command,
+            folder: None,
+        })
+    }
+
+    /// Returns the standing of the run, and its reason.
+    pub fn judge(&self, charges: Charges) -> (Standing, String) {
+        let (own, calm): (Vec<_>, Vec<_>) = self.findings.iter().partition(|it| charges.includes(&it.kind));
+        let masking = calm.iter().find(|it| it.kind.severity >= charges.fails_from);
+        match (own.first(), &self.doubt, masking) {
+            (Some(first), ..) if first.kind.severity == Severity::Violation => {
+                (Standing::Violation, first.title.clone())
+            }
+            (_, Some(why), _) if self.is_doubt_lasting => (Standing::Leaderless, why.clone()),
+            (_, Some(why), None) => (Standing::Spoiled, why.clone()),
+            (Some(first), ..) => (Standing::Hazard, first.title.clone()),
+            (None, _, Some(found)) => (
+                Standing::Masked,
+                format!("the {} needs no fault, and hides what this scenario adds", found.kind),
+            ),
+            (None, None, None) => (Standing::Survived, String::new()),
+        }
+    }
+
+    /// Returns the kinds of anomaly that count as failures of the scenario.
+    pub fn failing(&self, charges: Charges) -> impl Iterator<Item = &FindingKind> {
+        let kinds = self.findings.iter().map(|found| &found.kind);
+        kinds.filter(move |kind| kind.severity >= charges.fails_from && charges.includes(kind))
+    }
+
+    /// Adds the figures of the run to its row.
+    pub fn measure(&self, run: &FinishedRun, row: &mut Row) {
+        let figure = |names: &[&str]| names.iter().find_map(|name| run.figures.get(*name).copied());
+        row.runs += 1;
+        row.seconds += run.duration.as_secs_f64();
+        if self.doubt.is_some() && self.findings.iter().all(|it| it.kind.severity != Severity::Violation) {
+            return;
+        }
+        row.failovers.extend(figure(&["failover max"]));
+        let between_jobs = figure(&["longest time without a job"]).filter(|_| figure(&["failovers"]).is_none());
+        row.outages.extend(figure(&["write outage max"]).or(between_jobs));
+        let (double, lasting) = match figure(&["longest double work"]) {
+            Some(double) => (Some(double), "double work until the end"),
+            None => (
+                figure(&["longest split brain without pauses"]),
+                "split brains until the end",
+            ),
+        };
+        row.double_work = row.double_work.into_iter().chain(double).reduce(f64::max);
+        row.double_work_lasts |= figure(&[lasting]).is_some();
+        let lost = figure(&["lost rows", "lost updates"]);
+        row.lost_writes = row.lost_writes.max(lost.map(|it| it as u64));
+    }
+}
+
+/// Returns the first of the runs with the highest standing.
+pub fn decisive(attempts: &[Attempt], charges: Charges) -> Option<(usize, Standing)> {
+    let standings = attempts.iter().map(|attempt| attempt.judge(charges).0).enumerate();
+    standings.rev().max_by_key(|(_, standing)| *standing)
+}
+
+/// Returns `measured` with the result of its runs.
+pub fn with_result(measured: &Row, attempts: &[Attempt], charges: Charges) -> Row {
+    let mut row = measured.clone();
+    let Some((index, standing)) = decisive(attempts, charges) else {
+        return row;
+    };
+    let attempt = &attempts[index];
+    row.result = match standing {
+        Standing::Spoiled | Standing::Masked | Standing::Leaderless => RowResult::Unknown,
+        Standing::Survived => RowResult::Survived,
+        Standing::Hazard => RowResult::Hazard,
+        Standing::Violation => RowResult::Violation,
+    };
+    (row.summary, row.command) = (attempt.judge(charges).1, Some(attempt.command.clone()));
+    (row.is_masked, row.is_pending) = (standing == Standing::Masked, false);
+    row.run = attempt.folder.clone().filter(|_| standing != Standing::Survived);
+    let kinds = attempts.iter().flat_map(|attempt| &attempt.kinds);
+    row.anomalies = Vec::from_iter(kinds.filter(|kind| charges.includes(kind)).map(FindingKind::to_string));
+    row.anomalies.sort();
+    row.anomalies.dedup();
+    row
+}

@@ -1,0 +1,284 @@
+use super::*;
+use crate::series::executor::consequences::Consequences;
+use crate::{Harness, plan_file};
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::{Environment, FaultKind, Validity};
+use splitbrain_search::{Finding, Observation};
+
+const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.command = 'true'\n\
+                    candidate = { command = 'true', observe = { elected = 'won', work = 'did' } }\n\
+                    promises.exclusive-work = 'unless pause'";
+
+fn setting(text: &str) -> (Harness, Setting, Plan, Permission) {
+    let (harness, written) = (Harness::new("unused"), plan_file::plan_from_text(text).unwrap());
+    let plan = harness.prepare_series(&written, true).unwrap();
+    let setting = Setting::new(&plan, &*harness.registry.system_of(&plan).unwrap());
+    (harness, setting, plan, Permission::of(&written))
+}
+
+/// What a run of a scenario shows.
+#[derive(Clone, Copy)]
+enum Shows {
+    Failover(f64),
+    Violation(&'static str),
+    Unknown,
+    /// No leader, and whether the machine was overloaded.
+    Leaderless(bool),
+    NoEffect,
+}
+
+fn run(plan: &Plan, shows: Shows) -> FinishedRun {
+    let mut run = FinishedRun::new(Observation::default(), Consequences::default());
+    run.observation.validity = Validity::Valid;
+    let has_effect = !matches!(shows, Shows::NoEffect);
+    run.effects
+        .extend(plan.script.iter().map(|fault| (fault.fault, has_effect)));
+    match shows {
+        Shows::Failover(seconds) => _ = run.figures.insert("failover max".into(), seconds),
+        Shows::Violation(checker) => run.observation.findings.push(Finding {
+            kind: FindingKind {
+                severity: Severity::Violation,
+                checker: checker.into(),
+                brief: false,
+            },
+            title: "two leaders".into(),
+            hosts: Vec::new(),
+            from: Nanos::ZERO,
+            to: Nanos::ZERO,
+        }),
+        Shows::Unknown => run.observation.validity = Validity::Unknown,
+        Shows::Leaderless(was_overloaded) => {
+            (run.observation.validity, run.lacks_leader, run.was_overloaded) = (Validity::Unknown, true, was_overloaded)
+        }
+        Shows::NoEffect => {}
+    }
+    run
+}
+
+/// Executes the scorecard of `leader-crashes`, whose runs show `series`. The run without faults ends last.
+fn scorecard(baseline: &str, series: &[Shows], calm: Shows) -> Scorecard {
+    let (harness, setting, plan, permission) = setting(PLAN);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, baseline).unwrap();
+    let options = ScorecardOptions {
+        selected: Some(vec!["leader-crashes".into()]),
+        baseline: Baseline::read(file.path()).unwrap(),
+        ..ScorecardOptions::default()
+    };
+    let mut card = Card::new(
+        &harness.registry,
+        &setting,
+        &permission,
+        &options,
+        Shard::WHOLE,
+        Severity::Violation,
+    )
+    .unwrap();
+    let without_faults = card.take(|_| true).unwrap();
+    for shows in series {
+        let (index, plan) = card.take(|_| true).expect("the row needs another run");
+        card.record(index, &plan, &run(&plan, *shows), &setting);
+    }
+    assert!(card.take_news().iter().all(|row| row.anomalies.is_empty()));
+    card.record(
+        without_faults.0,
+        &without_faults.1,
+        &run(&without_faults.1, calm),
+        &setting,
+    );
+    assert!(
+        series.is_empty() || card.take(|_| true).is_none(),
+        "the row needs no more runs"
+    );
+    card.finish(&plan)
+}
+
+const CALM: Shows = Shows::Failover(0.0);
+
+/// Returns the verdict, the runs and the failure of the row `leader-crashes`.
+fn score(baseline: &str, series: &[Shows]) -> (String, u32, bool) {
+    let row = scorecard(baseline, series, CALM).rows.remove(1);
+    (row.verdict(), row.runs, row.fails)
+}
+
+#[test]
+fn what_needs_no_fault_is_charged_only_to_the_first_row() {
+    let verdicts = |baseline, checker| {
+        let card = scorecard(baseline, &[Shows::Violation(checker)], Shows::Violation("exactly-once"));
+        assert_eq!(card.gaps(), None);
+        Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)))
+    };
+    let row = |verdict: &str, fails| (verdict.to_string(), fails);
+    assert_eq!(
+        verdicts("", "exactly-once"),
+        [row("violation", true), row("unknown", false)]
+    );
+    assert_eq!(
+        verdicts("", "recovery"),
+        [row("violation", true), row("violation", true)]
+    );
+    let older = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nanomalies = ['exactly-once violation']";
+    assert_eq!(verdicts(older, "exactly-once")[0], row("violation, known", false));
+}
+
+#[test]
+fn a_scorecard_without_a_result_for_a_fault_has_a_gap() {
+    use Shows::{NoEffect, Unknown};
+    let gaps = |series| scorecard("", series, CALM).gaps().unwrap_or_default();
+    assert_eq!(gaps(&[CALM]), "");
+    assert!(gaps(&[]).contains("ended before 1 scenario"));
+    assert!(gaps(&[Unknown, Unknown]).contains("no verdict"));
+    assert!(gaps(&[NoEffect]).contains("no scenario with a fault"));
+}
+
+#[test]
+fn a_row_fails_if_it_is_new_or_stays_slower() {
+    use Shows::{Failover, Leaderless, NoEffect, Unknown, Violation};
+    let known = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nseconds = [2.0]\n\
+                 anomalies = ['recovery violation']";
+    let elsewhere = &known.replace("leader-crashes", "leader-freezes");
+    let listed = "[[anomaly]]\nsystem = 'candidate'\nchecker = 'exclusion'\nseverity = 'violation'\n";
+    for (baseline, series, verdict, runs, fails) in [
+        ("", &[Failover(9.0)][..], "survived", 1, false),
+        ("", &[Violation("recovery")], "violation", 1, true),
+        ("", &[Unknown, Failover(2.0)], "survived", 2, false),
+        ("", &[Unknown, Unknown], "unknown", 2, false),
+        ("", &[Leaderless(false), Failover(2.0)], "unknown", 2, false),
+        ("", &[Leaderless(true), Failover(2.0)], "survived", 2, false),
+        ("", &[NoEffect], "not run", 0, false),
+        (known, &[Violation("recovery")], "violation, known", 1, false),
+        (known, &[Violation("exclusion")], "violation, new", 1, true),
+        (elsewhere, &[Violation("recovery")], "violation, new", 1, true),
+        (listed, &[Violation("exclusion")], "violation, known", 1, false),
+        (
+            &format!("{listed}{known}"),
+            &[Violation("exclusion")],
+            "violation, new",
+            1,
+            true,
+        ),
+        (known, &[Failover(2.9)], "survived", 1, false),
+        (
+            known,
+            &[Failover(4.0), Failover(4.0), Failover(2.9)],
+            "survived",
+            3,
+            false,
+        ),
+        (known, &[Failover(4.0); 3], "survived, slower", 3, true),
+    ] {
+        assert_eq!(score(baseline, series), (verdict.to_string(), runs, fails));
+    }
+}
+
+#[test]
+fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
+    let (harness, setting, _, permission) =
+        setting(&format!("faults = {{ kinds = ['kill'], targets = ['one'] }}\n{PLAN}"));
+    let names = |selected: Option<&str>| {
+        let options = ScorecardOptions {
+            selected: selected.map(|name| vec![name.into()]),
+            ..ScorecardOptions::default()
+        };
+        let card = Card::new(
+            &harness.registry,
+            &setting,
+            &permission,
+            &options,
+            Shard::WHOLE,
+            Severity::Violation,
+        );
+        card.map(|card| Vec::from_iter(card.cases().map(|case| case.name.clone())))
+    };
+    let kills = [
+        "no-fault",
+        "leader-crashes",
+        "leader-restarts-quickly",
+        "lock-server-fails-over",
+        "standby-crashes",
+    ];
+    assert_eq!(names(None).unwrap(), kills);
+    assert_eq!(names(Some("dns-fails")).unwrap(), ["no-fault", "dns-fails"]);
+    // Of the scenarios for one leader, only the two for single processes do not apply.
+    let of_one_leader = (Scenarios::default().0.iter())
+        .filter(|it| !it.is_foreign(&setting.stage))
+        .count();
+    assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);
+    assert!(names(Some("dns")).unwrap_err().message().contains("list scenarios"));
+    assert!(
+        names(Some("dns-fails/x"))
+            .unwrap_err()
+            .message()
+            .contains("unknown choice")
+    );
+}
+
+#[test]
+fn only_its_name_lets_a_scenario_set_the_clock_of_a_machine() {
+    let permission = Permission::of(&Plan::new("etcd", Environment::Ssh));
+    let clock = ScheduledFault::new(FaultKind::Clock, Nanos::ZERO, Nanos::secs(1));
+    let is_refused = |name: &str| {
+        permission
+            .for_selection(Some(&[name.into()]), "skew")
+            .objection(&clock)
+            .is_some()
+    };
+    assert_eq!(
+        [
+            permission.objection(&clock).is_some(),
+            is_refused("all"),
+            is_refused("skew")
+        ],
+        [true, true, false]
+    );
+}
+
+#[test]
+fn an_excuse_counts_only_in_its_scenario() {
+    let (harness, _, plan, _) = setting(PLAN);
+    let promise = |name| {
+        let plan = harness.scenario_plan(&plan, &Scenarios::default(), name).unwrap();
+        plan.deploy.promises[&splitbrain_core::Guarantee::ExclusiveWork].to_string()
+    };
+    assert_eq!(promise("lock-server-forgets"), "unless pause,clock");
+    assert_eq!(promise("clocks-differ-greatly"), "unless pause");
+}
+
+#[test]
+fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_it() {
+    let (harness, setting, plan, permission) = setting(PLAN);
+    let options = ScorecardOptions {
+        selected: Some(vec!["leader-is-isolated".into(), "leader-freezes".into()]),
+        ..ScorecardOptions::default()
+    };
+    let mut card = Card::new(
+        &harness.registry,
+        &setting,
+        &permission,
+        &options,
+        Shard::WHOLE,
+        Severity::Violation,
+    )
+    .unwrap();
+    let mut last = None;
+    for shows in [Shows::Unknown, Shows::Failover(2.0), Shows::Violation("step-down")] {
+        let (index, plan) = card.take(Plan::has_episodes).unwrap();
+        let mut run = run(&plan, shows);
+        run.doubts_signals = matches!(shows, Shows::Unknown);
+        run.has_step_down_line = !run.doubts_signals;
+        card.record(index, &plan, &run, &setting);
+        last = Some(plan);
+    }
+    let (last, row) = (last.unwrap(), card.finish(&plan).rows.remove(1));
+    let names = "leader-freezes,leader-is-isolated";
+    assert!(row.fails && row.command.unwrap().contains(names));
+    let repeated = harness.scenario_plan(
+        &Plan {
+            seed: last.seed,
+            ..plan
+        },
+        &Scenarios::default(),
+        names,
+    );
+    assert_eq!((last.script.len(), repeated.unwrap()), (2, last));
+}
