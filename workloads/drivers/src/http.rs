@@ -164,7 +164,7 @@ impl Connector for Http {
             let (url, host) = (&self.url, self.url.host(attempt));
             let (mut stream, ends) = transport::connect(host).await?;
             if url.tls == Tls::Required {
-                stream = transport::start_tls(stream, host, url).await?;
+                stream = crate::tls::start(stream, host, url.trust()).await?;
             }
             let (sender, socket) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
             let authorization = url.password.as_ref().map(|password| match &url.user {

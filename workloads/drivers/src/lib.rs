@@ -15,19 +15,21 @@ mod final_read;
 mod http;
 #[cfg(feature = "openssl")]
 mod mysql;
+mod page;
 pub mod postgres;
 mod question;
 mod recorder;
 pub mod redis;
 mod settings;
 mod sql;
-#[cfg(feature = "openssl")]
+#[cfg_attr(not(feature = "openssl"), path = "without_tls.rs")]
 mod tls;
 mod transport;
 mod url;
 
 pub use clients::Clients;
 pub use connection::{Connection, Connector, Failure, Pending, Request};
+pub use page::PageRequest;
 pub use question::ask;
 pub use settings::{Address, ClientSettings, check};
 pub use url::{InvalidClient, Url, references, take_password, with_variables};

@@ -72,7 +72,7 @@ impl Session {
 
     /// As in libpq, a client that only prefers TLS tries again without it. `pg_hba.conf` may have only `hostnossl`.
     async fn log_in_with_tls(stream: Stream, ends: Ends, host: &Host, url: &Url) -> Result<Session, Failure> {
-        let first = async { Session::log_in(transport::start_tls(stream, host, url).await?, ends, url).await };
+        let first = async { Session::log_in(crate::tls::start(stream, host, url.trust()).await?, ends, url).await };
         let failure = match first.await {
             Err(failure) if url.tls == Tls::Preferred => failure,
             result => return result,

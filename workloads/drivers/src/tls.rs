@@ -3,28 +3,28 @@
 //! By default, it accepts any certificate, because test clusters sign their own, and are reached under other names.
 use crate::connection::Failure;
 use crate::transport::Stream;
-use crate::url::{Host, Url, Verify};
+use crate::url::{Host, Trust, Verify};
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode};
 use openssl::x509::{X509, X509VerifyResult};
 use std::error::Error;
 use std::pin::Pin;
 use tokio_openssl::SslStream;
 
-pub(crate) async fn start(stream: Stream, host: &Host, url: &Url) -> Result<Stream, Failure> {
+pub(crate) async fn start(stream: Stream, host: &Host, trust: Trust<'_>) -> Result<Stream, Failure> {
     let failed = |why: String| Failure::NotDone(format!("TLS with {} failed: {why}", host.name));
-    let mut stream = prepare(stream, host, url).map_err(|error| failed(error.to_string()))?;
+    let mut stream = prepare(stream, host, trust).map_err(|error| failed(error.to_string()))?;
     let Err(error) = Pin::new(&mut stream).connect().await else {
         return Ok(Box::new(stream));
     };
     Err(failed(match stream.ssl().verify_result() {
-        result if result == X509VerifyResult::OK || url.verify == Verify::Nothing => error.to_string(),
+        result if result == X509VerifyResult::OK || trust.verify == Verify::Nothing => error.to_string(),
         result => format!("the certificate is not valid ({result}): correct the host or the authority in the url"),
     }))
 }
 
-fn prepare(stream: Stream, host: &Host, url: &Url) -> Result<SslStream<Stream>, Box<dyn Error>> {
+fn prepare(stream: Stream, host: &Host, trust: Trust<'_>) -> Result<SslStream<Stream>, Box<dyn Error>> {
     let mut context = SslContext::builder(SslMethod::tls_client())?;
-    if let Some(authorities) = &url.authorities {
+    if let Some(authorities) = trust.authorities {
         context.set_verify(SslVerifyMode::PEER);
         for certificate in certificates(authorities)? {
             context.cert_store_mut().add_cert(certificate)?;
@@ -34,7 +34,7 @@ fn prepare(stream: Stream, host: &Host, url: &Url) -> Result<SslStream<Stream>, 
     if ip.is_none() {
         ssl.set_hostname(&host.name)?;
     }
-    match (url.verify, ip) {
+    match (trust.verify, ip) {
         (Verify::AuthorityAndName, Some(ip)) => ssl.param_mut().set_ip(ip)?,
         (Verify::AuthorityAndName, None) => ssl.param_mut().set_host(&host.name)?,
         _ => {}
@@ -54,6 +54,7 @@ fn certificates(authorities: &str) -> Result<Vec<X509>, Box<dyn Error>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Url;
     use openssl::pkey::{PKey, Private};
     use openssl::{asn1::Asn1Time, hash::MessageDigest, x509::X509Name};
 
@@ -90,7 +91,10 @@ mod tests {
             let url = Url::parse(&crate::with_variables(text, pem).unwrap()).unwrap();
             let (near, far) = tokio::io::duplex(1 << 16);
             let mut server = SslStream::new(Ssl::new(&context).unwrap(), far).unwrap();
-            let (started, _) = tokio::join!(start(Box::new(near), url.host(0), &url), Pin::new(&mut server).accept());
+            let (started, _) = tokio::join!(
+                start(Box::new(near), url.host(0), url.trust()),
+                Pin::new(&mut server).accept()
+            );
             let refusal = started
                 .err()
                 .map(|it| it.to_string().contains("certificate is not valid"));

@@ -43,14 +43,6 @@ pub(crate) async fn connect(host: &Host) -> Result<(Stream, Ends), Failure> {
     Ok((Box::new(stream), ends))
 }
 
-#[cfg(feature = "openssl")]
-pub(crate) use crate::tls::start as start_tls;
-
-#[cfg(not(feature = "openssl"))]
-pub(crate) async fn start_tls(_: Stream, _: &Host, _: &crate::Url) -> Result<Stream, Failure> {
-    Err(Failure::NotDone(crate::InvalidClient::WithoutOpenSsl.to_string()))
-}
-
 /// The task that drives the socket of a driver. Dropping it closes the socket, even if a reply is outstanding.
 pub(crate) struct SocketTask(JoinHandle<()>);
 

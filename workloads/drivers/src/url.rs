@@ -68,6 +68,14 @@ pub(crate) enum Verify {
     AuthorityAndName,
 }
 
+/// Which certificates a connection accepts.
+#[derive(Clone, Copy)]
+pub(crate) struct Trust<'a> {
+    pub verify: Verify,
+    /// Certificates of the trusted authorities, as the path of a file or as PEM text.
+    pub authorities: Option<&'a str>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
     pub name: String,
@@ -183,6 +191,11 @@ pub fn take_password(url: &mut String) -> Option<String> {
 }
 
 impl Url {
+    pub(crate) fn trust(&self) -> Trust<'_> {
+        let (verify, authorities) = (self.verify, self.authorities.as_deref());
+        Trust { verify, authorities }
+    }
+
     /// Parses a URL without placeholders.
     ///
     /// # Errors

@@ -123,7 +123,7 @@ impl Session {
         .concat();
         if has_tls {
             session.send(&head).await?;
-            session.stream = BufReader::new(transport::start_tls(session.stream.into_inner(), host, url).await?);
+            session.stream = BufReader::new(crate::tls::start(session.stream.into_inner(), host, url.trust()).await?);
         }
         let password = url.password.as_deref().unwrap_or_default().as_bytes();
         let method = if method == SHA2 { SHA2 } else { NATIVE };

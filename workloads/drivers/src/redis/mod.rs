@@ -51,7 +51,7 @@ impl Session {
     async fn connect(host: &Host, url: &Url) -> Result<Session, Failure> {
         let (mut stream, ends) = transport::connect(host).await?;
         if url.tls == Tls::Required {
-            stream = transport::start_tls(stream, host, url).await?;
+            stream = crate::tls::start(stream, host, url.trust()).await?;
         }
         Session::over(stream, ends).await
     }

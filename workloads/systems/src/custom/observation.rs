@@ -169,15 +169,9 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
 /// Returns the program that the observer starts to read the signal, if it needs one.
 pub(super) fn required_tool(plan: &Model, observe: &Observe) -> Option<ProgramRequirement> {
     let has_api = built_in_servers(plan).is_some_and(|servers| servers.service.name == kubernetes::SERVICE.name);
-    let path = match (&observe.lease, &observe.url) {
-        (Some(_), _) if !has_api && plan.placement != Placement::AttachedPods => "kubectl",
-        (Some(_), _) => "curl",
-        (None, Some(url)) if url.starts_with("https:") => "curl",
-        _ => return None,
-    };
-    Some(ProgramRequirement {
-        path: path.to_string(),
-        remedy: format!("install {path}, with which the observer reads the signal"),
+    (observe.lease.is_some() && !has_api && plan.placement != Placement::AttachedPods).then(|| ProgramRequirement {
+        path: "kubectl".into(),
+        remedy: "install kubectl, with which the observer reads the signal".into(),
         ..ProgramRequirement::default()
     })
 }

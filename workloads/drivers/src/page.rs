@@ -1,0 +1,142 @@
+//! Requests the status page of an observed program, over HTTP or HTTPS.
+//!
+//! Each request has its own connection, because an idle one would block a server with one thread. Redirections are not
+//! followed, because a follower may redirect to the leader.
+use crate::transport::{self, SocketTask};
+use crate::url::{Host, Trust, Verify};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use std::error::Error;
+use std::time::Duration;
+use url::{Position, Url};
+
+/// A request for a status page.
+#[derive(Clone, Copy, Default)]
+pub struct PageRequest<'a> {
+    /// Address of the page. A user and a password in it are sent if the request has no token.
+    pub url: &'a str,
+    /// JSON body, with which the request is a POST.
+    pub post: Option<&'a str>,
+    /// Bearer token.
+    pub token: Option<&'a str>,
+    /// File of the authority that must have signed the certificate. Without it, any certificate is accepted.
+    pub authority: Option<&'a str>,
+}
+
+impl PageRequest<'_> {
+    /// Returns `true` if the request stays on this host.
+    pub fn is_loopback(&self) -> bool {
+        Url::parse(self.url).is_ok_and(|url| matches!(url.host_str(), Some("127.0.0.1" | "[::1]" | "localhost")))
+    }
+
+    /// Returns the status and the body of the response, which must be complete within `timeout`.
+    pub async fn send(&self, timeout: Duration, max_bytes: usize) -> Result<(u16, String), String> {
+        let response = tokio::time::timeout(timeout, self.exchange(max_bytes)).await;
+        let response = response.unwrap_or_else(|_| Err("operation timed out".into()));
+        response.map_err(|error| format!("no answer from {}: {error}", self.url))
+    }
+
+    async fn exchange(&self, max_bytes: usize) -> Result<(u16, String), Box<dyn Error + Send + Sync>> {
+        let url = Url::parse(self.url)?;
+        let address = &url[Position::BeforeHost..Position::AfterPort];
+        let host = (url.port_or_known_default()).and_then(|port| Host::parse(address, port));
+        let host = host.ok_or("the url has no valid host")?;
+        let (mut stream, _) = transport::connect(&host).await.map_err(|it| it.to_string())?;
+        if url.scheme() == "https" {
+            let verify = self.authority.map_or(Verify::Nothing, |_| Verify::AuthorityAndName);
+            let trust = Trust {
+                verify,
+                authorities: self.authority,
+            };
+            stream = (crate::tls::start(stream, &host, trust).await).map_err(|it| it.to_string())?;
+        }
+        let mut request = hyper::Request::get(&url[Position::BeforePath..Position::AfterQuery]);
+        request = request.header(HOST, address).header(ACCEPT, "*/*");
+        if self.post.is_some() {
+            request = request.method("POST").header(CONTENT_TYPE, "application/json");
+        }
+        if let Some(authorization) = self.authorization(&url) {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request.body(Full::<Bytes>::from(self.post.unwrap_or_default().to_string()))?;
+        let (mut sender, socket) = http1::handshake(TokioIo::new(stream)).await?;
+        let _task = SocketTask::spawn(socket);
+        let response = sender.send_request(request).await?;
+        let status = response.status().as_u16();
+        let body = Limited::new(response.into_body(), max_bytes).collect().await?;
+        Ok((status, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
+    }
+
+    fn authorization(&self, url: &Url) -> Option<String> {
+        let account = || {
+            let text = format!("{}:{}", url.username(), url.password().unwrap_or_default());
+            (text != ":").then(|| {
+                format!(
+                    "Basic {}",
+                    BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(&text)))
+                )
+            })
+        };
+        self.token
+            .map(|token| format!("Bearer {}", token.trim()))
+            .or_else(account)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+
+    /// Returns the response to a request for `rest`, and the head of the request.
+    async fn exchange(account: &str, rest: &str, token: Option<&str>) -> ((u16, String), Vec<String>) {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = &format!("http://{account}{}{rest}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+            stream
+                .write_all(b"HTTP/1.0 307 Moved\r\nlocation: /leader\r\n\r\nfollower")
+                .unwrap();
+            head
+        });
+        let request = PageRequest {
+            url,
+            token,
+            ..PageRequest::default()
+        };
+        let response = request.send(Duration::from_secs(60), 100).await.unwrap();
+        (response, server.join().unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_token_or_an_account_is_sent_and_no_redirection_is_followed() {
+        let (response, head) = exchange("", "/a b?c=d", Some("a.b\n")).await;
+        assert_eq!(
+            (response, &*head[0]),
+            ((307, "follower".into()), "GET /a%20b?c=d HTTP/1.1")
+        );
+        assert!(head.contains(&"authorization: Bearer a.b".into()), "{head:?}");
+        let (_, head) = exchange("me:%40@", "", None).await;
+        assert!(head.contains(&"authorization: Basic bWU6QA==".into()), "{head:?}");
+    }
+
+    #[test]
+    fn only_the_own_host_is_loopback() {
+        let is_loopback = |url| {
+            PageRequest {
+                url,
+                ..PageRequest::default()
+            }
+            .is_loopback()
+        };
+        assert!(is_loopback("https://127.0.0.1:8443/metrics") && is_loopback("https://[::1]/"));
+        assert!(!is_loopback("https://127.0.0.1@example.test/") && !is_loopback("https://localhost.example.test/"));
+    }
+}
