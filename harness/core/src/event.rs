@@ -20,7 +20,6 @@ use crate::action::{Action, Proof, Reconfiguration};
 use crate::fault::FaultKind;
 use crate::name::Name;
 use crate::time::Nanos;
-use serde::ser::SerializeStruct;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Source of an event.
@@ -126,38 +125,20 @@ pub enum StonithStep {
 }
 
 /// One step of a fault: an action that injects or heals the fault.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultStep {
     /// Id of the fault, counted from 1. The steps that inject and heal a fault have the same id.
     pub fault: u32,
     /// Kind of the fault.
-    #[serde(deserialize_with = "crate::model::OwnKind::deserialize_nearest")]
     pub kind: FaultKind,
     /// Description of the fault, for example `isolate-one: n3 | n1 n2 n4 n5`.
-    #[serde(rename = "what")]
     pub description: String,
     /// Hosts that the fault affects.
     pub targets: Vec<Name>,
     /// Action that the environment executes.
     pub action: Action,
     /// Observations that prove the effect of the action. An `invoke` event contains no proofs.
-    #[serde(default)]
     pub proofs: Vec<Proof>,
-}
-
-impl Serialize for FaultStep {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut step = serializer.serialize_struct("FaultStep", 5 + usize::from(!self.proofs.is_empty()))?;
-        step.serialize_field("fault", &self.fault)?;
-        step.serialize_field("kind", &self.own_kind())?;
-        step.serialize_field("what", &self.description)?;
-        step.serialize_field("targets", &self.targets)?;
-        step.serialize_field("action", &self.action)?;
-        if !self.proofs.is_empty() {
-            step.serialize_field("proofs", &self.proofs)?;
-        }
-        step.end()
-    }
 }
 
 impl FaultStep {

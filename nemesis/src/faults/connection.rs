@@ -1,5 +1,5 @@
 //! Implements faults of single TCP connections. The affected host selects the connections, because only the host knows
-//! which connections are open.
+//! which connections are open. Failing requests use the same rules, so this module implements them too.
 use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
@@ -40,7 +40,9 @@ impl Fault for Connection {
     fn configure(&mut self, script: &ScheduledFault) -> Result<(), String> {
         self.0 = script.connection.unwrap_or(self.0);
         match self.0.port {
-            Some(0) => Err("invalid connection.port 0: expected 1 to 65535".to_string()),
+            Some(0) if self.0.failing_requests().is_none() => {
+                Err("invalid connection.port 0: expected 1 to 65535".to_string())
+            }
             _ => Ok(()),
         }
     }
@@ -50,7 +52,11 @@ impl Fault for Connection {
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
-        let what = format!("{} of {}: {}", self.0.mode.name(), strike.names(), self.0);
+        let mode = self
+            .0
+            .failing_requests()
+            .map_or(self.0.mode.name(), |_| "failing requests");
+        let what = format!("{mode} of {}: {}", strike.names(), self.0);
         Some(impair(what, &strike, Impairment::Connection(self.0)))
     }
 

@@ -14,7 +14,6 @@ mod packet;
 mod partition;
 mod pause;
 mod point;
-mod requests;
 mod resign;
 mod terminate;
 
@@ -120,10 +119,9 @@ pub(crate) fn of_entry(
 ) -> Result<Box<dyn Fault>, String> {
     // Each entry takes the same random numbers.
     let mut drawn = draw(entry.fault, streams, has_units);
-    Ok(match entry.added().cloned() {
-        None => drawn.configure(entry).map(|()| drawn)?,
-        Some(AddedFault::Requests(requests)) => Box::new(requests::Requests(requests)),
-    })
+    match entry.added() {
+        None | Some(AddedFault::Requests(_)) => drawn.configure(entry).map(|()| drawn),
+    }
 }
 
 /// Random number generators for the schedule and for the parameters of faults.

@@ -1,5 +1,5 @@
 //! Test that shows which changes are necessary to add a kind of fault. `toy_fault.diff` adds a kind of fault that runs
-//! in every environment. To apply the patch, run `git apply nemesis/tests/toy_fault.diff`.
+//! on all real hosts. To apply the patch, run `git apply nemesis/tests/toy_fault.diff`.
 use std::path::Path;
 
 #[test]
@@ -9,7 +9,7 @@ fn the_toy_fault_still_applies() {
         .split("diff --git a/")
         .skip(1)
         .collect();
-    assert_eq!(files.len(), 3, "files to touch for a new kind of fault");
+    assert_eq!(files.len(), 5, "files to touch for a new kind of fault");
     for file in files {
         let path = file.split(' ').next().unwrap();
         let text = std::fs::read_to_string(root.join(path)).unwrap_or_default();

@@ -301,6 +301,36 @@ fn an_outage_breaks_its_bound_only_while_clients_try() {
 }
 
 #[test]
+fn a_plan_can_withdraw_the_promise_of_an_outage() {
+    let header = |client, promises| {
+        let mut header = client_header(client);
+        let mut deploy = serde_json::to_value(&header.plan.deploy).unwrap();
+        deploy["promises"] = promises;
+        header.plan.deploy = serde_json::from_value(deploy).unwrap();
+        header
+    };
+    let bounded = |name: &str, holds| {
+        header(
+            serde_json::json!({"max-outage": "1s"}),
+            serde_json::json!({name: holds}),
+        )
+    };
+    for (name, validity) in [("outage", Validity::ValidWithHazards), ("recovery", Validity::Invalid)] {
+        let (mut story, _) = Story::new(bounded(name, "never"));
+        story.fault();
+        (0..79).for_each(|_| _ = story.write(1, Add, Kind::Fail));
+        story.write(2, Add, Kind::Ok);
+        story.stop(false);
+        story.expect("outage", validity, "2s");
+    }
+    let refusal = |header| crate::check_promises(&header).err().unwrap_or_default();
+    assert_eq!(refusal(bounded("outage", "always")), "");
+    assert!(refusal(bounded("outage", "unless kill")).contains("always or never"));
+    let unbounded = header(serde_json::json!({}), serde_json::json!({"outage": "always"}));
+    assert!(refusal(unbounded).contains("max-outage"));
+}
+
+#[test]
 fn a_database_must_acknowledge_a_write_after_the_faults() {
     for (outcome, validity) in [(Kind::Ok, Validity::Valid), (Kind::Fail, Validity::Invalid)] {
         let (mut story, _) = Story::plain();

@@ -144,6 +144,43 @@ fn pure_crates_have_no_side_effects() {
 }
 
 #[test]
+fn pure_crates_have_no_mutable_globals() {
+    let is_mutable = |line: &str| {
+        let is_static = line.split_whitespace().take(2).any(|word| word == "static");
+        let types = [" mut ", "Mutex<", "RwLock<", "Atomic", "Cell<", "OnceLock<"];
+        line.contains("thread_local!") || (is_static && types.iter().any(|name| line.contains(name)))
+    };
+    let pure = CRATES.iter().filter(|(_, _, pure, _)| *pure);
+    let files = pure.flat_map(|(_, dir, ..)| sources(&root().join(dir).join("src")));
+    let found = files.flat_map(|(path, text)| vec![path; text.lines().filter(|line| is_mutable(line)).count()]);
+    // The released accessors of two `Copy` types need this table.
+    assert_eq!(
+        Vec::from_iter(found),
+        [root().join("harness/core/src/released/faults.rs")]
+    );
+}
+
+#[test]
+fn only_the_core_decodes_added_keys_and_events() {
+    let calls = [
+        "deploy.added()",
+        "ssh.added()",
+        "body.added()",
+        ".set_added(",
+        ".set_options(",
+        "compose.options()",
+        "=added",
+    ];
+    let dirs = CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]);
+    for (path, text) in dirs.flat_map(|dir| sources(&root().join(dir).join("src"))) {
+        let is_decoder = path.starts_with(root().join("harness/core/src")) || is_test(&path);
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        let found = calls.iter().find(|call| code.contains(**call) && !is_decoder);
+        assert_eq!(found, None, "{}: use splitbrain_core::model", path.display());
+    }
+}
+
+#[test]
 fn only_environments_run_commands() {
     // The observer is a process on a tested host, where it runs the user's program and commands.
     let observer = root().join("workloads/definitions/src/observer");

@@ -26,7 +26,7 @@ pub struct Client {
     #[serde(default, with = "time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub timeout: Option<Nanos>,
-    /// Longest time without an acknowledged write (RTO); a longer one violates `recovery`.
+    /// Longest time without an acknowledged write (RTO); a longer one violates `outage`.
     #[serde(default, with = "time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub max_outage: Option<Nanos>,

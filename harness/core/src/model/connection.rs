@@ -1,5 +1,4 @@
 //! The table that selects connections or requests, as files have it.
-use super::AddedFault;
 use crate::impairment::{Answer, ConnectionFault, ConnectionMode, FailingRequests, WhichConnection};
 use crate::{Name, is_default};
 use serde::{Deserialize, Serialize};
@@ -57,15 +56,14 @@ impl TryFrom<ConnectionKeys> for ConnectionFault {
         }
         let (peer, port) = (keys.peer, keys.port);
         Ok(match keys.answer {
-            Some(answer) => AddedFault::Requests(FailingRequests {
+            Some(answer) => ConnectionFault::of_requests(FailingRequests {
                 answer,
                 peer,
                 port,
                 method: keys.method,
                 path: keys.path,
                 tls: keys.tls,
-            })
-            .into(),
+            }),
             None => ConnectionFault {
                 mode: keys.mode.unwrap_or_default(),
                 peer,
@@ -78,8 +76,8 @@ impl TryFrom<ConnectionKeys> for ConnectionFault {
 
 impl From<ConnectionFault> for ConnectionKeys {
     fn from(fault: ConnectionFault) -> ConnectionKeys {
-        match fault.added().cloned() {
-            Some(AddedFault::Requests(requests)) => ConnectionKeys {
+        match fault.failing_requests().cloned() {
+            Some(requests) => ConnectionKeys {
                 peer: requests.peer,
                 port: requests.port,
                 answer: Some(requests.answer),

@@ -28,7 +28,7 @@ pub use event::{TypedEvent, TypedHeader};
 pub use hosts::{Compose, Ssh};
 pub use observe::{Effects, Observe, WorkloadCommands};
 pub use plan::{Model, Placement, Subject};
-pub(crate) use script::ScriptEntry;
+pub(crate) use script::{ScriptEntry, StepKeys};
 pub use shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
 pub use variants::{AddedFault, OwnGuarantee, OwnKind, OwnWorkload};
 pub use written::{Written, WrittenFaults};

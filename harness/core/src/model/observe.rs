@@ -21,8 +21,8 @@ pub struct Observe {
     /// File that these expressions read instead of standard output and standard error; it may be rotated or truncated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` needs `curl`, and accepts
-    /// any certificate.
+    /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` accepts any
+    /// certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
     /// JSON body; with it, the request is a POST.
@@ -31,8 +31,8 @@ pub struct Observe {
     /// Command whose output is read like a page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `curl` with
-    /// `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals), and otherwise `kubectl`.
+    /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `kubectl`, except
+    /// with `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
     /// Condition that holds on the page of a leader. Default: required with `url` and `command`.

@@ -1,6 +1,6 @@
-//! An entry of `[[script]]`, as files have it.
+//! An entry of `[[script]]` and a step of a fault, as files have them.
 use super::variants::{AddedFault, OwnKind};
-use crate::action::{Disk, Skew, TrafficShape, UnsyncedWrites};
+use crate::action::{Action, Disk, Proof, Skew, TrafficShape, UnsyncedWrites};
 use crate::fault::{Grudge, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands};
 use crate::point::Point;
@@ -8,8 +8,6 @@ use crate::script::{Condition, Cut, Injection};
 use crate::{Name, Nanos, is_default, time};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
-
-const NO_ANSWER: &str = "a request fault needs the error, as in requests = { answer = \"503\" }";
 
 /// One fault of a script.
 #[derive(Serialize, Deserialize)]
@@ -131,17 +129,25 @@ pub(crate) struct ScriptEntry {
 impl ScriptEntry {
     /// Returns the parameters of the fault, if its kind is an added one.
     pub(crate) fn added_fault(&self) -> Result<Option<AddedFault>, &'static str> {
-        match (self.fault, self.requests, self.connection) {
-            (OwnKind::Requests, Some(table), None) | (OwnKind::Requests, None, Some(table)) => {
-                let requests = table.failing_requests().ok_or(NO_ANSWER)?;
-                Ok(Some(AddedFault::Requests(requests.clone())))
-            }
-            (OwnKind::Requests, None, None) => Err(NO_ANSWER),
-            (OwnKind::Requests, Some(_), Some(_)) => Err("requests and connection are the same table: remove one"),
-            (_, Some(_), _) => Err("requests is only a key of fault = \"requests\""),
-            (OwnKind::Released(_), None, _) => Ok(None),
+        match (self.requests, self.connection) {
+            (Some(_), _) if self.fault != OwnKind::Requests => Err("requests is only a key of fault = \"requests\""),
+            (Some(_), Some(_)) => Err("requests and connection are the same table: remove one"),
+            (requests, connection) => AddedFault::of(self.fault, requests.or(connection)),
         }
     }
+}
+
+/// The fields of [`FaultStep`](crate::event::FaultStep).
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StepKeys {
+    pub fault: u32,
+    pub kind: OwnKind,
+    #[serde(rename = "what")]
+    pub description: String,
+    pub targets: Vec<Name>,
+    pub action: Action,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proofs: Vec<Proof>,
 }
 
 #[cfg(test)]
@@ -166,12 +172,14 @@ mod tests {
     }
 
     #[test]
-    fn failing_requests_have_their_own_kind_in_both_spellings() {
+    fn failing_requests_have_their_own_kind_and_keep_their_earlier_spelling() {
         let parse = |keys| serde_json::from_str::<ScheduledFault>(&format!(r#"{{"lasting":"2s",{keys}}}"#));
         let fault = parse(r#""fault":"requests","requests":{"answer":"503"}"#).unwrap();
+        let earlier = parse(r#""fault":"connection","connection":{"answer":"503"}"#).unwrap();
+        let requests = |fault: &ScheduledFault| fault.connection.unwrap().failing_requests().unwrap();
         assert_eq!(
-            parse(r#""fault":"connection","connection":{"answer":"503"}"#).unwrap(),
-            fault
+            (requests(&earlier), earlier.own_kind().name()),
+            (requests(&fault), "connection")
         );
         assert_eq!(
             (fault.fault, fault.own_kind().name()),
@@ -189,6 +197,26 @@ mod tests {
             (r#""fault":"kill","requests":{"answer":"503"}"#, "only a key of"),
         ] {
             assert!(parse(keys).unwrap_err().to_string().contains(error), "{keys}");
+        }
+    }
+
+    #[test]
+    fn a_step_keeps_the_name_of_its_kind() {
+        for kind in ["requests", "connection"] {
+            let impairment = serde_json::json!({"connection": {"answer": "503"}});
+            let impairment = Box::new(serde_json::from_value(impairment).unwrap());
+            let action = crate::Action::Impair {
+                hosts: Vec::new(),
+                fault: 1,
+                impairment,
+            };
+            let stored = serde_json::json!({"fault": 1, "kind": kind, "what": "", "targets": [], "action": action});
+            let step: crate::event::FaultStep = serde_json::from_value(stored.clone()).unwrap();
+            assert_eq!(
+                (step.kind, step.own_kind().name()),
+                (crate::FaultKind::Connection, kind)
+            );
+            assert_eq!(serde_json::to_value(&step).unwrap(), stored);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Kinds of fault, guarantees and workloads, including those that the released enums have no variant for.
 //!
 //! An added variant has its own name in files and reports. A released value shows it as its *nearest* released variant.
-use crate::impairment::FailingRequests;
+use crate::impairment::{ConnectionFault, FailingRequests};
 use crate::plan::Workload;
 use crate::{Anomaly, FaultKind, Guarantee};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -42,11 +42,6 @@ macro_rules! extended_enum {
                     $Enum::Released(released) => released,
                     $($Enum::$Variant => $Released::$Nearest,)*
                 }
-            }
-
-            /// Reads the name of any variant into a field of a released type.
-            pub fn deserialize_nearest<'de, D: Deserializer<'de>>(name: D) -> Result<$Released, D::Error> {
-                $Enum::deserialize(name).map($Enum::nearest)
             }
         }
 
@@ -151,6 +146,18 @@ impl AddedFault {
             AddedFault::Requests(_) => OwnKind::Requests,
         }
     }
+
+    /// Returns the parameters of a fault of `kind`, which files have under the key `connection`. Returns `None` for a
+    /// released kind.
+    pub(crate) fn of(kind: OwnKind, table: Option<ConnectionFault>) -> Result<Option<AddedFault>, &'static str> {
+        Ok(Some(match kind {
+            OwnKind::Released(_) => return Ok(None),
+            OwnKind::Requests => {
+                let missing = "a request fault needs the error, as in requests = { answer = \"503\" }";
+                AddedFault::Requests(table.and_then(|it| it.failing_requests()).ok_or(missing)?.clone())
+            }
+        }))
+    }
 }
 
 extended_enum! {
@@ -164,6 +171,11 @@ extended_enum! {
 }
 
 impl OwnGuarantee {
+    /// Reads the name of any guarantee into a field of a released type.
+    pub(crate) fn deserialize_nearest<'de, D: Deserializer<'de>>(name: D) -> Result<Guarantee, D::Error> {
+        OwnGuarantee::deserialize(name).map(OwnGuarantee::nearest)
+    }
+
     /// Returns the guarantee that an anomaly of this checker breaks.
     pub fn of(checker: &str, anomaly: &Anomaly) -> OwnGuarantee {
         let is_own = |own: &OwnGuarantee| own.nearest() == anomaly.guarantee && own.name() == checker;

@@ -11,7 +11,7 @@
 use crate::event::FaultStep;
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::impairment::{ConnectionFault, FailingRequests, Impairment};
-use crate::model::{AddedFault, ConnectionKeys, OwnKind, ScriptEntry};
+use crate::model::{AddedFault, ConnectionKeys, OwnKind, ScriptEntry, StepKeys};
 use crate::script::{Cut, ScheduledFault};
 use crate::{Action, Link, Name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -26,6 +26,8 @@ const ALL_STANDBYS: &str = "standby-hosts";
 enum Interned {
     Key(String),
     Fault(AddedFault),
+    /// The spelling of failing requests as a fault `connection`, which files keep.
+    Requests(FailingRequests),
 }
 
 static INTERNED: Mutex<Vec<&Interned>> = Mutex::new(Vec::new());
@@ -77,8 +79,41 @@ impl Target {
         match self {
             Target::Process(process, Some(key)) if process.as_str() == LEADER_OF_KEY => match Interned::of(key)? {
                 Interned::Key(key) => Some(key),
-                Interned::Fault(_) => None,
+                _ => None,
             },
+            _ => None,
+        }
+    }
+}
+
+impl ConnectionFault {
+    fn carrying(value: Interned) -> ConnectionFault {
+        ConnectionFault {
+            peer: Some(value.into_name()),
+            port: Some(0),
+            ..ConnectionFault::default()
+        }
+    }
+
+    fn carried(&self) -> Option<&'static Interned> {
+        Interned::of(self.peer.filter(|_| self.port == Some(0))?)
+    }
+
+    pub(crate) fn of_requests(requests: FailingRequests) -> ConnectionFault {
+        ConnectionFault::carrying(Interned::Requests(requests))
+    }
+
+    /// Returns the requests that fail, if the fault has the key `answer`. The fields of such a fault have no meaning.
+    pub fn failing_requests(&self) -> Option<&'static FailingRequests> {
+        match self.carried()? {
+            Interned::Requests(requests) | Interned::Fault(AddedFault::Requests(requests)) => Some(requests),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn added(&self) -> Option<&'static AddedFault> {
+        match self.carried()? {
+            Interned::Fault(fault) => Some(fault),
             _ => None,
         }
     }
@@ -86,27 +121,7 @@ impl Target {
 
 impl From<AddedFault> for ConnectionFault {
     fn from(fault: AddedFault) -> ConnectionFault {
-        ConnectionFault {
-            peer: Some(Interned::Fault(fault).into_name()),
-            port: Some(0),
-            ..ConnectionFault::default()
-        }
-    }
-}
-
-impl ConnectionFault {
-    /// Returns the requests that fail, if the fault has the key `answer`. The fields of such a fault have no meaning.
-    pub fn failing_requests(&self) -> Option<&'static FailingRequests> {
-        match self.added()? {
-            AddedFault::Requests(requests) => Some(requests),
-        }
-    }
-
-    pub(crate) fn added(&self) -> Option<&'static AddedFault> {
-        match Interned::of(self.peer.filter(|_| self.port == Some(0))?)? {
-            Interned::Fault(fault) => Some(fault),
-            Interned::Key(_) => None,
-        }
+        ConnectionFault::carrying(Interned::Fault(fault))
     }
 }
 
@@ -150,6 +165,27 @@ impl FaultStep {
             _ => None,
         };
         added.map_or(self.kind.into(), AddedFault::kind)
+    }
+}
+
+impl Serialize for FaultStep {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (step, kind) = (self.clone(), self.own_kind());
+        with_fields!(step => StepKeys { fault, description, targets, action, proofs; kind }).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for FaultStep {
+    fn deserialize<D: Deserializer<'de>>(object: D) -> Result<FaultStep, D::Error> {
+        let mut step = StepKeys::deserialize(object)?;
+        if let Action::Impair { impairment, .. } | Action::Repair { impairment, .. } = &mut step.action
+            && let Impairment::Connection(table) = **impairment
+            && let Some(added) = AddedFault::of(step.kind, Some(table)).map_err(de::Error::custom)?
+        {
+            **impairment = added.into();
+        }
+        let kind = step.kind.nearest();
+        Ok(with_fields!(step => FaultStep { fault, description, targets, action, proofs; kind }))
     }
 }
 

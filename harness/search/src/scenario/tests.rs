@@ -81,7 +81,7 @@ fn a_wrong_file_is_refused_with_a_remedy() {
         ("1.5a", "1.5b", "multiples of N, T, a"),
         ("2 * T", "2 * a", "invalid time '2 * a'"),
         ("2 * T", "99999999999T", "invalid time"),
-        ("'kill'", "'kil'", "script entry 1: unknown variant"),
+        ("'kill'", "'kil'", "script entry 1: unknown fault"),
         ("lasting", "target = 'boss', lasting", "unknown target 'boss'"),
         ("incident", "title", "unknown field `title`"),
         ("{ fault = 'kill', lasting = '1.5a + 1s' }", "", "script is empty"),

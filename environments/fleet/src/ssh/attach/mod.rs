@@ -128,7 +128,7 @@ fn examine(plan: &Model, machines: &[(&ListedMachine, Vec<String>)]) -> Result<V
 /// Returns an error if a machine has not opted in, is in use, or does not run its units.
 pub fn targets(plan: &Model) -> Result<Vec<Machine>> {
     let (tables, listed) = (tables(plan), selected_machines(plan)?);
-    let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(&t.1, &it.name, &it.groups)));
+    let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(t.1, &it.name, &it.groups)));
     let wanted = Vec::from_iter(listed.iter().map(|(_, machine)| {
         let units = tables_of(machine).into_iter().flat_map(|(_, keys)| keys.units.clone());
         (machine, units.collect())
