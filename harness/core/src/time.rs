@@ -197,9 +197,53 @@ pub mod optional_text {
     }
 }
 
+/// Evaluates a *time expression* such as `2 * ttl + 0.5T + 1s`, in seconds. A term is a duration or a name, and may
+/// have a factor. `value_of` returns the time of a name, or `None` if the name is unknown.
+///
+/// Returns `Ok(None)` if the text is no such expression.
+#[doc(hidden)]
+pub fn evaluate<E>(expression: &str, value_of: impl Fn(&str) -> Result<Option<Nanos>, E>) -> Result<Option<f64>, E> {
+    let mut sum = 0.0;
+    for term in expression.split('+').map(str::trim) {
+        let rest = term.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+        let (factor, name) = term.split_once('*').unwrap_or(term.split_at(term.len() - rest.len()));
+        let (factor, time) = match value_of(name.trim())? {
+            Some(time) => (factor.trim(), Some(time)),
+            None if term.contains('*') => (factor.trim(), name.trim().parse().ok()),
+            None => ("", term.parse().ok()),
+        };
+        let factor = if factor.is_empty() {
+            Ok(1.0)
+        } else {
+            factor.parse::<f64>()
+        };
+        match (factor, time) {
+            (Ok(factor), Some(time)) if factor.is_finite() && factor >= 0.0 => sum += time.as_secs_f64() * factor,
+            _ => return Ok(None),
+        }
+    }
+    Ok(Some(sum))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn definitions_and_scenarios_have_one_syntax_for_times() {
+        let value_of = |name: &str| Ok::<_, ()>(["T", "ttl"].contains(&name).then_some(Nanos::secs(2)));
+        for (text, seconds) in [
+            ("2 * ttl + 5s", 9.0),
+            ("0.5T + T", 3.0),
+            ("2ttl", 4.0),
+            ("3 * 500ms + 1m 1s", 62.5),
+        ] {
+            assert_eq!(evaluate(text, value_of), Ok(Some(seconds)), "{text}");
+        }
+        for text in ["", "T +", "2", "2 * other", "-1 * T", "inf * T", "T * 2", "1.2.3T"] {
+            assert_eq!(evaluate(text, value_of), Ok(None), "{text}");
+        }
+    }
 
     #[test]
     fn parses_durations() {

@@ -2,13 +2,14 @@
 //!
 //! [`splitbrain_core::definition`] describes the time expressions.
 use splitbrain_core::definition::{DeclaredOption, DeclaredPromise, PromiseCase};
-use splitbrain_core::{Guarantee, Nanos, Plan, Promise};
+use splitbrain_core::{Guarantee, Nanos, Plan, Promise, time};
 use splitbrain_frame::options;
 use splitbrain_frame::service::CoordinationService;
 use std::collections::BTreeMap;
 
 /// Longest valid duration. The limit prevents overflows in time expressions and in the programs.
 const MAX_DURATION: Nanos = Nanos::secs(86_400);
+const MAX_SUM: Nanos = Nanos::secs(1000 * 86_400);
 
 /// The declared options with their values in a plan.
 pub(crate) struct Settings<'a> {
@@ -24,24 +25,22 @@ impl Settings<'_> {
         let Settings { plan, service, .. } = *self;
         let invalid =
             || format!("invalid time expression '{expression}': expected durations and options, as in '2 * ttl + 5s'");
-        expression.split('+').try_fold(Nanos::ZERO, |sum, term| {
-            let (factor, name) = term.split_once('*').unwrap_or(("1", term));
-            let (factor, name) = (factor.trim().parse::<u8>().map_err(|_| invalid())?, name.trim());
+        let value_of = |name: &str| {
             let time = match self.options.get(name) {
                 Some(option) => {
-                    options::parse_positive_duration(plan, name, option.default.parse().map_err(|_| invalid())?)?
+                    let default = option.default.parse().map_err(|_| invalid())?;
+                    Some(options::parse_positive_duration(plan, name, default)?)
                 }
-                None if name == "server-recovery" => (service.ok_or_else(invalid)?.recovery_time)(plan),
-                None => service
-                    .and_then(|service| (service.timer)(plan, name))
-                    .or(name.parse().ok())
-                    .ok_or_else(invalid)?,
+                None if name == "server-recovery" => service.map(|service| (service.recovery_time)(plan)),
+                None => service.and_then(|service| (service.timer)(plan, name)),
             };
-            if time > MAX_DURATION {
-                return Err(format!("option {name} must be at most one day"));
+            match time > Some(MAX_DURATION) {
+                true => Err(format!("option {name} must be at most one day")),
+                false => Ok(time),
             }
-            Ok(sum + time * u64::from(factor))
-        })
+        };
+        let seconds = time::evaluate(expression, value_of)?.filter(|sum| *sum <= MAX_SUM.as_secs_f64());
+        Ok(Nanos((seconds.ok_or_else(invalid)? * 1e9).round() as u64))
     }
 
     /// Returns the options as environment variables. For example, the duration option `retry-period` becomes

@@ -2,9 +2,10 @@
 use super::ScenarioError;
 use rand::RngExt;
 use serde::Deserialize;
-use splitbrain_core::Nanos;
 use splitbrain_core::seed::Rng;
+use splitbrain_core::time::{self, Nanos};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use toml::{Table, Value};
 
 /// Keys of a script entry, or of one of its tables, whose value is a time.
@@ -58,7 +59,7 @@ impl<'a> Times<'a> {
     }
 
     pub fn evaluate(&self, expression: &str) -> Result<Nanos, ScenarioError> {
-        let seconds: Option<f64> = expression.split('+').map(|term| self.term(term.trim())).sum();
+        let Ok(seconds) = time::evaluate(expression, |name| Ok::<_, Infallible>(self.0.get(name).copied()));
         let seconds = seconds.filter(|seconds| *seconds <= MAX_TIME.as_secs_f64());
         seconds
             .map(|it| Nanos::millis((it * 1e3).round() as u64))
@@ -69,16 +70,6 @@ impl<'a> Times<'a> {
                     Vec::from_iter(self.0.keys().copied()).join(", ")
                 ))
             })
-    }
-
-    fn term(&self, term: &str) -> Option<f64> {
-        let name = term.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        let factor = &term[..term.len() - name.len()];
-        match self.0.get(name.trim_start_matches([' ', '*'])) {
-            Some(time) if factor.is_empty() => Some(time.as_secs_f64()),
-            Some(time) => Some(time.as_secs_f64() * factor.parse::<f64>().ok()?),
-            None => term.parse().ok().map(Nanos::as_secs_f64),
-        }
     }
 
     /// Replaces the expressions in a script entry by durations.
