@@ -2,6 +2,7 @@
 //!
 //! If the parser returns `None`, the caller parses the line with serde.
 use super::cursor::Cursor;
+use crate::added::AddedEvent;
 use crate::event::{Body, Event, Kind, Process, RunPhase};
 use crate::name::Packed;
 use crate::op::{Role, Status};
@@ -65,8 +66,7 @@ impl Cursor<'_> {
     fn body(&mut self, body: &mut Body) -> Option<()> {
         match self.rest.first()? {
             b'o' => self.observe(body)?,
-            b'w' => {
-                self.literal(b"write\",\"value\":{\"host\":\"")?;
+            b'w' if self.literal(b"write\",\"value\":{\"host\":\"").is_some() => {
                 *body = Body::Write {
                     host: self.packed()?.name(),
                     value: self.field(b",\"value\":")?,
@@ -112,6 +112,7 @@ impl Cursor<'_> {
                     digest: self.field(b",\"digest\":")?,
                 };
             }
+            b'w' | b'k' => *body = self.call(Cursor::work)?,
             _ => *body = self.call(Cursor::rare_operation)?,
         }
         self.literal(b"}")
@@ -200,6 +201,24 @@ impl Cursor<'_> {
         let incarnation = u32::try_from(incarnation).ok()?;
         *body = Body::Started { host, incarnation };
         Some(())
+    }
+
+    /// Parses the most frequent event of an observed program.
+    #[inline(never)]
+    fn work(&mut self) -> Option<Body> {
+        let has_key = self.literal(b"key-").is_some();
+        self.literal(b"worked\",\"value\":{\"host\":\"")?;
+        let host = self.name()?;
+        let key = if has_key {
+            Some(self.string_field(b",\"key\":")?)
+        } else {
+            None
+        };
+        let line = self.string_field(b",\"line\":")?;
+        Some(match key {
+            Some(key) => AddedEvent::KeyWorked { key, line }.into_body(host),
+            None => Body::Worked { host, line },
+        })
     }
 
     #[inline(never)]

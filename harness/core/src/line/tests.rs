@@ -33,3 +33,17 @@ fn the_fast_reader_accepts_our_key_order() {
         }
     }
 }
+
+#[test]
+fn work_is_read_without_serde_and_gives_the_same_event() {
+    let start = r#"{"index":0,"time":5,"process":"c1","type":"info","f":""#;
+    for rest in [
+        r#"worked","value":{"host":"c1","line":"did ä"}}"#,
+        r#"key-worked","value":{"host":"c1","key":"7","line":"did 7"}}"#,
+    ] {
+        let (line, mut event) = (format!("{start}{rest}"), Event::blank());
+        assert_eq!(super::read_event(line.as_bytes(), &mut event), Some(line.len()));
+        assert_eq!(event, serde_json::from_str::<Event>(&line).unwrap());
+        assert_eq!(serde_json::to_string(&event).unwrap(), line);
+    }
+}
