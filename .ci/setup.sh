@@ -88,7 +88,7 @@ unshare --user --map-root-user --net true || { echo "user namespaces are forbidd
 logs=$(mktemp -d)
 splitbrain=${CARGO_TARGET_DIR:-$PWD/target}/release/splitbrain
 tools=$PWD/target/tools
-export PATH=$PATH:$tools/bin
+export PATH=$PATH:$tools/bin RUSTC_WRAPPER=$PWD/.ci/rustc
 clean_up() {
     rm -rf "$logs"
     for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done
@@ -121,6 +121,18 @@ start_fetch() {
     local arguments script=
     for arguments in "$@"; do script+="'$splitbrain' fetch $arguments; "; done
     start fetch 0 "$script"
+}
+
+# Installs the programs of the test cluster, and names their folder in SPLITBRAIN_KUBERNETES.
+install_kubernetes() {
+    if [ -z "${SPLITBRAIN_MIRROR:-}${SPLITBRAIN_KUBERNETES:-}" ] && need micromamba; then
+        micromamba create --yes --quiet --prefix "$tools-kubernetes" --override-channels -c conda-forge \
+            kubernetes-{server,node,client}=1.34.3
+        export SPLITBRAIN_KUBERNETES=$tools-kubernetes/bin
+    fi
+    # The test would otherwise build its own copy of `fetch`.
+    [ -n "${SPLITBRAIN_KUBERNETES:-}" ] || SPLITBRAIN_KUBERNETES=$("$splitbrain" fetch kubernetes)
+    export SPLITBRAIN_KUBERNETES
 }
 
 # Ends the last stage, and repeats the results and the errors of all jobs.

@@ -187,6 +187,14 @@ fn output(mut command: Command) -> Ran {
 }
 
 fn faults_are_proven_in_pods(cluster: &Cluster) {
+    prove_faults(cluster, &["raft"]);
+}
+
+fn faults_are_proven_in_pods_with_servers(cluster: &Cluster) {
+    prove_faults(cluster, &["etcd-election", "zk-sequential"]);
+}
+
+fn prove_faults(cluster: &Cluster, systems: &[&str]) {
     use FaultKind::{Clock, Kill, Packet, Partition, Pause};
     let script = "script = [
         { at = '1s', lasting = '1s', fault = 'packet', target = 'leader', packets = { duplicate-ppm = 200000 } },
@@ -195,7 +203,7 @@ fn faults_are_proven_in_pods(cluster: &Cluster) {
         { at = '20s', lasting = '6s', fault = 'pause', target = 'leader' },
         { at = '28s', lasting = '1s', fault = 'clock', target = 'leader', clock = { offset = '1h' } },
     ]";
-    for system in ["raft", "etcd-election", "zk-sequential"] {
+    for &system in systems {
         let (bench, head) = (Bench::new(), "environment = 'local'\ntime-limit = '32s'");
         std::fs::write(
             bench.dir.path().join("plan.toml"),
@@ -556,9 +564,11 @@ fn main() -> std::process::ExitCode {
             Ok(())
         })
     };
+    let nightly = |name, test| trial(name, test).with_ignored_flag(true);
     let trials = vec![
         trial("faults_are_proven_in_pods", faults_are_proven_in_pods),
-        trial("a_workload_is_attached", a_workload_is_attached_and_given_back),
+        nightly("servers_get_faults_in_pods", faults_are_proven_in_pods_with_servers),
+        nightly("a_workload_is_attached", a_workload_is_attached_and_given_back),
         trial("an_operator_fails_over", the_second_replica_of_an_operator_takes_over),
         trial(
             "api_failure_during_the_start",
@@ -572,8 +582,8 @@ fn main() -> std::process::ExitCode {
             "an_indexed_job_gives_the_same_histories",
             an_indexed_job_gives_the_same_histories,
         ),
-        trial("containers_without_an_agent_exit", containers_without_an_agent_exit),
-        trial("nothing_remains_after_kills", nothing_remains_after_kills),
+        nightly("containers_without_an_agent_exit", containers_without_an_agent_exit),
+        nightly("nothing_remains_after_kills", nothing_remains_after_kills),
     ];
     let arguments = Arguments {
         test_threads: Some(1),

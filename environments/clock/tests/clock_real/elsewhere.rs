@@ -86,7 +86,8 @@ fn the_same_in_a_container() {
         .args(["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro", "-v"])
         .arg(format!("{}:/test:ro", dir.path().display()));
     let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";
-    let run = docker.args(["-e", path, &image.0, "/test/clock_real", "inside"]);
+    docker.args(["-e", path, "-e", crate::harm::ROUNDS]);
+    let run = docker.args([&image.0, "/test/clock_real", "inside"]);
     for line in output(run).lines() {
         println!("  in a container: {}", line.trim_start());
     }

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 pub const ALL: &[Case] = &[
     (
-        "a_busy_process_survives_a_thousand_patches",
-        a_busy_process_survives_a_thousand_patches,
+        "a_busy_process_survives_many_patches",
+        a_busy_process_survives_many_patches,
     ),
     ("stops_are_short", stops_are_short),
     ("a_stopped_process_stays_stopped", a_stopped_process_stays_stopped),
@@ -48,13 +48,17 @@ fn figures(what: &str, mut stops: Vec<f64>) {
     println!("  {what}: {count} stops: least {least} ms, median {half} ms, 99% {most_of} ms, most {most} ms");
 }
 
-fn a_busy_process_survives_a_thousand_patches() {
+/// The variable that changes the number of patches, which is 1,000 by default.
+pub const ROUNDS: &str = "SPLITBRAIN_PATCH_ROUNDS";
+
+fn a_busy_process_survives_many_patches() {
+    let rounds = std::env::var(ROUNDS).map_or(1_000, |text| text.parse().expect("a number of rounds"));
     let mut busy = Subject::own(&["busy", "16"]);
     let before = vdso(busy.pid());
     let processes = busy.processes();
     let (mut clocks, mut stops, mut restores) = (ClockFaults::new(None), Vec::new(), Vec::new());
     let mut last = busy.line("");
-    for round in 0..1_000 {
+    for round in 0..rounds {
         let offset = if round % 2 == 0 { HOUR } else { -HOUR };
         stops.push(stop(&set(
             &mut clocks,
@@ -68,7 +72,7 @@ fn a_busy_process_survives_a_thousand_patches() {
             clocks.update_skew(&processes).expect("tend");
             !clocks.needs_update()
         });
-        if round % 100 == 99 {
+        if round % 100 == 99 || round + 1 == rounds {
             assert!(vdso(busy.pid()) == before, "its vDSO differs after {round}");
             let now = busy.line("");
             assert!(

@@ -79,6 +79,7 @@ fn election_recipe_runs_in_containers() {
 }
 
 #[test]
+#[ignore = "nightly: six runs; tier 2 has them in the local environment"]
 fn skipped_fault_fails_the_run() {
     let _one = one_docker_run();
     for (sabotage, fault) in [

@@ -124,6 +124,7 @@ fn many_reigns_are_judged() {
 }
 
 #[test]
+#[ignore = "nightly: a million events"]
 fn too_many_events_end_the_run() {
     let (_one, bench) = (one_docker_run(), Bench::new());
     fs::write(

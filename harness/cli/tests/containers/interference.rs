@@ -110,6 +110,7 @@ fn check_stopped_control(flags: &str) {
 }
 
 #[test]
+#[ignore = "nightly: tier 2 has these runs over SSH"]
 fn interference_is_reported_in_docker() {
     let _one = one_docker_run();
     let flags = format!("--env docker --base-image {}", base_image());

@@ -16,11 +16,13 @@ fn local_commands_have_the_stated_exit_codes() {
 }
 
 #[test]
+#[ignore = "nightly: long runs with etcd"]
 fn etcd_election_commands_have_the_stated_exit_codes() {
     assert!(check_commands(|page| !is_remote_or_matrix(page) && page.contains("etcd-election")) >= 4);
 }
 
 #[test]
+#[ignore = "nightly: long runs in containers and over SSH"]
 fn remote_and_matrix_commands_have_the_stated_exit_codes() {
     let _one = machines::one_docker_run();
     assert!(check_commands(is_remote_or_matrix) >= 6);

@@ -65,6 +65,7 @@ fn all_faults_work_over_ssh() {
 }
 
 #[test]
+#[ignore = "nightly: tier 2 has this run in containers"]
 fn election_recipe_runs_over_ssh() {
     let hosts = SshHosts::start(5);
     let bench = Bench::new();
@@ -80,6 +81,7 @@ fn election_recipe_runs_over_ssh() {
 }
 
 #[test]
+#[ignore = "nightly: six runs; tier 2 has them in the local environment"]
 fn skipped_fault_fails_the_run() {
     let hosts = SshHosts::start(3);
     for (sabotage, fault) in [
