@@ -124,8 +124,8 @@ impl<'de> Deserialize<'de> for Body {
             value.insert("event".to_string(), f);
             host.and_then(|host| Ok(AddedEvent::deserialize(Value::Object(value))?.into_body(host)))
         } else {
-            let content = [("f".to_string(), f), ("value".to_string(), Value::Object(value))];
-            Body::deserialize(Value::Object(Map::from_iter(content)))
+            // With a map, serde would compile each variant again, for the case that `value` precedes `f`.
+            Body::deserialize(de::value::SeqDeserializer::new([f, Value::Object(value)].into_iter()))
         };
         body.map_err(de::Error::custom)
     }
