@@ -6,12 +6,12 @@ use splitbrain_core::history::Header;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{FaultBypass, Plan, World};
 use splitbrain_protocols::complexity::COUNT_MESSAGES_OPTION;
-use splitbrain_protocols::registry::ProtocolKind;
-use splitbrain_protocols::{NodeSpec, registry};
+use splitbrain_protocols::registry::{self, ProtocolKind};
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_sim::{SimConfig, SimWorld};
 use splitbrain_systems::System;
 use splitbrain_systems::member::BuiltinProtocolSystem;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// File that stores the start of the history, as Unix time in nanoseconds. This time is needed to match the timestamps
@@ -91,10 +91,10 @@ pub fn create_simulator(protocol: ProtocolKind, plan: &Plan, header: &Header, by
     config.message_kind = protocol.definition().message_kind;
     let build = move |name, records: &[_], incarnation, generation| {
         let rng = splitbrain_core::seed::rng_for_label(seed, &format!("{name}/{incarnation}"));
-        let node = NodeSpec {
-            generation,
-            ..nodes[&name].clone()
-        };
+        let mut node = Cow::Borrowed(&nodes[&name]);
+        if node.generation != generation {
+            node.to_mut().generation = generation;
+        }
         registry::build_node(&node, records, rng)
     };
     SimWorld::new(config, Box::new(build))
