@@ -48,7 +48,6 @@ need setpriv || packages+=(util-linux)
 need cc || packages+=(gcc libc6-dev)
 need make || packages+=(make)
 need perl || packages+=(perl)
-[ -e /usr/include/openssl/crypto.h ] || packages+=(libssl-dev)
 need iptables || packages+=(iptables)
 need ip || packages+=(iproute2)
 need sshd || packages+=(openssh-server)
@@ -77,9 +76,6 @@ if ! docker info >/dev/null 2>&1; then
     docker info >/dev/null || { tail -20 /tmp/splitbrain-ci-dockerd.log; exit 1; }
 fi
 
-# The static library of libssl-dev saves the build of the vendored OpenSSL.
-OPENSSL_LIB_DIR=$(dirname "$(cc -print-file-name=libssl.a)")
-export OPENSSL_NO_VENDOR=1 OPENSSL_STATIC=1 OPENSSL_LIB_DIR OPENSSL_INCLUDE_DIR=/usr/include
 [ ! -d ../shared/programs ] || export SPLITBRAIN_MIRROR=${SPLITBRAIN_MIRROR:-$PWD/../shared/programs}
 
 # Without user namespaces, the tests of the local environment would be ignored.
