@@ -164,6 +164,11 @@ impl LeaderTargeting {
         });
     }
 
+    /// Returns the key that the target of `fault` must lead.
+    pub(crate) fn watched_key(&self, fault: u32) -> Option<&'static str> {
+        self.watched.iter().find(|it| it.fault == fault)?.key
+    }
+
     /// Creates the event for a fault that was not injected because no host matched `target`.
     pub(crate) fn missed(&self, fault: u32, target: Target) -> Body {
         let who = match target {

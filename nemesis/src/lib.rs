@@ -398,6 +398,10 @@ impl Generator for Nemesis {
         self.episodes.as_ref().is_some_and(Episodes::have_ended)
     }
 
+    fn key_of_fault(&self, fault: u32) -> Option<&'static str> {
+        self.leaders.watched_key(fault)
+    }
+
     fn awaits_job_at(&self, time: Nanos) -> bool {
         self.leaders.holders.shape().has_jobs() && self.triggers.is_waiting(self.elapsed(time))
     }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// Longest time between a grant and the election that it causes.
 pub const NEAR: Nanos = Nanos::secs(1);
 /// Longest time from the first election to the first contact of a witness.
-const LATE_START: Nanos = Nanos::secs(10);
+pub(crate) const LATE_START: Nanos = Nanos::secs(10);
 
 /// A grant, with the holder that the server names or that an election shows.
 #[derive(Clone, Copy)]

@@ -9,4 +9,5 @@ pub mod election_locks;
 pub mod fault_log;
 pub mod grants;
 pub mod keys;
+pub mod revocable;
 pub mod speed;

@@ -83,6 +83,11 @@ impl RunProgress {
         if self.style == ProgressStyle::Lines {
             return self.print_line(event, leaders != *self.beliefs.leaders());
         }
+        // No healing restores a lock, so its name stays on the terminal.
+        if matches!(&event.body, Body::Fault(step) if event.kind == Kind::Ok && step.action.is_revocation()) {
+            self.clear();
+            self.print_line(event, false);
+        }
         let due = self.drawn.is_none_or(|at| at.elapsed() >= Duration::from_millis(200));
         if due {
             let span = self.drawn.map_or(self.start.elapsed(), |at| at.elapsed()).as_secs_f64();

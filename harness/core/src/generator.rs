@@ -135,6 +135,11 @@ pub trait Generator {
     fn awaits_job_at(&self, _time: Nanos) -> bool {
         false
     }
+    /// Returns the key of the target `leader:KEY` of a fault that is being injected. The runner asks only the nemesis.
+    #[doc(hidden)]
+    fn key_of_fault(&self, _fault: u32) -> Option<&'static str> {
+        None
+    }
     /// Returns the time that the workload needs in the final phase beyond its usual limit.
     #[doc(hidden)]
     fn extra_final_time(&self) -> Nanos {

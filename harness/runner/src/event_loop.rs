@@ -43,7 +43,7 @@ use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::generator::Lookout;
-use splitbrain_core::model::{Model, OwnKind};
+use splitbrain_core::model::Model;
 use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
@@ -122,20 +122,20 @@ pub struct EventLoopInputs<'a> {
 
 /// Executes a run from the setup phase to the end phase. Returns how the run ended.
 pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
-    execute(setup, &[], Holders::default(), None, false, None)
+    execute(setup, &[], Holders::default(), None, None, None)
 }
 
 /// Like [`execute_run`], with what `plan` adds: the restart policies of its hosts, and its keys, holders and jobs.
 #[doc(hidden)]
 pub fn execute_run_of_plan(setup: EventLoopInputs<'_>, plan: &Model, lookout: Option<Box<dyn Lookout>>) -> RunOutcome {
-    let revokes = plan.script.iter().any(|entry| entry.own_kind() == OwnKind::Revoke);
+    let revocations = revocations::Revocations::of(plan, setup.limits.recovery_timeout);
     let pace = setup.world.pacing().map(|pacing| pace::Pace::new(pacing, plan));
     execute(
         setup,
         &plan.compose.restarting,
         Holders::new(plan),
         lookout,
-        revokes,
+        revocations,
         pace,
     )
 }
@@ -146,7 +146,7 @@ fn execute(
     restarting: &[Name],
     holders: Holders,
     lookout: Option<Box<dyn Lookout>>,
-    revokes: bool,
+    revocations: Option<revocations::Revocations>,
     pace: Option<pace::Pace>,
 ) -> RunOutcome {
     if let Some(patience) = pace.as_ref().map(pace::Pace::patience) {
@@ -175,7 +175,7 @@ fn execute(
         stonith: stonith::Stonith::default(),
         fence_requests: Default::default(),
         reconfiguration: None,
-        revocations: revokes.then(Default::default),
+        revocations,
         deferred_addition: None,
         index: 0,
         last: Nanos::ZERO,

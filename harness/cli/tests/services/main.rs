@@ -26,6 +26,7 @@ mod points;
 mod protocol_libraries;
 mod redis;
 mod requests;
+mod revoke;
 mod schemas;
 mod scorecard;
 mod shape_scorecards;

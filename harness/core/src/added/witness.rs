@@ -99,6 +99,15 @@ pub struct LockEvent {
     /// precede its grant in the history.
     #[serde(default, skip_serializing_if = "is_default")]
     pub age: Nanos,
+    /// Whether the lock lasts as long as a session, whose renewals the server does not show.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub session: bool,
+    /// Whether `prefix` is the whole name of the lock. The field `key` cannot tell, because it has masked secrets.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub named: bool,
+    /// Number by which the fault `revoke` names this grant to its witness. Only the first event of a grant has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant: Option<u64>,
 }
 
 impl LockEvent {
@@ -112,6 +121,9 @@ impl LockEvent {
             ttl: None,
             permanent: false,
             age: Nanos::ZERO,
+            session: false,
+            named: false,
+            grant: None,
         }
     }
 }

@@ -33,6 +33,7 @@ pub fn injection(step: &FaultStep) -> String {
     }
     let sentence = match step.action.cut_links() {
         Some(links) => partition(&links.to_vec()),
+        None if step.action.is_revocation() => Some(format!("The server was made to {}.", step.description)),
         None => action(&step.action, &step.targets),
     };
     sentence.unwrap_or_else(|| format!("Fault {} began: {}.", step.fault, step.description))
@@ -105,7 +106,6 @@ fn action(action: &Action, targets: &[Name]) -> Option<String> {
         }
         Action::Clock { skew, .. } => format!("The clock of {list} was changed: {skew}."),
         Action::Disk { disk, .. } => format!("The disk of {list} got a fault: {disk}."),
-        Action::Impair { .. } if action.is_revocation() => format!("The server revoked the lock of {list}."),
         Action::Impair { impairment, .. } => impaired(impairment, hosts)?,
         Action::Reconfigure {
             step: Reconfiguration::Resign,

@@ -111,6 +111,10 @@ pub(super) fn step(faults: &mut Vec<FaultSpan>, event: &Event, step: &FaultStep)
         (Kind::Ok, _) if matches!(event.body, Body::Verify(_)) => fault.verify_proofs.clone_from(&step.proofs),
         (Kind::Ok, false) => {
             fault.active_since.get_or_insert(event.time);
+            // Only the completion of a revocation names its lock.
+            if step.action.is_revocation() {
+                fault.description.clone_from(&step.description);
+            }
             fault.proofs.extend(step.proofs.iter().cloned());
         }
         (Kind::Ok, true) => {

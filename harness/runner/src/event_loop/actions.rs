@@ -40,7 +40,10 @@ impl Loop<'_> {
                     action: own, targets, ..
                 } = &pending.fault_step;
                 match self.revocations.as_mut().filter(|_| own.is_revocation()) {
-                    Some(all) => all.add(id, targets[0], purpose == ActionPurpose::Inject, self.input.world.now()),
+                    Some(all) => {
+                        let leader = (targets[0], self.input.nemesis.key_of_fault(pending.fault_step.fault));
+                        all.add(id, leader, purpose == ActionPurpose::Inject, self.input.world.now());
+                    }
                     None => self.input.world.start_action_against(id, &action, targets),
                 }
                 self.state.actions.insert(id, *pending);

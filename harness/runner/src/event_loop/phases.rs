@@ -76,6 +76,7 @@ impl Loop<'_> {
     fn enter_unless_prolonged(&mut self, next: RunPhase, now: Nanos) -> bool {
         self.is_prolonged = self.lookout.as_mut().is_some_and(|lookout| lookout.prolongs_phase(now));
         self.is_prolonged |= self.pace.as_mut().is_some_and(|pace| pace.prolongs_setup(now));
+        self.is_prolonged |= (self.revocations.as_mut()).is_some_and(|it| it.prolongs_setup(now, &self.state.view));
         if !self.is_prolonged {
             self.enter(next);
         }

@@ -1,97 +1,154 @@
 //! Carries out the fault `revoke` through the witnesses of the lock servers.
 //!
-//! A witness gets the request [`Op::Fenced`] with the name of the leader. It ends the locks of this host, and answers
-//! after the server has shown that they are gone. The history has the fault and the events of the locks, but not this
-//! request. Of servers that replicate their locks only one is asked, because a second one could hit the successor.
+//! The runner identifies the election lock ([`splitbrain_analysis::revocable`]), and the setup phase waits for the
+//! evidence. A witness gets the request [`Op::Run`] with the id of one grant. It ends this grant, and answers after the
+//! server has shown the end. The history has the fault and the events of the locks, but not this request.
 use super::Loop;
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Event, Name, Nanos, Op, Outcome, Proof, SmallMap};
+use splitbrain_analysis::revocable::LockEvidence;
+use splitbrain_core::model::{Model, OwnKind, TypedEvent};
+use splitbrain_core::{Event, Name, Nanos, Op, Outcome, Proof, RunView, SmallMap};
 use std::collections::VecDeque;
 
+/// Time for which a fault waits for a lock that it may end. The notice time of the leader runs meanwhile.
+const PATIENCE: Nanos = Nanos::secs(2);
 const TIMEOUT: Nanos = Nanos::secs(6);
-const NO_WITNESS: &str = "no witness has contact with a lock server: see [deploy.witness] in `splitbrain man witness`";
+/// Time between two attempts to identify the lock.
+const INTERVAL: Nanos = Nanos::millis(100);
 
-#[derive(Default)]
 pub(super) struct Revocations {
-    /// The servers whose witnesses have contact, and whether they replicate their locks.
-    witnesses: SmallMap<Name, bool>,
+    evidence: LockEvidence,
+    /// The key that each entry of the script names.
+    keys: Vec<Option<&'static str>>,
+    /// Time from which the setup phase has waited for the evidence.
+    waits_since: Option<Nanos>,
+    is_ready: bool,
+    next_attempt: Nanos,
     /// The actions end in their order, so that no healing precedes its injection.
     steps: VecDeque<Step>,
 }
 
 struct Step {
     action: u64,
-    deadline: Nanos,
-    /// The leader, until the witnesses are asked. `None` for a verification and for a healing.
-    target: Option<Name>,
+    start: Nanos,
+    leader: Name,
+    key: Option<&'static str>,
+    /// Name of the lock that the witnesses were asked to end.
+    lock: Option<String>,
+    /// Number of these witnesses.
+    asked: usize,
+    /// Whether it is certain that nothing was ended, so that a further attempt is safe.
+    may_ask: bool,
     requests: SmallMap<u64, Name>,
     proofs: Vec<Proof>,
     error: Option<String>,
 }
 
 impl Revocations {
-    pub fn apply_event(&mut self, event: &Event) {
-        if let Some((host, AddedEvent::Witness(report))) = TypedEvent::of(event).added {
-            match report.contact {
-                true => self.witnesses.insert(host, report.replicated),
-                false => self.witnesses.remove(&host),
-            };
-        }
-        for host in event.killed_or_exited_hosts() {
-            self.witnesses.remove(host);
-        }
+    /// Returns `None` unless the plan has the fault. `timeout` applies if the plan has no failure timeout.
+    pub fn of(plan: &Model, timeout: Nanos) -> Option<Revocations> {
+        let entries = plan.script.iter().filter(|entry| entry.own_kind() == OwnKind::Revoke);
+        let keys = Vec::from_iter(entries.map(|entry| entry.target?.key()));
+        let timeout = plan.deploy.failure_timeout.unwrap_or(timeout);
+        (!keys.is_empty()).then(|| Revocations {
+            evidence: LockEvidence::new(plan.shape, plan.placement.is_attached(), timeout),
+            keys,
+            waits_since: None,
+            is_ready: false,
+            next_attempt: Nanos::ZERO,
+            steps: VecDeque::new(),
+        })
     }
 
-    pub fn add(&mut self, action: u64, host: Name, is_injection: bool, now: Nanos) {
+    pub fn apply_event(&mut self, event: &Event) {
+        self.evidence.apply_event(&TypedEvent::of(event));
+    }
+
+    /// Returns `true` while the faults must wait until the election lock is known.
+    pub fn prolongs_setup(&mut self, now: Nanos, view: &RunView) -> bool {
+        if !self.is_ready && now >= self.next_attempt {
+            let end = self.evidence.settled_at(*self.waits_since.get_or_insert(now));
+            let is_known = |key: &Option<&str>| {
+                let mut leaders = view.beliefs.leaders().iter();
+                let has_lock = |host: &Name| self.evidence.identify(*host, *key, now).is_ok();
+                match key {
+                    Some(_) => leaders.any(has_lock),
+                    None => leaders.all(has_lock),
+                }
+            };
+            (self.is_ready, self.next_attempt) = (now >= end || self.keys.iter().all(is_known), now + INTERVAL);
+        }
+        !self.is_ready
+    }
+
+    pub fn add(&mut self, action: u64, (leader, key): (Name, Option<&'static str>), is_injection: bool, now: Nanos) {
+        self.next_attempt = now;
         self.steps.push_back(Step {
             action,
-            deadline: now + TIMEOUT,
-            target: is_injection.then_some(host),
+            start: now,
+            leader,
+            key,
+            lock: None,
+            asked: 0,
+            may_ask: is_injection,
             requests: SmallMap::default(),
-            proofs: Vec::from_iter((!is_injection).then(|| Proof::new(host, "a revocation leaves nothing behind"))),
+            proofs: Vec::from_iter((!is_injection).then(|| Proof::new(leader, "a revocation leaves nothing behind"))),
             error: None,
         });
     }
 
     pub fn note_answer(&mut self, id: u64, outcome: &Outcome) {
         let Some(step) = self.steps.front_mut() else { return };
-        match (step.requests.remove(&id), outcome) {
-            (None, _) => {}
-            (Some(server), Outcome::Ok(_)) => step
-                .proofs
-                .push(Proof::new(server, "the server shows the lock as ended")),
-            (Some(server), Outcome::Fail(why) | Outcome::Info(why)) => step.error = Some(format!("{server}: {why}")),
+        let (Some(server), Some(lock)) = (step.requests.remove(&id), &step.lock) else {
+            return;
+        };
+        step.may_ask &= matches!(outcome, Outcome::Fail(_));
+        match outcome {
+            Outcome::Ok(_) => {
+                let seen = format!("the server shows the lock '{lock}' as ended");
+                step.proofs.push(Proof::new(server, seen));
+            }
+            Outcome::Fail(why) => step.error = Some(format!("{server} has not ended the lock '{lock}': {why}")),
+            Outcome::Info(why) => step.error = Some(format!("{server} may have ended the lock '{lock}': {why}")),
         }
     }
 }
 
 impl Loop<'_> {
     pub(super) fn advance_revocations(&mut self, now: Nanos) {
-        while let Some(Revocations { witnesses, steps }) = &mut self.revocations
-            && let Some(step) = steps.front_mut()
+        while let Some(all) = &mut self.revocations
+            && let Some(step) = all.steps.front_mut()
         {
-            let mut servers = Vec::from_iter(witnesses.iter());
-            servers.dedup_by(|next, before| *next.1 && *before.1);
-            if let Some(target) = step.target.take_if(|_| !servers.is_empty()) {
-                for (&server, _) in servers {
-                    let id = self.state.allocate_request_id();
-                    step.requests.insert(id, server);
-                    self.input.world.submit_operation(id, server, Op::Fenced { target });
+            let is_ending = self.interrupted || self.failure.is_some();
+            step.may_ask &= step.error.is_none() || (now < step.start + PATIENCE && !is_ending);
+            if step.may_ask && step.requests.is_empty() && now >= all.next_attempt {
+                all.next_attempt = now + INTERVAL;
+                match all.evidence.identify(step.leader, step.key, now) {
+                    Ok(lock) => {
+                        (step.lock, step.asked) = (Some(lock.name), lock.grants.len());
+                        for (server, grant) in lock.grants {
+                            let id = self.state.allocate_request_id();
+                            step.requests.insert(id, server);
+                            self.input.world.submit_operation(id, server, Op::Run { job: grant });
+                        }
+                    }
+                    Err(why) => step.error = Some(why),
                 }
             }
-            if now < step.deadline && (step.target.is_some() || !step.requests.is_empty()) {
+            if now < step.start + PATIENCE + TIMEOUT && (step.may_ask || !step.requests.is_empty()) {
                 return;
             }
-            let step = steps.pop_front().expect("the queue has this step");
-            let result = match (step.proofs.is_empty(), step.target) {
-                (false, _) => Ok(step.proofs),
-                (true, Some(_)) => Err(NO_WITNESS.into()),
-                (true, None) => Err(step
-                    .error
-                    .unwrap_or(format!("no witness has answered within {TIMEOUT}"))),
-            };
-            self.acted(now, step.action, result);
+            let step = all.steps.pop_front().expect("the queue has this step");
+            // With most of its independent servers, the leader would still have the lock.
+            if step.proofs.is_empty() || step.proofs.len() * 2 < step.asked {
+                let error = step.error.filter(|_| step.requests.is_empty());
+                let error = error.unwrap_or(format!("no witness has answered within {TIMEOUT}"));
+                self.acted(now, step.action, Err(error));
+                continue;
+            }
+            if let Some((lock, action)) = step.lock.zip(self.state.actions.get_mut(&step.action)) {
+                action.fault_step.description = format!("revoke the lock '{lock}' of {}", step.leader);
+            }
+            self.acted(now, step.action, Ok(step.proofs));
         }
     }
 }

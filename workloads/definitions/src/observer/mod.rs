@@ -54,7 +54,7 @@ use splitbrain_core::added::{Column, ObserveKeys};
 use splitbrain_core::deploy::{Observe, WorkloadCommands};
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Status, UnsolicitedEvent};
-use splitbrain_drivers::{ClientSettings, Clients, Revocation};
+use splitbrain_drivers::{ClientSettings, Clients, Failure, Revocation};
 use splitbrain_frame::log_stream::{LogFile, OutputPipe};
 use splitbrain_frame::observed::{Observer, serve};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
@@ -372,13 +372,15 @@ impl ProgramObserver {
         Err("no work line since the request".into())
     }
 
-    /// Lets the witness end the locks of `holder`.
-    async fn revoke(&self, holder: Name) -> Outcome {
+    /// Lets the witness end the grant with this id.
+    async fn revoke(&self, grant: u64) -> Outcome {
         let (sender, result) = oneshot::channel();
-        let _ = self.revocations.get().map(|witness| witness.send((holder, sender)));
-        match result.await.unwrap_or_else(|_| Err("the host has no witness".into())) {
-            Ok(()) => Outcome::Ok(Answer::Done),
-            Err(why) => Outcome::Info(why),
+        let _ = self.revocations.get().map(|witness| witness.send((grant, sender)));
+        match result.await {
+            Ok(Ok(())) => Outcome::Ok(Answer::Done),
+            Ok(Err(Failure::NotDone(why))) => Outcome::Fail(why),
+            Ok(Err(failure)) => Outcome::Info(failure.to_string()),
+            Err(_) => Outcome::Fail("the host has no witness".into()),
         }
     }
 
@@ -465,7 +467,7 @@ impl Observer for ProgramObserver {
     async fn execute_op(&self, op: Op) -> Outcome {
         match (op, self.clients.get()) {
             (Op::Insert { value }, _) => self.commands.insert(value, self.leadership.leads()).await,
-            (Op::Fenced { target }, _) => self.revoke(target).await,
+            (Op::Run { job: grant }, _) => self.revoke(grant).await,
             (Op::Scan, None) => self.commands.scan(&self.writer).await,
             // The scan of the effects precedes the end of the clients.
             (Op::Scan, Some(clients)) if !clients.is_stopping() => self.commands.scan(&self.writer).await,

@@ -2,9 +2,9 @@
 //!
 //! The value, the name of the session or its node can name the holder. Consul shows no renewals. Consistent reads fail
 //! on a server without a quorum.
-use super::Scope;
 use super::polled::{Held, Listing};
 use super::web::{Api, decoded, items, text};
+use super::{CHANGED, Scope, refused, require_no_others};
 use crate::connection::Failure;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -21,14 +21,31 @@ impl Consul {
 }
 
 impl Listing for Consul {
-    async fn end(&mut self, handle: &str) -> Result<(), Failure> {
-        self.api
-            .send("PUT", &format!("/v1/session/destroy/{handle}"), None)
+    /// The id of the session.
+    type Handle = String;
+
+    /// The end of a session releases or deletes its keys under each prefix, and deletes its prepared queries.
+    async fn end(&mut self, lock: &Held<String>) -> Result<(), Failure> {
+        let unlisted = |why| refused(format!("the rest of its session is unknown: {why}"));
+        let entries = self
+            .api
+            .ask("/v1/kv/?recurse&consistent", None)
             .await
-            .map(drop)
+            .map_err(unlisted)?;
+        let queries = self.api.ask("/v1/query?consistent", None).await.map_err(unlisted)?;
+        let is_of_session = |it: &&Value| it["Session"] == lock.handle;
+        let keys = Vec::from_iter(items(&entries).filter(is_of_session).map(|it| text(&it["Key"])));
+        let queries = items(&queries).filter(is_of_session).map(|it| text(&it["Name"]));
+        require_no_others(
+            "session",
+            keys.iter().copied().filter(|key| *key != lock.key).chain(queries),
+        )?;
+        keys.first().ok_or_else(|| refused(CHANGED))?;
+        let path = format!("/v1/session/destroy/{}", lock.handle);
+        self.api.send("PUT", &path, None).await.map(drop)
     }
 
-    async fn list(&mut self) -> Result<Vec<Held>, Failure> {
+    async fn list(&mut self) -> Result<Vec<Held<String>>, Failure> {
         let prefix = utf8_percent_encode(self.scope.prefix(), NON_ALPHANUMERIC);
         let entries = self
             .api
@@ -54,6 +71,8 @@ impl Listing for Consul {
                 holder: names.into_iter().find_map(|name| (self.scope.host_of)(name)),
                 ttl,
                 handle: id.to_string(),
+                has_session: true,
+                is_named: self.scope.is_whole_name(text(&entry["Key"])),
                 is_permanent: ttl.is_none() && !has_checks.contains(&true),
                 ..Held::default()
             })

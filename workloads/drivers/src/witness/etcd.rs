@@ -3,23 +3,35 @@
 //! The recipes of etcd's clients queue under the keys `NAME/LEASE`, and the oldest key holds the lock `NAME`. etcd does
 //! not tell which client owns a lease, so only a value can name the holder. The list is a linearizable read, which
 //! fails on a member without a quorum.
-use super::Scope;
 use super::polled::{Held, Listing, MAX_LOCKS, too_many};
 use super::web::{Api, decoded, items, text};
+use super::{CHANGED, Scope, refused, require_no_others};
 use crate::connection::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
+use splitbrain_core::added::is_lock_name;
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Each lock costs a request for its remaining time.
 const MAX_LEASES: usize = 100;
+/// Keys in one request for their values. A server allows 128 operations in a transaction.
+const BATCH: usize = 64;
 
 pub(super) struct Etcd {
     api: Api,
     scope: Scope,
-    /// The holder that the value of each grant names.
-    holders: BTreeMap<String, Option<Name>>,
+    /// The lease, and the host that the value names, for each key and the revision of its last write.
+    details: BTreeMap<(String, i64), (i64, Option<Name>)>,
+}
+
+/// A key as the last list has shown it.
+#[derive(Default)]
+pub(super) struct Entry {
+    /// In base64.
+    key: String,
+    lease: i64,
+    revision: i64,
 }
 
 /// The gateway writes numbers as texts, and omits 0.
@@ -27,34 +39,78 @@ fn number(value: &Value) -> i64 {
     text(value).parse().unwrap_or_default()
 }
 
+fn version(entry: &Value) -> (String, i64) {
+    (text(&entry["key"]).to_string(), number(&entry["mod_revision"]))
+}
+
 impl Etcd {
     pub async fn open(url: &str, scope: Scope) -> Result<Etcd, Failure> {
-        let (api, holders) = (Api::of_etcd(url).await?, BTreeMap::new());
-        Ok(Etcd { api, scope, holders })
+        let (api, details) = (Api::of_etcd(url).await?, BTreeMap::new());
+        Ok(Etcd { api, scope, details })
     }
 
     async fn range(&self, request: Value) -> Result<Value, Failure> {
         self.api.ask("/v3/kv/range", Some(request)).await
     }
 
-    async fn holder(&self, entry: &Value) -> Result<Option<Name>, Failure> {
-        let reply = self.range(json!({"key": entry["key"]})).await?;
-        let is_same = |now: &&Value| now["create_revision"] == entry["create_revision"];
-        let value = items(&reply["kvs"]).find(is_same).map(|now| decoded(&now["value"]));
-        Ok(value.and_then(|value| (self.scope.host_of)(&value)))
+    /// Reads the keys that have changed, at the revision of their list. Since 3.7, a list of keys has no leases.
+    async fn read_details(&mut self, entries: &[&Value], revision: &Value) -> Result<(), Failure> {
+        let current = BTreeSet::from_iter(entries.iter().map(|entry| version(entry)));
+        self.details.retain(|known, _| current.contains(known));
+        let has_leases = entries.iter().any(|entry| number(&entry["lease"]) != 0);
+        let is_data =
+            |it: &Value| has_leases && number(&it["lease"]) == 0 && !self.scope.names_lock(&decoded(&it["key"]));
+        let unread = (entries.iter()).filter(|it| !self.details.contains_key(&version(it)) && !is_data(it));
+        let reads = Vec::from_iter(unread.map(|it| json!({"request_range": {"key": it["key"], "revision": revision}})));
+        let mut batches = Vec::from_iter(reads.chunks(BATCH));
+        while let Some(batch) = batches.pop() {
+            let reply = match self.api.ask("/v3/kv/txn", Some(json!({"success": batch}))).await {
+                // The values together can exceed the limit of a reply.
+                Err(_) if batch.len() > 1 => {
+                    batches.extend(batch.chunks(1));
+                    continue;
+                }
+                reply => reply?,
+            };
+            for entry in items(&reply["responses"]).flat_map(|it| items(&it["response_range"]["kvs"])) {
+                let holder = (self.scope.host_of)(&decoded(&entry["value"]));
+                self.details.insert(version(entry), (number(&entry["lease"]), holder));
+            }
+        }
+        Ok(())
     }
 }
 
 impl Listing for Etcd {
-    async fn end(&mut self, handle: &str) -> Result<(), Failure> {
-        let (path, request) = match handle.split_once(' ') {
-            Some(("0", key)) => ("/v3/kv/deleterange", json!({"key": key})),
-            _ => ("/v3/lease/revoke", json!({"ID": handle.split(' ').next()})),
-        };
-        self.api.ask(path, Some(request)).await.map(drop)
+    type Handle = Entry;
+
+    /// The recipes watch their lease, and not their key. The end of a lease deletes its keys under each prefix.
+    async fn end(&mut self, lock: &Held<Entry>) -> Result<(), Failure> {
+        let Entry { key, lease, revision } = &lock.handle;
+        if *lease == 0 {
+            let request = json!({
+                "compare": [{"key": key, "target": "MOD", "mod_revision": revision.to_string()}],
+                "success": [{"request_delete_range": {"key": key}}],
+            });
+            let reply = self.api.ask("/v3/kv/txn", Some(request)).await?;
+            return (reply["succeeded"] == true)
+                .then_some(())
+                .ok_or_else(|| refused(CHANGED));
+        }
+        let id = lease.to_string();
+        let lease = (self
+            .api
+            .ask("/v3/lease/timetolive", Some(json!({"ID": id, "keys": true}))))
+        .await?;
+        require_no_others("lease", items(&lease["keys"]).filter(|it| text(it) != key).map(decoded))?;
+        items(&lease["keys"]).next().ok_or_else(|| refused(CHANGED))?;
+        self.api
+            .ask("/v3/lease/revoke", Some(json!({"ID": id})))
+            .await
+            .map(drop)
     }
 
-    async fn list(&mut self) -> Result<Vec<Held>, Failure> {
+    async fn list(&mut self) -> Result<Vec<Held<Entry>>, Failure> {
         let [from, to] = match self.scope.prefix().as_bytes() {
             [] => [vec![0], vec![0]],
             prefix => [prefix.to_vec(), [prefix, &[0xff]].concat()],
@@ -67,9 +123,11 @@ impl Listing for Etcd {
         }
         let mut entries = Vec::from_iter(items(&reply["kvs"]));
         entries.sort_by_key(|entry| number(&entry["create_revision"]));
-        let (mut locks, mut keys, mut holders) = (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        self.read_details(&entries, &reply["header"]["revision"]).await?;
+        let (mut locks, mut keys) = (Vec::new(), BTreeSet::new());
         for entry in entries {
-            let (path, lease) = (decoded(&entry["key"]), number(&entry["lease"]));
+            let (path, version) = (decoded(&entry["key"]), version(entry));
+            let (lease, holder) = self.details.get(&version).copied().unwrap_or_default();
             // The client for Node writes the lease as a decimal number.
             let suffixes = [format!("/{lease:x}"), format!("/{lease}")];
             let queue = (suffixes.iter().find_map(|suffix| path.strip_suffix(suffix))).filter(|_| lease != 0);
@@ -82,33 +140,32 @@ impl Listing for Etcd {
             // A key without a lease can get a new holder by a write.
             let revision = if lease == 0 { "mod_revision" } else { "create_revision" };
             let grant = format!("{lease} {} {path}", number(&entry[revision]));
-            let holder = match self.holders.get(&grant) {
-                Some(holder) => *holder,
-                None => self.holder(entry).await?,
-            };
-            holders.insert(grant.clone(), holder);
             let mut times = Value::Null;
             if lease != 0 {
                 times = (self
                     .api
-                    .ask("/v3/lease/timetolive", Some(json!({"ID": entry["lease"]}))))
+                    .ask("/v3/lease/timetolive", Some(json!({"ID": lease.to_string()}))))
                 .await?;
             }
             // The remaining time is rounded down to seconds, and is -1 if the lease has just ended.
             let seconds = |field| u32::try_from(number(&times[field])).ok().filter(|_| lease != 0);
             if lease == 0 || seconds("TTL").is_some() || number(&times["grantedTTL"]) > 0 {
                 locks.push(Held {
+                    is_named: self.scope.is_whole_name(&key) && (lease != 0 || is_lock_name(&key)),
                     key,
                     grant,
                     holder,
-                    handle: format!("{lease} {}", text(&entry["key"])),
+                    handle: Entry {
+                        key: version.0,
+                        lease,
+                        revision: version.1,
+                    },
                     ttl: seconds("grantedTTL").map(|time| Nanos::secs(time.into())),
                     left: (lease != 0).then(|| Nanos::secs(seconds("TTL").unwrap_or(0).into())),
                     ..Held::default()
                 });
             }
         }
-        self.holders = holders;
         Ok(locks)
     }
 }

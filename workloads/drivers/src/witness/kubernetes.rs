@@ -5,7 +5,7 @@ use super::Scope;
 use super::polled::{Held, Listing};
 use super::web::{Api, items, text};
 use crate::connection::Failure;
-use serde_json::Value;
+use serde_json::{Value, json};
 use splitbrain_core::Nanos;
 
 /// The API servers have Leases of their own.
@@ -23,22 +23,27 @@ impl Leases {
 }
 
 impl Listing for Leases {
-    async fn end(&mut self, handle: &str) -> Result<(), Failure> {
+    /// The preconditions of a deletion.
+    type Handle = Value;
+
+    async fn end(&mut self, lock: &Held<Value>) -> Result<(), Failure> {
         let path = format!(
             "/apis/coordination.k8s.io/v1/namespaces/{}",
-            handle.replace('/', "/leases/")
+            lock.key.replace('/', "/leases/")
         );
-        self.api.send("DELETE", &path, None).await.map(drop)
+        let options = json!({"preconditions": lock.handle});
+        self.api.send("DELETE", &path, Some(options)).await.map(drop)
     }
 
-    async fn list(&mut self) -> Result<Vec<Held>, Failure> {
+    async fn list(&mut self) -> Result<Vec<Held<Value>>, Failure> {
         let list = self.api.ask(PATH, None).await?;
         let held = |lease: &Value| {
             let (about, spec) = (&lease["metadata"], &lease["spec"]);
             let key = format!("{}/{}", text(&about["namespace"]), text(&about["name"]));
             let (identity, seconds) = (text(&spec["holderIdentity"]), spec["leaseDurationSeconds"].as_u64());
             (!identity.is_empty() && key.starts_with(self.scope.prefix())).then(|| Held {
-                handle: key.clone(),
+                handle: json!({"uid": about["uid"], "resourceVersion": about["resourceVersion"]}),
+                is_named: self.scope.is_whole_name(&key),
                 key,
                 grant: format!("{} {} {identity}", text(&about["uid"]), spec["leaseTransitions"]),
                 holder: (self.scope.host_of)(identity),

@@ -3,6 +3,8 @@
 //! A witness runs on the host of its server, so no fault of the network separates the two. It only reads, except in
 //! the fault `revoke`. It alternates between reading the changes and reporting that it has contact. After an error, it
 //! reports the loss of contact, forgets all locks, and connects again.
+//!
+//! A witness does not choose what the fault ends. It gives each grant an id, and ends the grant whose id it receives.
 mod consul;
 mod etcd;
 mod kubernetes;
@@ -18,7 +20,7 @@ mod zookeeper;
 use crate::connection::{Failure, Pending};
 use crate::url::Url;
 use splitbrain_core::Name;
-use splitbrain_core::added::{self, AddedEvent, LockEvent, LockServer, WitnessReport};
+use splitbrain_core::added::{self, AddedEvent, LockChange, LockEvent, LockServer, WitnessReport};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -30,11 +32,13 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Shortest and longest time between two rounds of logins. A server logs each refused login.
 const RETRY: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
-/// Time for which a revocation waits until its target has a lock.
+/// Time for which a revocation waits until the server shows it.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A request to end the locks of a host, and the receiver of its result.
-pub type Revocation = (Name, oneshot::Sender<Result<(), String>>);
+const CHANGED: &str = "it has ended or changed its holder in the meantime";
+
+/// A request to end the grant with this [id](LockEvent::grant), and the receiver of its result.
+pub type Revocation = (u64, oneshot::Sender<Result<(), Failure>>);
 
 /// Returns the host that an address, or the identity of a holder, names.
 pub type HostFinder = Rc<dyn Fn(&str) -> Option<Name>>;
@@ -51,12 +55,13 @@ impl Scope {
         self.keys.prefix.as_deref().unwrap_or_default()
     }
 
-    /// Returns `true` if the name alone shows that `key` is a lock.
+    fn is_whole_name(&self, key: &str) -> bool {
+        self.keys.prefix.as_deref() == Some(key)
+    }
+
+    /// Returns `true` if the name alone suggests that `key` is a lock. Data can share the prefix of a lock.
     fn names_lock(&self, key: &str) -> bool {
-        match &self.keys.prefix {
-            Some(prefix) => key.starts_with(prefix),
-            None => added::is_lock_name(key),
-        }
+        self.is_whole_name(key) || (key.starts_with(self.prefix()) && added::is_lock_name(key))
     }
 }
 
@@ -65,7 +70,7 @@ trait Source {
     /// Returns the changes since the last call. The first call returns the locks that are held.
     fn read(&mut self) -> Pending<'_, Vec<LockEvent>>;
 
-    /// Ends a lock of the last read.
+    /// Ends a lock of the last read. Fails without a change if the lock has changed, or if more would end with it.
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()>;
 
     /// Returns the time between two reads.
@@ -82,6 +87,22 @@ trait Source {
 
 fn refused(why: impl ToString) -> Failure {
     Failure::NotDone(why.to_string())
+}
+
+/// Fails if the lease or the session of a lock, which is its `carrier`, has `others`.
+fn require_no_others(carrier: &str, others: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), Failure> {
+    let others = Vec::from_iter(others.into_iter().take(5).map(|name| format!("'{}'", name.as_ref())));
+    match others.is_empty() {
+        true => Ok(()),
+        false => Err(refused(format!(
+            "it needs a {carrier} of its own, because this one also has {}",
+            others.join(", ")
+        ))),
+    }
+}
+
+fn random() -> u64 {
+    std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)
 }
 
 fn parse(url: &str) -> Result<Url, Failure> {
@@ -102,8 +123,10 @@ pub struct Witness {
     send: Box<dyn Fn(AddedEvent)>,
     #[cfg(feature = "databases")]
     redis: redis::SharedMemory,
-    /// The holder of each lock.
-    held: BTreeMap<String, Option<Name>>,
+    /// The id of the grant of each lock.
+    held: BTreeMap<String, u64>,
+    /// It begins at a random number, so that a request to an earlier process names no grant.
+    last_id: u64,
     last_report: Option<(Instant, WitnessReport)>,
 }
 
@@ -123,6 +146,7 @@ impl Witness {
             #[cfg(feature = "databases")]
             redis: Rc::default(),
             held: BTreeMap::new(),
+            last_id: random() >> 32,
             last_report: None,
         }
     }
@@ -142,7 +166,7 @@ impl Witness {
             self.report(None, &failure.to_string());
             sleep(retry).await;
             while let Ok((_, result)) = revocations.try_recv() {
-                let _ = result.send(Err(format!("the witness has no contact: {failure}")));
+                let _ = result.send(Err(refused(format!("the witness has no contact: {failure}"))));
             }
             // With one address, no login can be a wrong guess.
             retry = (retry * 2).min(if self.urls.len() > 1 { RETRY[1] } else { REPORT_INTERVAL });
@@ -197,9 +221,9 @@ impl Witness {
         loop {
             self.publish(events);
             self.report(Some(source.is_replicated()), source.note());
-            if let Ok(Some((host, result))) = timeout(source.interval(), revocations.recv()).await {
-                let revoked = self.revoke(source.as_mut(), host).await;
-                let _ = result.send(revoked.clone().map_err(|failure| failure.to_string()));
+            if let Ok(Some((grant, result))) = timeout(source.interval(), revocations.recv()).await {
+                let revoked = self.revoke(source.as_mut(), grant).await;
+                let _ = result.send(revoked.clone());
                 if let Err(failure @ Failure::Unknown(_)) = revoked {
                     return failure;
                 }
@@ -211,50 +235,42 @@ impl Witness {
         }
     }
 
-    /// Returns the locks that `host` holds. If the server names it for none, returns those with an unknown holder.
-    fn locks_of(&self, host: Name) -> Vec<String> {
-        let rank = |(key, holder): (&String, &Option<Name>)| match holder {
-            Some(holder) => (*holder == host).then_some(0),
-            None => Some(1 + u8::from(!self.scope.names_lock(key))),
-        };
-        let best = self.held.iter().filter_map(rank).min();
-        let locks = self.held.iter().filter(|lock| best.is_some() && rank(*lock) == best);
-        locks.map(|(key, _)| key.clone()).collect()
+    /// Reports the changes, and returns the name of the lock if `grant` still lasts.
+    async fn lock_of(&mut self, source: &mut dyn Source, grant: u64) -> Result<Option<String>, Failure> {
+        let events = in_time(source.read()).await;
+        self.publish(events.map_err(|it| Failure::Unknown(it.to_string()))?);
+        Ok((self.held.iter()).find_map(|(key, id)| (*id == grant).then(|| key.clone())))
     }
 
-    /// Ends the locks of `host`, and waits until the server shows the end of one.
-    async fn revoke(&mut self, source: &mut dyn Source, host: Name) -> Result<(), Failure> {
-        let (start, mut ended) = (Instant::now(), Vec::new());
-        while start.elapsed() < PATIENCE {
-            let events = in_time(source.read())
-                .await
-                .map_err(|it| Failure::Unknown(it.to_string()))?;
-            let is_done = events
-                .iter()
-                .any(|event| event.change.is_end() && ended.contains(&event.key));
-            self.publish(events);
-            if is_done {
-                return Ok(());
-            } else if ended.is_empty() {
-                ended = self.locks_of(host);
-                for key in &ended {
-                    in_time(source.end(key)).await?;
-                }
+    /// Ends `grant`, and waits until the server shows its end.
+    async fn revoke(&mut self, source: &mut dyn Source, grant: u64) -> Result<(), Failure> {
+        let start = Instant::now();
+        loop {
+            let key = self.lock_of(source, grant).await?.ok_or_else(|| refused(CHANGED))?;
+            match in_time(source.end(&key)).await {
+                // A renewal is a change too.
+                Err(failure) if failure == refused(CHANGED) && start.elapsed() < PATIENCE => sleep(RETRY[0]).await,
+                result => break result?,
+            }
+        }
+        while self.lock_of(source, grant).await?.is_some() {
+            if start.elapsed() >= PATIENCE {
+                return Err(Failure::Unknown("the server still shows it".into()));
             }
             sleep(RETRY[0]).await;
         }
-        Err(refused(match ended.first() {
-            Some(key) => format!("the server still shows the lock '{key}'"),
-            None => format!("the witness sees no lock of {host}: set prefix or query in [deploy.witness]"),
-        }))
+        Ok(())
     }
 
     fn publish(&mut self, events: Vec<LockEvent>) {
-        for event in events {
-            match event.change.is_end() {
-                true => self.held.remove(&event.key),
-                false => self.held.insert(event.key.clone(), event.holder),
-            };
+        for mut event in events {
+            if event.change.is_end() {
+                self.held.remove(&event.key);
+            } else if event.change != LockChange::Renewed {
+                self.last_id += 1;
+                event.grant = Some(self.last_id);
+                self.held.insert(event.key.clone(), self.last_id);
+            }
             (self.send)(AddedEvent::Lock(event));
         }
     }

@@ -1,7 +1,7 @@
 //! Derives the changes of locks from the lists that a server returns.
 //!
 //! Caveat: a lock that begins and ends between two lists is not seen.
-use super::Source;
+use super::{CHANGED, Source, refused};
 use crate::connection::{Failure, Pending};
 use splitbrain_core::added::{LockChange, LockEvent};
 use splitbrain_core::{Name, Nanos};
@@ -14,7 +14,7 @@ pub(super) const MAX_LOCKS: usize = 2000;
 
 /// A lock that is held.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Held {
+pub(super) struct Held<H> {
     pub key: String,
     /// Text that changes when the lock is granted again. It never leaves the witness.
     pub grant: String,
@@ -26,42 +26,53 @@ pub(super) struct Held {
     /// Text that changes at a renewal, for servers that do not tell the remaining time.
     pub renewal: Option<String>,
     pub is_permanent: bool,
+    /// See [`LockEvent::session`].
+    pub has_session: bool,
+    /// See [`LockEvent::named`].
+    pub is_named: bool,
     /// Whether the last list could not have shown this lock, which can therefore be of any age.
     pub was_hidden: bool,
+    /// Time for which the witness has not looked at the place of this lock, if it was longer than since the last list.
+    pub unwatched: Option<Nanos>,
     /// What [`Listing::end`] needs to end the lock.
-    pub handle: String,
+    pub handle: H,
 }
 
 /// A server that lists its locks.
 pub(super) trait Listing {
+    type Handle: Default;
+
     /// See [`Source::is_replicated`].
     const IS_REPLICATED: bool = true;
 
     /// Returns the locks at one moment during the call. Of several entries with one key, the first one counts.
-    async fn list(&mut self) -> Result<Vec<Held>, Failure>;
+    async fn list(&mut self) -> Result<Vec<Held<Self::Handle>>, Failure>;
 
-    async fn end(&mut self, handle: &str) -> Result<(), Failure>;
+    /// See [`Source::end`].
+    async fn end(&mut self, lock: &Held<Self::Handle>) -> Result<(), Failure>;
 }
 
 /// The last list, with the time at which each lock expires.
 #[derive(Default)]
-struct View {
-    locks: BTreeMap<String, (Held, Option<Instant>)>,
+struct View<H> {
+    locks: BTreeMap<String, (Held<H>, Option<Instant>)>,
     /// Time at which the last list was requested.
     asked: Option<Instant>,
 }
 
-impl View {
+impl<H> View<H> {
     /// Returns the changes that lead to `list`, which was requested at `asked` and has arrived at `now`.
-    fn update(&mut self, list: Vec<Held>, asked: Instant, now: Instant) -> Vec<LockEvent> {
+    fn update(&mut self, list: Vec<Held<H>>, asked: Instant, now: Instant) -> Vec<LockEvent> {
         let age = self.asked.replace(asked).map(|before| Nanos::from(now - before));
-        let event = |held: &Held, change: LockChange| LockEvent {
+        let event = |held: &Held<H>, change: LockChange| LockEvent {
             ttl: held.ttl.or(held.left).filter(|_| !change.is_end()),
             permanent: held.is_permanent && !change.is_end(),
-            age: age.unwrap_or_default(),
+            age: age.max(held.unwatched).unwrap_or_default(),
+            session: held.has_session,
+            named: held.is_named,
             ..LockEvent::new(&held.key, change, held.holder)
         };
-        let end = |(held, expiry): (Held, Option<Instant>)| match expiry.is_some_and(|expiry| expiry <= now) {
+        let end = |(held, expiry): (Held<H>, Option<Instant>)| match expiry.is_some_and(|expiry| expiry <= now) {
             true => event(&held, LockChange::Expired),
             false => event(&held, LockChange::Ended),
         };
@@ -96,14 +107,14 @@ impl View {
     }
 }
 
-struct Polled<L>(L, View);
+struct Polled<L: Listing>(L, View<L::Handle>);
 
 pub(super) fn source(listing: impl Listing + 'static) -> Box<dyn Source> {
     Box::new(Polled(listing, View::default()))
 }
 
 pub(super) fn too_many(what: &str) -> Failure {
-    super::refused(format!(
+    refused(format!(
         "the server has too many {what}: set prefix in [deploy.witness]"
     ))
 }
@@ -120,7 +131,10 @@ impl<L: Listing> Source for Polled<L> {
     }
 
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()> {
-        Box::pin(self.0.end(self.1.locks.get(key).map_or("", |(held, _)| &held.handle)))
+        Box::pin(async move {
+            let (lock, _) = self.1.locks.get(key).ok_or_else(|| refused(CHANGED))?;
+            self.0.end(lock).await
+        })
     }
 
     fn interval(&self) -> Duration {
@@ -136,6 +150,8 @@ impl<L: Listing> Source for Polled<L> {
 mod tests {
     use super::*;
     use LockChange::*;
+
+    type Held = super::Held<()>;
 
     /// Each step has its time in milliseconds, and the lock.
     fn changes(steps: Vec<(u64, Option<Held>)>) -> Vec<LockChange> {

@@ -4,7 +4,7 @@
 //! name of a node can name the holder. Each list begins with a `sync`, which fails on a server without a quorum.
 use super::polled::{Held, Listing, too_many};
 use super::web::account;
-use super::{Scope, refused};
+use super::{CHANGED, Scope, refused};
 use crate::connection::Failure;
 use zookeeper_client::{Client, Error};
 
@@ -49,11 +49,19 @@ impl ZooKeeper {
 }
 
 impl Listing for ZooKeeper {
-    async fn end(&mut self, handle: &str) -> Result<(), Failure> {
-        self.client.delete(handle, None).await.map_err(refused)
+    /// The path of the node, and the transaction that has created it.
+    type Handle = (String, i64);
+
+    async fn end(&mut self, lock: &Held<(String, i64)>) -> Result<(), Failure> {
+        let (path, created) = &lock.handle;
+        let node = self.client.check_stat(path).await.map_err(refused)?;
+        let node = node
+            .filter(|node| node.czxid == *created)
+            .ok_or_else(|| refused(CHANGED))?;
+        self.client.delete(path, Some(node.version)).await.map_err(refused)
     }
 
-    async fn list(&mut self) -> Result<Vec<Held>, Failure> {
+    async fn list(&mut self) -> Result<Vec<Held<(String, i64)>>, Failure> {
         self.client.sync("/").await.map_err(refused)?;
         let prefix = self.scope.prefix();
         let (mut paths, mut next, mut locks) = (vec!["/".to_string()], 0, Vec::new());
@@ -76,7 +84,9 @@ impl Listing for ZooKeeper {
                 ];
                 let held = Held {
                     key: lock_of(&path).to_string(),
-                    handle: path.clone(),
+                    handle: (path.clone(), stat.czxid),
+                    has_session: true,
+                    is_named: self.scope.is_whole_name(lock_of(&path)),
                     grant: format!("{} {path}", stat.czxid),
                     holder: names.into_iter().find_map(|name| (self.scope.host_of)(name)),
                     ..Held::default()

@@ -11,7 +11,7 @@ mod monitor;
 #[cfg(test)]
 mod tests;
 
-use super::{Scope, Source, refused};
+use super::{CHANGED, Scope, Source, random, refused};
 use crate::connection::{Failure, Pending};
 use crate::redis::Session;
 use crate::url::Url;
@@ -95,6 +95,15 @@ fn content(left: &Value, value: &Value, now: i64) -> Option<Content> {
     })
 }
 
+/// Adds the two commands whose replies [`content`] reads.
+fn add_reading(commands: &mut redis::Pipeline, name: &[u8], is_hash: bool) {
+    commands.cmd("PTTL").arg(name);
+    match is_hash {
+        true => commands.cmd("HKEYS").arg(name),
+        false => commands.cmd("GETRANGE").arg(name).arg(0).arg(VALUE_BYTES - 1),
+    };
+}
+
 impl Redis {
     pub async fn open(url: &Url, scope: Scope, memory: SharedMemory) -> Result<Redis, Failure> {
         let now = Instant::now();
@@ -104,15 +113,13 @@ impl Redis {
             scope,
             memory,
             is_replicated: false,
-            marker: format!(
-                "{MARKER}-{:x}",
-                std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)
-            ),
+            marker: format!("{MARKER}-{:x}", random()),
             load: (now, 0, 0),
             scan: (now, 0),
             clock: (0, now),
         };
         redis.memory.borrow_mut().model.forget_locks();
+        redis.memory.borrow_mut().model.database = url.path.parse().ok();
         let role = redis.ask(redis::pipe().cmd("ROLE")).await?;
         redis.check_role(&role)?;
         if !redis.memory.borrow().is_narrow {
@@ -145,12 +152,13 @@ impl Redis {
         Ok(())
     }
 
-    /// Follows the next keys of the first database that are named like locks, and that expire. Returns `true` if the
-    /// server has any key.
+    /// Follows the next keys that are named like locks and that expire, in the database of the URL or else in the
+    /// first one. Returns `true` if the server has any key.
     async fn find_locks(&mut self) -> Result<bool, Failure> {
+        let database = self.memory.borrow().model.database.unwrap_or(0);
         let mut scan = redis::pipe();
         scan.cmd("SELECT")
-            .arg(0)
+            .arg(database)
             .cmd("SCAN")
             .arg(self.scan.1)
             .arg("COUNT")
@@ -160,7 +168,8 @@ impl Redis {
             return Err(refused("the reply to SCAN is invalid"));
         };
         self.scan = (Instant::now(), number(cursor).unwrap_or_default());
-        let names = list(names).iter().filter_map(bytes);
+        let named = self.scope.keys.prefix.iter().map(String::as_bytes);
+        let names = named.chain(list(names).iter().filter_map(bytes));
         for name in names
             .filter(|name| self.scope.names_lock(&String::from_utf8_lossy(name)))
             .take(NARROW_KEYS)
@@ -168,13 +177,23 @@ impl Redis {
             let (left, kind) = (cmd("PTTL").arg(name).clone(), cmd("TYPE").arg(name).clone());
             if matches!(self.session.send(&left).await?, Value::Int(0..)) {
                 let is_hash = bytes(&self.session.send(&kind).await?) == Some(b"hash");
-                if let Some(key) = self.memory.borrow_mut().model.follow(&(0, name.to_vec()), &self.scope) {
+                if let Some(key) = self
+                    .memory
+                    .borrow_mut()
+                    .model
+                    .follow(&(database, name.to_vec()), &self.scope)
+                {
                     key.is_hash = is_hash;
                 }
             }
         }
-        let databases = self.session.send(cmd("INFO").arg("keyspace")).await?;
-        Ok(bytes(&databases).is_none_or(|text| text.contains(&b'=')))
+        Ok(self.used_databases().await? != Some(0))
+    }
+
+    /// Returns the number of databases with keys, if the server tells.
+    async fn used_databases(&self) -> Result<Option<usize>, Failure> {
+        let list = self.session.send(cmd("INFO").arg("keyspace")).await?;
+        Ok(bytes(&list).map(|text| String::from_utf8_lossy(text).matches(":keys=").count()))
     }
 
     /// Returns the keys for the next reading, and whether each is a hash.
@@ -236,11 +255,7 @@ impl Redis {
             .cmd("ROLE")
             .cmd("TIME");
         for ((database, name), is_hash) in &keys {
-            commands.cmd("SELECT").arg(database).cmd("PTTL").arg(name);
-            match is_hash {
-                true => commands.cmd("HKEYS").arg(name),
-                false => commands.cmd("GETRANGE").arg(name).arg(0).arg(VALUE_BYTES - 1),
-            };
+            add_reading(commands.cmd("SELECT").arg(database), name, *is_hash);
         }
         let reply = self.ask(commands.cmd("ECHO").arg(&self.marker).cmd("EXEC")).await?;
         let [_, role, time, replies @ ..] = list(&reply) else {
@@ -260,6 +275,38 @@ impl Redis {
         }
         self.add_load(0, events.len()).map(|()| events)
     }
+
+    /// Deletes the key of a lock if it still has the value of the last reading.
+    async fn delete(&self, label: &str) -> Result<(), Failure> {
+        let with_label = |(name, key): (&KeyName, &model::Key)| {
+            let (value, holder) = key.confirmed().filter(|_| key.label == label)?;
+            Some((name.clone(), key.is_hash, value.to_vec(), holder))
+        };
+        let keys = Vec::from_iter(self.memory.borrow().model.keys.iter().filter_map(with_label));
+        let [((database, name), is_hash, value, holder)] = keys.as_slice() else {
+            return Err(refused("several keys have this name"));
+        };
+        let is_placed = holder.is_some() || self.memory.borrow().model.database.is_some();
+        if !is_placed && self.used_databases().await? != Some(1) {
+            return Err(refused(
+                "its holder is unknown, and the server has several databases: name one with url in [deploy.witness]",
+            ));
+        }
+        self.ask(redis::pipe().cmd("SELECT").arg(database).cmd("WATCH").arg(name))
+            .await?;
+        let (mut reading, mut deletion) = (redis::pipe(), redis::pipe());
+        add_reading(&mut reading, name, *is_hash);
+        deletion.cmd("MULTI");
+        if let [left, found] = self.session.send_all(&reading).await?.as_slice()
+            && content(left, found, 0).is_some_and(|found| found.value == *value)
+        {
+            deletion.cmd("DEL").arg(name);
+        }
+        match list(&self.ask(deletion.cmd("EXEC")).await?) {
+            [Value::Int(1)] => Ok(()),
+            _ => Err(refused(CHANGED)),
+        }
+    }
 }
 
 impl Source for Redis {
@@ -278,12 +325,7 @@ impl Source for Redis {
     }
 
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()> {
-        let (mut commands, memory) = (redis::pipe(), self.memory.borrow());
-        for ((database, name), _) in memory.model.keys.iter().filter(|(_, known)| known.label == key) {
-            commands.cmd("SELECT").arg(database).cmd("DEL").arg(name);
-        }
-        drop(memory);
-        Box::pin(async move { self.ask(&commands).await.map(drop) })
+        Box::pin(self.delete(key))
     }
 
     fn interval(&self) -> Duration {

@@ -3,7 +3,8 @@
 //! `MONITOR` shows no results, so the model executes each command itself. Its changes are tentative until a reading of
 //! the key confirms them. If the reading differs, the model reports only the difference to the last reading.
 //!
-//! A key is a lock if a client writes it only if it is absent, or if a script creates it with an expiry.
+//! A key is a lock if a client writes it only if it is absent, or if a script creates it with an expiry. A lock that is
+//! older than the witness shows when a script reads it and then renews it.
 use super::monitor::Command;
 use crate::witness::Scope;
 use splitbrain_core::added::{LockChange, LockEvent};
@@ -49,6 +50,8 @@ pub(super) struct Key {
     /// Name of the lock in events.
     pub label: String,
     pub is_hash: bool,
+    /// Whether `prefix` is the whole name of the key.
+    is_named: bool,
     /// Whether a client has written the key like a lock. Otherwise, it only has the name of one.
     is_exclusive: bool,
     /// Whether a client has counted in the key, as for a fencing token. Such a key is no lock.
@@ -79,6 +82,8 @@ struct Origin {
 #[derive(Default)]
 pub(super) struct Model {
     pub keys: BTreeMap<KeyName, Key>,
+    /// The only database whose keys count, if the URL names one.
+    pub database: Option<u32>,
     /// Whether a key was ignored, because there are too many.
     pub is_full: bool,
     /// Whether the server had no keys when the commands began.
@@ -91,6 +96,8 @@ pub(super) struct Model {
     transactions: BTreeMap<String, u64>,
     /// The hash and the field that the running script has written.
     new_field: Option<(KeyName, Vec<u8>)>,
+    /// The key that the running script has read, and whether it is a hash.
+    checked: Option<(KeyName, bool)>,
 }
 
 fn number(word: Option<&Vec<u8>>) -> Option<i64> {
@@ -137,6 +144,7 @@ impl Key {
             sender: origin.sender,
             ttl: expiry.map(|expiry| millis(expiry - origin.time)),
             permanent: !change.is_end() && lock.content.is_permanent(),
+            named: self.is_named && (self.is_exclusive || expiry.is_some()),
             ..LockEvent::new(&self.label, change, lock.holder)
         };
         // No client can see the state between two commands of a transaction.
@@ -193,7 +201,7 @@ impl Key {
             if is_same_token || (holder.is_some() && old.holder == holder) {
                 let holder = old.holder.or(holder);
                 return self.note(LockChange::Renewed, &Lock { content, holder }, origin);
-            } else if self.is_exclusive && old.content.expiry.is_some() {
+            } else if (self.is_exclusive || self.is_named) && old.content.expiry.is_some() {
                 self.note(LockChange::Released, &old, origin);
             } else {
                 self.lapse(origin.time, i64::MIN);
@@ -221,6 +229,13 @@ impl Key {
         self.lock.is_some()
     }
 
+    /// Returns the value and the holder of the lock at the last reading.
+    pub fn confirmed(&self) -> Option<(&[u8], Option<Name>)> {
+        self.confirmed
+            .as_ref()
+            .map(|lock| (&lock.content.value[..], lock.holder))
+    }
+
     pub fn read_at(&self) -> Option<i64> {
         self.read_at
     }
@@ -239,7 +254,7 @@ impl Model {
     pub fn follow(&mut self, name: &KeyName, scope: &Scope) -> Option<&mut Key> {
         if !self.keys.contains_key(name) {
             let text = String::from_utf8_lossy(&name.1);
-            if !text.starts_with(scope.prefix()) {
+            if !text.starts_with(scope.prefix()) || self.database.is_some_and(|own| own != name.0) {
                 return None;
             } else if self.keys.len() >= MAX_KEYS {
                 let unused = (self.keys.iter()).filter(|(_, key)| !key.is_held() && !key.is_touched);
@@ -250,6 +265,7 @@ impl Model {
                 self.is_full = true;
                 return None;
             }
+            let is_named = scope.is_whole_name(&text);
             let label = if name.0 == 0 {
                 text.into()
             } else {
@@ -259,6 +275,7 @@ impl Model {
                 name.clone(),
                 Key {
                     label,
+                    is_named,
                     ..Key::default()
                 },
             );
@@ -272,7 +289,7 @@ impl Model {
             return;
         }
         self.count += 1;
-        self.new_field = None;
+        (self.new_field, self.checked) = (None, None);
         self.origin.sender = (scope.host_of)(command.client);
         self.origin.transaction = self.transactions.get(command.client).copied().unwrap_or(self.count);
         match command.words[0].as_slice() {
@@ -322,6 +339,9 @@ impl Model {
             }
             (b"hincrby" | b"hset", [field, _]) if is_in_script => self.new_field = Some((name, field.clone())),
             (b"expire" | b"pexpire" | b"expireat" | b"pexpireat", [_]) => self.expire(&name, until, scope),
+            (b"get" | b"hexists", _) if is_in_script && !self.saw_all_commands => {
+                self.checked = Some((name, verb == b"hexists"))
+            }
             (b"persist", []) => self.expire(&name, None, scope),
             _ => {}
         }
@@ -332,12 +352,13 @@ impl Model {
         let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
         let expiry = (options.windows(2)).find_map(|pair| expiry(&pair[0], pair.get(1), origin.time));
         let is_exclusive = has(b"nx") || (is_in_script && expiry.is_some());
-        let is_wanted = is_exclusive || scope.keys.prefix.is_some() || self.keys.contains_key(name);
+        let is_named = scope.is_whole_name(&String::from_utf8_lossy(&name.1));
+        let is_wanted = is_exclusive || is_named || self.keys.contains_key(name);
         let Some(key) = is_wanted.then(|| self.follow(name, scope)).flatten() else {
             return;
         };
         (key.is_touched, key.is_hash) = (true, false);
-        key.is_exclusive |= is_exclusive || scope.keys.prefix.is_some();
+        key.is_exclusive |= is_exclusive;
         let value = value[..value.len().min(VALUE_BYTES)].to_vec();
         // An older key with the same value and no expiry would look like a success.
         key.is_doubtful |= key.read_at.is_none() && expiry.is_none() && !saw_all_commands;
@@ -366,6 +387,11 @@ impl Model {
     fn expire(&mut self, name: &KeyName, expiry: Option<i64>, scope: &Scope) {
         let origin = self.origin;
         let field = self.new_field.take().filter(|(hash, _)| hash == name);
+        if let Some((_, is_hash)) = self.checked.take().filter(|(checked, _)| checked == name)
+            && let Some(key) = self.follow(name, scope)
+        {
+            key.is_hash = is_hash;
+        }
         let is_wanted = field.is_some() || self.keys.contains_key(name);
         let Some(key) = is_wanted.then(|| self.follow(name, scope)).flatten() else {
             return;

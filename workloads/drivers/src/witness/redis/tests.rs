@@ -3,14 +3,14 @@ use super::*;
 const TOKEN: &str = "0123456789abcdef";
 
 /// Runs a script, and returns the events. A line is `TIME CLIENT COMMAND`, or `TIME = [VALUE [EXPIRY]]` for a reading
-/// of the key `k`. The times are in milliseconds.
+/// of the key `k`. The times are in milliseconds. A script that begins after 0 has missed commands.
 fn events(script: &str) -> Vec<String> {
     let scope = Scope {
         keys: Default::default(),
         host_of: Rc::new(|text| text.starts_with('c').then(|| text.parse().ok())?),
     };
     let (mut model, mut events) = (Model::default(), Vec::new());
-    model.saw_all_commands = true;
+    model.saw_all_commands = script.starts_with("0 ");
     for line in script.replace("TOKEN", TOKEN).split(';') {
         let words = Vec::from_iter(line.split_whitespace());
         let time: i64 = words[0].parse().unwrap();
@@ -84,6 +84,13 @@ fn a_race_at_the_expiry_has_a_known_winner_only_with_a_token() {
     };
     assert_eq!(race("1")[1..], ["Expired c1 by ?", "Granted ? by ? 952"]);
     assert_eq!(race("TOKEN")[1..], ["Expired c1 by ?", "Granted c3 by ? 952"]);
+}
+
+#[test]
+fn an_older_lock_shows_at_its_renewal() {
+    let script = "9 c1 EVAL script 1 k; 9 lua hexists k id:1; 9 lua pexpire k 2000; 59 = id:1 2009";
+    assert_eq!(events(script), ["Found ? by ? 1950"]);
+    assert_eq!(events(&script.replace("hexists", "sadd")), [""; 0]);
 }
 
 #[test]

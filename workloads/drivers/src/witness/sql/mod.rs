@@ -2,6 +2,8 @@
 //!
 //! The address of a session names the holder of its lock. In a table, only a column can. The tables of known libraries
 //! are data, in `lease_tables.toml`.
+mod revocation;
+
 use super::polled::{self, Held, Listing};
 use super::{Scope, Source, refused};
 use crate::connection::Failure;
@@ -10,15 +12,15 @@ use crate::url::Url;
 use regex::Regex;
 use serde::Deserialize;
 use splitbrain_core::Nanos;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// `objsubid` says whether the program has named the lock with one number of 64 bits, or with two of 32 bits.
 const ADVISORY_LOCKS: &str = "SELECT d.datname || '/' || CASE objsubid WHEN 1 THEN \
     (classid::bigint << 32 | objid::bigint)::text ELSE classid::int || ',' || objid::int END, l.pid, host(client_addr) \
     FROM pg_locks l JOIN pg_database d ON d.oid = l.database LEFT JOIN pg_stat_activity a ON a.pid = l.pid \
-    WHERE locktype = 'advisory' AND granted AND mode = 'ExclusiveLock'";
+    WHERE locktype = 'advisory' AND granted";
 /// MySQL lists its named locks. MariaDB does so only with `performance_schema`, which is off by default.
 const LOCK_NAMES: &str = "SELECT OBJECT_NAME FROM performance_schema.metadata_locks \
     WHERE OBJECT_TYPE = 'USER LEVEL LOCK'";
@@ -30,7 +32,7 @@ const TABLE_ROUNDS: u64 = 5;
 static GET_LOCK: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"(?i)GET_LOCK\(\s*['"]([^'"\\]+)['"]"#).expect("the pattern is valid"));
 static TABLES: LazyLock<Tables> =
-    LazyLock::new(|| toml::from_str(include_str!("../../lease_tables.toml")).expect("a test parses this file"));
+    LazyLock::new(|| toml::from_str(include_str!("../../../lease_tables.toml")).expect("a test parses this file"));
 
 #[derive(Deserialize)]
 struct Tables {
@@ -62,11 +64,26 @@ enum Dialect {
 struct Leases {
     /// Start of the keys of its locks.
     label: String,
+    /// The table with its schema.
+    path: String,
     query: String,
     /// Empty if the plan has no such statement.
     revoke: String,
     is_of_plan: bool,
 }
+
+/// How a lock ends.
+#[derive(Default)]
+enum Ending {
+    /// With the session that has this id.
+    Session(u64),
+    /// By a statement for its row in a table.
+    Row { table: String, statement: String },
+    #[default]
+    Unknown,
+}
+
+type Lock = Held<Ending>;
 
 struct Database<S> {
     session: S,
@@ -75,7 +92,13 @@ struct Database<S> {
     tables: Vec<Leases>,
     /// Names of the locks of MySQL that were seen so far.
     names: BTreeSet<String>,
+    /// Whether the server has listed a name, so that each list has all its named locks.
+    lists_names: bool,
+    /// How often the witness has ended each lease. A row of the same holder is then a new grant.
+    endings: BTreeMap<String, u32>,
     rounds: u64,
+    /// Time of the last search for tables.
+    searched: Instant,
 }
 
 pub(super) async fn postgres(url: &Url, scope: Scope) -> Result<Box<dyn Source>, Failure> {
@@ -122,7 +145,10 @@ impl<S: Sql> Database<S> {
             names: BTreeSet::from_iter(scope.keys.prefix.clone()),
             scope,
             tables: Vec::new(),
+            lists_names: false,
+            endings: BTreeMap::new(),
             rounds: 0,
+            searched: Instant::now(),
         }
     }
 
@@ -142,6 +168,7 @@ impl<S: Sql> Database<S> {
             let revoke = self.scope.keys.revoke.clone().unwrap_or_default();
             return Ok(vec![Leases {
                 label: String::new(),
+                path: "query".into(),
                 query,
                 revoke,
                 is_of_plan: true,
@@ -149,7 +176,12 @@ impl<S: Sql> Database<S> {
         }
         let names = Vec::from_iter(TABLES.table.iter().map(|table| table.name.as_str())).join("', '");
         let list = "SELECT table_schema, table_name FROM information_schema.tables WHERE lower(table_name) IN";
-        let (found, dialect) = (self.rows(&format!("{list} ('{names}')")).await?, self.dialect);
+        // MySQL lists the tables of all its databases.
+        let own = match self.dialect {
+            Dialect::Postgres => "ORDER BY table_schema <> current_schema(), 1",
+            Dialect::MySql => "AND (DATABASE() IS NULL OR HEX(table_schema) = HEX(DATABASE())) ORDER BY 1",
+        };
+        let (found, dialect) = (self.rows(&format!("{list} ('{names}') {own}")).await?, self.dialect);
         let leases = |row: &Row| {
             let (schema, name) = (column(row, 0)?, column(row, 1)?);
             let table = TABLES
@@ -167,6 +199,7 @@ impl<S: Sql> Database<S> {
                 query: own.query.replace("{table}", &path),
                 revoke: own.revoke.replace("{table}", &path),
                 is_of_plan: false,
+                path,
             })
         };
         Ok(found.iter().filter_map(leases).collect())
@@ -175,9 +208,10 @@ impl<S: Sql> Database<S> {
     /// Returns the key, the session and the address of each lock of a session.
     async fn session_locks(&mut self) -> Result<Vec<Row>, Failure> {
         if self.dialect == Dialect::Postgres {
-            return self.rows(ADVISORY_LOCKS).await;
+            return self.rows(&format!("{ADVISORY_LOCKS} AND mode = 'ExclusiveLock'")).await;
         }
         let listed = self.rows(LOCK_NAMES).await.unwrap_or_default();
+        self.lists_names |= !listed.is_empty();
         let waiting = self.rows(WAITING_STATEMENTS).await?;
         let awaited = (waiting.iter()).filter_map(|row| Some(GET_LOCK.captures(column(row, 0)?)?.get(1)?.as_str()));
         let mut names = BTreeSet::from_iter(listed.iter().filter_map(|row| column(row, 0)).chain(awaited));
@@ -205,7 +239,7 @@ impl<S: Sql> Database<S> {
 }
 
 /// Returns `None` if the row has no holder, or has expired.
-fn lease(row: &Row, label: &str, scope: &Scope) -> Option<Held> {
+fn lease(row: &Row, label: &str, scope: &Scope) -> Option<Lock> {
     let (key, holder) = (column(row, 0)?, column(row, 1).filter(|holder| !holder.is_empty())?);
     let left = match column(row, 2).and_then(|seconds| seconds.parse().ok()) {
         Some(seconds) => Some(Nanos::from(Duration::try_from_secs_f64(f64::min(seconds, 1e9)).ok()?)),
@@ -216,25 +250,33 @@ fn lease(row: &Row, label: &str, scope: &Scope) -> Option<Held> {
         grant: holder.to_string(),
         holder: (scope.host_of)(holder),
         left,
-        renewal: column(row, 3).map(String::from),
+        renewal: (row.len() > 3).then(|| format!("{:?}", &row[3..])),
         ..Held::default()
     })
 }
 
 impl<S: Sql> Listing for Database<S> {
+    type Handle = Ending;
+
     const IS_REPLICATED: bool = false;
 
-    async fn end(&mut self, handle: &str) -> Result<(), Failure> {
-        match handle {
-            "" => Err(refused(
-                "the witness cannot end this lease: add revoke to [deploy.witness]",
+    async fn end(&mut self, lock: &Lock) -> Result<(), Failure> {
+        match &lock.handle {
+            Ending::Session(id) => self.end_session(lock, *id).await,
+            Ending::Row { statement, .. } if !statement.is_empty() => self.end_row(lock, statement).await,
+            _ => Err(refused(
+                "the witness has no statement for this: add revoke to [deploy.witness]",
             )),
-            statement => self.rows(statement).await.map(drop),
         }
     }
 
-    async fn list(&mut self) -> Result<Vec<Held>, Failure> {
+    async fn list(&mut self) -> Result<Vec<Lock>, Failure> {
+        let (searched, older) = (
+            self.searched,
+            Vec::from_iter(self.tables.iter().map(|it| it.path.clone())),
+        );
         if self.rounds.is_multiple_of(TABLE_ROUNDS) {
+            self.searched = Instant::now();
             self.tables = self.find_tables().await?;
         }
         self.rounds += 1;
@@ -243,12 +285,10 @@ impl<S: Sql> Listing for Database<S> {
         let of_session = |row: &Row| {
             Some(Held {
                 key: column(row, 0)?.to_string(),
-                handle: match self.dialect {
-                    Dialect::Postgres => format!("SELECT pg_terminate_backend({})", column(row, 1)?),
-                    Dialect::MySql => format!("KILL {}", column(row, 1)?),
-                },
+                handle: Ending::Session(column(row, 1)?.parse().ok()?),
+                has_session: true,
                 grant: column(row, 1)?.to_string(),
-                was_hidden: self.dialect == Dialect::MySql && !known.contains(column(row, 0)?),
+                was_hidden: self.dialect == Dialect::MySql && !self.lists_names && !known.contains(column(row, 0)?),
                 holder: column(row, 2).and_then(|address| (self.scope.host_of)(address)),
                 ..Held::default()
             })
@@ -256,8 +296,13 @@ impl<S: Sql> Listing for Database<S> {
         let mut locks = Vec::from_iter(rows.iter().filter_map(of_session));
         for table in &self.tables {
             let of_row = |row: &Row| {
+                let [key, holder] = [column(row, 0)?, column(row, 1)?].map(|text| self.dialect.literal(text));
                 Some(Held {
-                    handle: table.revoke.replace("{key}", &self.dialect.literal(column(row, 0)?)),
+                    handle: Ending::Row {
+                        table: table.path.clone(),
+                        statement: table.revoke.replace("{key}", &key).replace("{holder}", &holder),
+                    },
+                    unwatched: (!older.contains(&table.path)).then(|| searched.elapsed().into()),
                     ..lease(row, &table.label, &self.scope)?
                 })
             };
@@ -269,6 +314,11 @@ impl<S: Sql> Listing for Database<S> {
             }
         }
         locks.retain(|lock| lock.key.starts_with(self.scope.prefix()));
+        for lock in &mut locks {
+            lock.is_named = self.scope.is_whole_name(&lock.key);
+            lock.grant
+                .extend(self.endings.get(&lock.key).map(|count| format!(" {count}")));
+        }
         Ok(locks)
     }
 }

@@ -1,0 +1,194 @@
+//! Identifies the one lock that the fault `revoke` may end, while the run goes on.
+//!
+//! To its server, an idempotency key or the lock of a job looks like an election lock. The checkers can afford to judge
+//! a lock too many ([`crate::election_locks`]), but a fault cannot afford to delete one. A lock is therefore ended only
+//! if the history shows that it decides who leads, and that no other lock does ([`candidate`]).
+//!
+//! Caveat: if no witness sees the election lock, another lock that the leader takes at its election and then keeps
+//! cannot be told from it.
+mod candidate;
+mod names;
+#[cfg(test)]
+mod tests;
+
+use crate::election_locks::NEAR;
+use crate::grants::{Grant, GrantLog};
+use candidate::{Candidate, Doubt};
+use splitbrain_core::added::AddedEvent;
+use splitbrain_core::model::{LeaderShape, TypedEvent};
+use splitbrain_core::{Body, Kind, Name, Nanos};
+use std::collections::BTreeMap;
+
+/// Time after an election in which the witnesses may still report its lock.
+const SETTLING: Nanos = Nanos(2 * NEAR.0);
+/// Most locks that an error names.
+const MAX_NAMED: usize = 5;
+const REMEDY: &str = "set prefix in [deploy.witness] to the whole name of the election lock";
+
+/// The lock that the fault may end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Revocable {
+    /// Name of the lock.
+    pub name: String,
+    /// The servers to ask, each with the id of its grant.
+    pub grants: Vec<(Name, u64)>,
+}
+
+#[derive(Clone, Copy)]
+struct Election {
+    host: Name,
+    time: Nanos,
+    is_over: bool,
+}
+
+/// What a run has seen of its locks and of its leaders.
+#[derive(Default)]
+pub struct LockEvidence {
+    shape: LeaderShape,
+    /// Whether the leader is older than the run, so that the time of its election is unknown.
+    is_attached: bool,
+    failure_timeout: Nanos,
+    grants: GrantLog,
+    /// The elections of each key. A run without keys has the key `""`.
+    elections: BTreeMap<String, Vec<Election>>,
+    /// Start and name of each job.
+    jobs: Vec<(Nanos, String)>,
+    /// Times at which faults began or ended.
+    faults: Vec<Nanos>,
+}
+
+impl LockEvidence {
+    /// Creates the state at the start of a run.
+    pub fn new(shape: LeaderShape, is_attached: bool, failure_timeout: Nanos) -> LockEvidence {
+        LockEvidence {
+            shape,
+            is_attached,
+            failure_timeout,
+            ..LockEvidence::default()
+        }
+    }
+
+    /// Processes the next event of the history.
+    pub fn apply_event(&mut self, event: &TypedEvent) {
+        self.grants.apply_event(event);
+        match (event.without_key(), &event.added, &event.body) {
+            (Some((key, body)), ..) => self.apply_to_key(key, &body, event.time),
+            (_, Some((_, AddedEvent::Job { key, .. })), _) => self.jobs.push((event.time, key.clone())),
+            (.., Body::Fault(_) | Body::Heal(_)) if event.kind == Kind::Invoke => self.faults.push(event.time),
+            (.., body) if !self.shape.is_keyed => self.apply_to_key("", body, event.time),
+            _ => {}
+        }
+        for host in event.killed_or_exited_hosts() {
+            (self.elections.values_mut().flatten()).for_each(|it| it.is_over |= it.host == *host);
+        }
+    }
+
+    fn apply_to_key(&mut self, key: &str, body: &Body, time: Nanos) {
+        let (Body::Elected { host, .. } | Body::Deposed { host, .. }) = *body else {
+            return;
+        };
+        let elections = self.elections.entry(key.to_string()).or_default();
+        if let Some(last) = elections.iter_mut().rfind(|it| it.host == host) {
+            last.is_over = true;
+        }
+        if matches!(body, Body::Elected { .. }) {
+            let is_over = false;
+            elections.push(Election { host, time, is_over });
+        }
+    }
+
+    /// Returns the time from which a calm run learns nothing more about the lock of a leader that it had at `start`.
+    pub fn settled_at(&self, start: Nanos) -> Nanos {
+        let contacts = self
+            .grants
+            .witnesses()
+            .values()
+            .filter_map(|it| it.contacts.first()?.first());
+        contacts.fold(start, |latest, at| latest.max(at.time)) + self.failure_timeout + SETTLING
+    }
+
+    /// Returns the lock by which `host` leads `key`, or else the first of its keys whose lock is known.
+    ///
+    /// # Errors
+    /// The error names the candidates and a remedy.
+    pub fn identify(&self, host: Name, key: Option<&str>, now: Nanos) -> Result<Revocable, String> {
+        let witnesses = self.grants.witnesses();
+        if witnesses.values().all(|it| it.contacts.len() == it.losses.len()) {
+            return Err("no witness has contact with a lock server: see `splitbrain man witness`".into());
+        }
+        let mut locks = BTreeMap::<_, Vec<&Grant>>::new();
+        for grant in self.grants.grants() {
+            if let Some(witness) = witnesses.get(&grant.server) {
+                let kind = witness.last.server.name();
+                locks.entry((grant.key(), kind)).or_default().push(grant);
+            }
+        }
+        locks.retain(|_, grants| grants.len() > 1 || grants.iter().any(|grant| grant.closed.is_none()));
+        let locks = Vec::from_iter(locks.into_values());
+        let keys = (self.elections.iter()).filter(|(own, _)| key.is_none_or(|key| key == *own));
+        let mut choices = keys.filter_map(|(key, elections)| {
+            let election = elections.iter().rfind(|it| it.host == host && !it.is_over)?;
+            let reign = Reign {
+                run: self,
+                locks: &locks,
+                key,
+                elections,
+                host,
+                start: election.time,
+                now,
+            };
+            Some(reign.choose())
+        });
+        let first = choices.next().ok_or(format!("{host} no longer leads"))?;
+        first.or_else(|why| choices.find_map(Result::ok).ok_or(why))
+    }
+}
+
+/// The reign whose lock is wanted.
+struct Reign<'a> {
+    run: &'a LockEvidence,
+    /// For each lock that is held, or that was granted more than once, its grants on all servers.
+    locks: &'a [Vec<&'a Grant>],
+    key: &'a str,
+    /// All elections of the key.
+    elections: &'a [Election],
+    host: Name,
+    start: Nanos,
+    now: Nanos,
+}
+
+impl Reign<'_> {
+    fn choose(&self) -> Result<Revocable, String> {
+        let host = self.host;
+        let mut all = Vec::from_iter(self.locks.iter().filter_map(|grants| Candidate::of(grants, self)));
+        all.sort_by_key(|it| it.doubt);
+        let beats_all = |one: &&Candidate| all.iter().all(|other| std::ptr::eq(*one, other) || one.beats(other));
+        let mut proven = all.iter().filter(|it| it.doubt.is_none());
+        match (proven.find(beats_all), all.first()) {
+            (Some(lock), _) => lock.revocable(),
+            (None, None) => Err(format!("the witness sees no lock of {host}: {REMEDY}, or set query")),
+            (None, Some(best)) if best.doubt.is_none() => {
+                let rivals = list(all.iter().filter(|other| !best.beats(other)));
+                Err(format!(
+                    "nothing was ended, because each of these can be the election lock: {rivals}: {REMEDY}"
+                ))
+            }
+            (None, Some(_)) => Err(format!(
+                "nothing was ended, because none of these is known to be the election lock: {}: {REMEDY}",
+                list(all.iter())
+            )),
+        }
+    }
+}
+
+fn list<'a>(mut locks: impl Iterator<Item = &'a Candidate<'a>>) -> String {
+    let describe = |lock: &Candidate| match lock.doubt.map(Doubt::describe) {
+        Some(doubt) => format!("'{}' ({doubt})", lock.name),
+        None => format!("'{}'", lock.name),
+    };
+    let named = Vec::from_iter(locks.by_ref().take(MAX_NAMED).map(describe)).join(", ");
+    match locks.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

@@ -1,0 +1,142 @@
+//! Tests that the fault `revoke` ends the election lock and nothing else, on servers that are full of other things.
+use crate::common::{Bench, one_large_cluster};
+
+const PROGRAM: &str = include_str!("witness/crowd.py");
+const REDIS: &str = "servers = 'redis'\nwitness.prefix = 'app/'";
+const ETCD: &str = "servers = 'etcd:1'\nwitness.prefix = 'app/'";
+const POSTGRES: &str = "servers = 'postgres'";
+const MARIADB: &str = "witness.url = 'mysql://app@{ip}:3306/test'
+    server.ports = [3306]
+    server.command = '''PATH=$PATH:/usr/sbin; set -- --no-defaults --datadir=$PWD/db --innodb-log-file-size=8M
+    echo 'CREATE USER app; GRANT ALL ON *.* TO app;' >init.sql
+    mariadb-install-db $* --force >/dev/null; exec mariadbd $* \
+    --socket=m.sock --init-file=$PWD/init.sql --skip-name-resolve --performance-schema \
+    --performance-schema-instrument=wait/lock/metadata/sql/mdl=ON'''";
+
+/// Revokes the lock of `target`, and asserts that all else is unchanged. Returns the output and the logs.
+#[track_caller]
+fn run(deploy: &str, arguments: &str, target: &str, code: i32) -> (String, String) {
+    let (bench, server) = (Bench::new(), arguments.split(' ').next().unwrap());
+    let key = if target == "leader" { "" } else { "app/shard-(?P<key>.)" };
+    let plan = format!(
+        "candidates = 2\nnodes = 1\ntime-limit = '8s'
+         script = [{{ at = '4s', lasting = '3s', target = '{target}', fault = 'revoke' }}]
+         [deploy]\nfailure-timeout = '4s'\n{deploy}
+         [deploy.candidate]\nfiles = ['app']
+         command = '/usr/bin/python3 app {arguments}'\nsetup = '/usr/bin/python3 app {server} seed'
+         observe = {{ elected = '^acquired {key}', deposed = '^lost {key}' }}"
+    );
+    std::fs::write(bench.dir.path().join("app"), PROGRAM).unwrap();
+    std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+    let ran = bench.run("run plan.toml --seed 1");
+    let log = |host| std::fs::read_to_string(bench.latest("candidate").join(format!("logs/{host}-candidate.log")));
+    let logs = ["c1", "c2"].map(|host| log(host).unwrap_or_default()).concat();
+    assert_eq!(logs.lines().find(|line| line.starts_with("gone")), None, "{}", ran.err);
+    let ran = ran.exits(code);
+    let output = ran.err + &ran.out;
+    (Vec::from_iter(output.split_whitespace()).join(" "), logs)
+}
+
+#[track_caller]
+fn assert_ends(deploy: &str, server: &str, lock: &str) {
+    let (output, logs) = run(deploy, server, "leader", 0);
+    assert!(output.contains(&format!("revoke the lock '{lock}' of c")), "{output}");
+    assert!(logs.contains("lost app/leader\nwhole with 2 locks"), "{logs}");
+}
+
+#[track_caller]
+fn assert_refuses(deploy: &str, arguments: &str, reason: &str) {
+    let (output, logs) = run(deploy, arguments, "leader", 4);
+    assert!(output.contains(reason), "{output}");
+    assert!(logs.contains("whole") && !logs.contains("lost"), "{logs}");
+}
+
+#[test]
+fn redis_keeps_orders_idempotency_keys_job_locks_and_other_databases() {
+    assert_ends(REDIS, "Redis", "app/leader");
+}
+
+#[test]
+fn of_two_possible_locks_only_a_named_one_ends() {
+    assert_refuses(
+        REDIS,
+        "Redis twins",
+        "can be the election lock: 'app/leader', 'app/migration'",
+    );
+    let named = "servers = 'redis'\nwitness = { prefix = 'app/leader', url = 'redis://{ip}:6379/0' }";
+    assert!(run(named, "Redis twins", "leader", 0).1.contains("lost app/leader"));
+}
+
+#[test]
+fn a_prefix_without_the_election_lock_ends_nothing() {
+    assert_refuses(&REDIS.replace("app/", "app/job"), "Redis", "(taken after the election)");
+}
+
+#[test]
+fn only_the_lock_of_the_targeted_key_ends() {
+    let (_, logs) = run(REDIS, "Redis shards", "leader:2", 0);
+    assert!(
+        logs.contains("lost app/shard-2") && !logs.contains("lost app/shard-1"),
+        "{logs}"
+    );
+}
+
+#[test]
+fn etcd_keeps_other_keys_and_leases() {
+    assert_ends(ETCD, "Etcd", "app/leader");
+    assert_refuses(ETCD, "Etcd shared", "also has 'other/billing'");
+}
+
+#[test]
+#[ignore = "nightly: needs etcd 3.7.5"]
+fn etcd_that_lists_keys_without_leases_revokes_the_lease() {
+    assert_ends(&ETCD.replace("etcd", "etcd@3.7.5"), "Etcd", "app/leader");
+}
+
+#[test]
+fn postgresql_keeps_other_sessions() {
+    assert_ends(POSTGRES, "Postgres", "postgres/724");
+    assert_refuses(POSTGRES, "Postgres shared", "also has 'postgres/358'");
+}
+
+#[test]
+fn a_lease_whose_name_is_in_two_schemas_stays() {
+    assert_refuses(
+        POSTGRES,
+        "PostgresTable",
+        r#""public"."int_lock" and "production"."int_lock""#,
+    );
+}
+
+#[test]
+fn mariadb_keeps_other_sessions() {
+    assert_ends(MARIADB, "MySql", "app/leader");
+    let narrow = format!("witness.prefix = 'app/'\n{MARIADB}");
+    assert_refuses(&narrow, "MySql shared", "also has 'other/billing'");
+}
+
+#[test]
+fn mariadb_keeps_other_rows_and_databases() {
+    assert_ends(MARIADB, "MySqlTable", "int_lock/r/app/leader");
+}
+
+#[test]
+fn zookeeper_keeps_other_nodes() {
+    let _one = one_large_cluster();
+    assert_ends("servers = 'zookeeper:1'", "ZooKeeper", "/app/leader");
+}
+
+#[test]
+#[ignore = "nightly: needs consul"]
+fn consul_keeps_other_keys_and_sessions() {
+    let consul = ETCD.replace("etcd", "consul");
+    assert_ends(&consul, "Consul", "app/leader");
+    assert_refuses(&consul, "Consul shared", "also has 'other/billing'");
+}
+
+#[test]
+#[ignore = "nightly: needs kubernetes"]
+fn kubernetes_keeps_other_leases() {
+    let _one = one_large_cluster();
+    assert_ends("servers = 'kubernetes:1'", "Kubernetes", "default/leader");
+}
