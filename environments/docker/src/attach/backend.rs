@@ -80,6 +80,7 @@ impl AttachedHosts {
     }
 
     fn kill(&self, target: &Target) -> Result<String> {
+        target.ensure_lasting()?;
         ensure!(self.injects(FaultKind::Kill), "the container still runs");
         self.fleet.let_go(target.host);
         self.run.engine.signal(&target.id, Some("SIGKILL"))?;
@@ -88,6 +89,7 @@ impl AttachedHosts {
     }
 
     fn terminate(&self, target: &Target) -> Result<String> {
+        target.ensure_lasting()?;
         ensure!(
             self.injects(FaultKind::Terminate),
             "the engine has not confirmed the signal"
@@ -136,9 +138,10 @@ impl UserContainers for AttachedHosts {
 
     fn obstacles_to(&self, kind: FaultKind) -> Vec<String> {
         let ends_container = matches!(kind, FaultKind::Kill | FaultKind::Terminate);
-        let removed = (self.targets.values()).filter(|target| ends_container && target.is_removed_at_exit);
-        let explain = |target: &Target| format!("the engine would remove {}: start it without --rm", target.name);
-        removed.map(explain).collect()
+        let ended = self.targets.values().filter(|_| ends_container);
+        ended
+            .filter_map(|target| Some(target.ensure_lasting().err()?.to_string()))
+            .collect()
     }
 
     fn launch_container(&self, launch: &LaunchRequest) -> Result<LaunchResult> {

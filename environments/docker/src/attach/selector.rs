@@ -9,6 +9,8 @@ const SERVICE: &str = "com.docker.compose.service";
 const NUMBER: &str = "com.docker.compose.container-number";
 /// Label of the containers of `docker compose run`.
 const ONE_OFF: &str = "com.docker.compose.oneoff";
+/// Length of the ids that `docker ps` prints.
+const SHORT_ID: usize = 12;
 
 /// A container that a selector has found.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +65,8 @@ fn describe(engine: &Engine, name: &str) -> Result<Option<RunningContainer>> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     ensure!(!name.is_empty() && name.chars().all(is_plain), missing());
     let found = engine.request_if_exists(async |docker| docker.inspect_container(name, None).await)?;
+    // The engine also takes a name such as `db` for the start of an id.
+    let found = found.filter(|it| name.len() >= SHORT_ID || it.name == Some(format!("/{name}")));
     let found = found.with_context(missing)?;
     let name = found.name.unwrap_or_default().trim_start_matches('/').to_string();
     let config = found.config.unwrap_or_default();

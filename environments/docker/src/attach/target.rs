@@ -31,7 +31,7 @@ pub(super) struct Target {
     pub name: String,
     pub id: String,
     /// Whether the engine removes the container when it exits.
-    pub is_removed_at_exit: bool,
+    is_removed_at_exit: bool,
     pub hooks: Hooks,
     /// Whether a termination has preceded the next start. A restart after a crash runs no hook.
     pub is_terminated: AtomicBool,
@@ -52,6 +52,16 @@ pub(super) fn shared_network(targets: &[Target]) -> Result<String> {
 }
 
 impl Target {
+    /// Fails if the end of the program would remove the container, and its anonymous volumes with it.
+    pub fn ensure_lasting(&self) -> Result<()> {
+        ensure!(
+            !self.is_removed_at_exit,
+            "the engine would remove {}: start it without --rm",
+            self.name
+        );
+        Ok(())
+    }
+
     pub fn inspect(engine: &Engine, container: &ComposeContainer, projects: &mut StartedProjects) -> Result<Target> {
         let name = container.container.clone().context("the plan names no container")?;
         let found = engine.inspect(&name)?;

@@ -50,6 +50,11 @@ struct Containers {
 
 impl Containers {
     fn start(faults: &str) -> Containers {
+        let sink = format!("touch /rows; exec perl -MIO::Socket -e '{SINK}'");
+        Containers::start_with("--restart=always", [&sink, APP], &format!("{faults}\n{PLAN}"))
+    }
+
+    fn start_with(policy: &str, [sink, app]: [&str; 2], plan: &str) -> Containers {
         let name = format!("t{}", std::process::id());
         let containers = Containers {
             name,
@@ -57,19 +62,15 @@ impl Containers {
         };
         let (name, label) = (&containers.name, format!("--label=test={}", containers.name));
         sh("docker", &["network", "create", "--internal", name]);
-        let sink = format!("touch /rows; exec perl -MIO::Socket -e '{SINK}'");
-        for (n, (host, script)) in [("sink", sink.as_str()), ("first", APP), ("second", APP)]
-            .iter()
-            .enumerate()
-        {
+        for (n, (host, script)) in [("sink", sink), ("first", app), ("second", app)].iter().enumerate() {
             let flags = format!(
-                "run --detach --restart=always {label} --name={name}-{n} --network={name} --network-alias={host} \
+                "run --detach {policy} {label} --name={name}-{n} --network={name} --network-alias={host} \
                  --hostname={host} {} bash -c",
                 base_image()
             );
             sh("docker", &Vec::from_iter(flags.split(' ').chain([*script])));
         }
-        let plan = format!("{faults}\n{PLAN}").replace("NAME", name);
+        let plan = plan.replace("NAME", name);
         std::fs::write(containers.bench.dir.path().join("plan.toml"), plan).unwrap();
         containers
     }
@@ -188,6 +189,88 @@ fn a_partition_holds_across_an_exit_and_earlier_data_is_not_judged() {
         "valid"
     );
     containers.assert_given_back();
+}
+
+#[test]
+fn no_command_removes_a_container_or_finds_it_by_the_start_of_its_id() {
+    let _one = one_docker_run();
+    let containers = Containers::start_with("--rm", ["touch /rows; sleep 600", APP], PLAN);
+    let run = containers.arguments();
+    for line in [
+        format!("{run} --time-limit 2s --check-standbys"),
+        run.replace("run plan.toml", "init"),
+    ] {
+        let ran = containers.bench.run(&line);
+        assert_eq!([0, 1, 2].map(|n| containers.state(n)), ["running no"; 3]);
+        let error = ran.exits(2).err;
+        assert!(error.contains("start it without --rm"), "{error}");
+    }
+    let id = sh("docker", &["inspect", "--format={{.Id}}", &containers.container(0)]);
+    let ran = containers
+        .bench
+        .run(&format!("run plan.toml --dry-run --attach name={}", &id[..6]));
+    assert!(ran.err.contains("no container has the name"), "{}", ran.err);
+}
+
+/// Functions for the gateway of etcd. `take KEY VALUE LEASE` creates a key.
+const ETCD_CLIENT: &str = r#"post() (
+        exec 3<>/dev/tcp/sink/2379
+        printf 'POST /v3/%s HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' $1 ${#2} "${2//\'/\"}" >&3; tail -n 1 <&3
+    )
+    grant() { post lease/grant "{'ID':$1,'TTL':$2}" | grep -q TTL; }
+    take() {
+        local key="'key':'$(printf $1 | base64)'" rest="'value':'$(printf $2 | base64)','lease':$3"
+        post kv/txn "{'compare':[{$key,'target':'CREATE'}],'success':[{'request_put':{$key,$rest}}]}" |
+            grep -q succeeded
+    }
+"#;
+
+#[test]
+fn a_revocation_leaves_the_other_keys_of_an_attached_server() {
+    let _one = one_docker_run();
+    let etcd = "exec etcd --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://sink:2379";
+    let app = r#"until id=$SRANDOM; grant $id 5 && take app/leader $HOSTNAME $id; do sleep 0.5; done
+        echo won; while post lease/keepalive "{'ID':$id}" | grep -q TTL; do sleep 0.5; done; echo lost; sleep 600"#;
+    let plan = "time-limit = '4s'
+        script = [{ at = '0s', lasting = '3s', fault = 'revoke', target = 'leader' }]
+        compose.candidates = 'NAME-1, NAME-2'
+        [deploy]
+        failure-timeout = '5s'
+        witness.prefix = 'app/'
+        candidate.observe = { elected = '^won', deposed = '^lost' }";
+    let containers = Containers::start_with("--restart=always", [etcd, &format!("{ETCD_CLIENT}{app}")], plan);
+    let on_server = |script: &str| {
+        let script = format!("{ETCD_CLIENT}{script}");
+        sh(
+            "docker",
+            &[
+                "exec",
+                &containers.container(0),
+                "timeout",
+                "120",
+                "bash",
+                "-c",
+                &script,
+            ],
+        )
+    };
+    on_server(
+        "until grant 1 600; do sleep 0.2; done; take app/mail x 1; take other/mail x 1
+         for host in first second; do take app/orders/$host $host 0; done",
+    );
+    // The keys from `app/m` on.
+    let others = || on_server(r#"post kv/range "{'key':'YXBwL20=','range_end':'AA=='}" | grep -o kvs.*"#);
+    let before = others();
+    assert!(before.contains(r#""count":"4""#), "{before}");
+    let ran = containers.bench.run(&containers.arguments());
+    assert_eq!(others(), before);
+    let output = ran.exits(0).err;
+    assert!(output.contains("revoke the lock 'app/leader'"), "{output}");
+    assert!(
+        [1, 2]
+            .iter()
+            .any(|n| sh("docker", &["logs", &containers.container(*n)]).contains("lost"))
+    );
 }
 
 #[test]

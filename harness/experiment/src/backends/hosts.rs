@@ -71,7 +71,9 @@ impl RunStartInput<'_> {
         // A rejecting partition uses the mechanism of connection faults.
         let rejecting = (self.plan.script.iter().any(|fault| fault.reject)).then_some(FaultKind::Connection);
         let recording = (!self.plan.hosts.record_calls.is_empty()).then_some(FaultKind::Point);
-        for kind in &self.plan.fault_kinds() | &rejecting.into_iter().chain(recording).collect() {
+        let checks_attached = self.plan.check_standbys == Some(true) && self.plan.compose.attach.is_some();
+        let killing = checks_attached.then_some(FaultKind::Kill);
+        for kind in &self.plan.fault_kinds() | &[rejecting, recording, killing].into_iter().flatten().collect() {
             let missing = hosts.check_fault_support(kind);
             problems.extend(missing.iter().map(|why| format!("{} faults: {why}", kind.name())));
         }

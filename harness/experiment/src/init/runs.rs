@@ -97,8 +97,9 @@ impl<'a> Runs<'a> {
         // The setup phase lasts until the first fault, and its time limit follows from this key.
         plan.deploy.failure_timeout = Some((patience * 4).min(Nanos::secs(3600)));
         plan.options.remove("recovery");
-        // A pod gets only the containers that the planned faults need. The run ends long before these faults.
-        if plan.attaches_to_pods() {
+        // A pod gets only the containers that the planned faults need, and a container that they would remove is
+        // refused. The run ends long before these faults.
+        if plan.attaches_to_pods() || plan.compose.attach.is_some() {
             let (second, kinds) = (
                 Nanos::secs(1),
                 [FaultKind::Kill, FaultKind::Terminate, FaultKind::Pause],
