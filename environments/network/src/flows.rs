@@ -43,9 +43,17 @@ struct Active {
     /// Mode and connections of a connection fault.
     connections: Option<(ConnectionMode, Vec<TcpSocket>)>,
     queue: Option<NetfilterQueue>,
-    proxy: Option<Proxy>,
+    redirection: Option<Redirection>,
     /// Hosts that must refuse a connection.
     refusing: Vec<IpAddr>,
+}
+
+struct Redirection {
+    proxy: Proxy,
+    peers: Vec<IpAddr>,
+    port: Option<u16>,
+    /// Connections that are older than the rules.
+    direct: Vec<TcpSocket>,
 }
 
 /// Describes which sockets a connection fault may select.
@@ -190,7 +198,12 @@ impl FlowFaults {
             rule.redirect(proxy.port, OWN_MARK)
         }));
         let active = Active {
-            proxy: Some(proxy),
+            redirection: Some(Redirection {
+                proxy,
+                peers: peers.into_keys().collect(),
+                port,
+                direct: sockets::established()?,
+            }),
             ..Active::default()
         };
         self.inject(fault, &rules, active, bypass)?;
@@ -297,7 +310,7 @@ impl FlowFaults {
         for ip in &active.refusing {
             self.ensure_refused(fault, *ip)?;
         }
-        if let Some(failed) = active.proxy.as_ref().map(Proxy::failed_requests) {
+        if let Some(failed) = active.redirection.as_ref().map(|it| it.proxy.failed_requests()) {
             return Ok(match failed {
                 0 => Proof::RULES_WITHOUT_EFFECT.to_string(),
                 _ => format!("{failed} requests have failed"),
@@ -353,7 +366,7 @@ impl FlowFaults {
         // The held packets leave before the removal of the rules, so that new packets do not overtake them.
         let early = active.queue.as_mut().map(release).transpose()?;
         self.table.remove(fault)?;
-        active.proxy.iter().try_for_each(reset_clients)?;
+        active.redirection.iter().try_for_each(reset_clients)?;
         if let Some((early, late)) = early.zip(active.queue.as_mut().map(release).transpose()?) {
             observed += &format!(", {} held packets were delivered", early + late);
         }
@@ -365,11 +378,28 @@ impl FlowFaults {
 }
 
 /// Without its last redirecting rule, the kernel translates no address, so no client would see the proxy close.
-fn reset_clients(proxy: &Proxy) -> io::Result<()> {
+fn reset_clients(
+    Redirection {
+        proxy,
+        peers,
+        port,
+        direct,
+    }: &Redirection,
+) -> io::Result<()> {
     let (served, others): (Vec<_>, Vec<_>) =
         (sockets::established()?.into_iter()).partition(|it| it.local_port == proxy.port && it.is_accepted);
     let is_client = |it: &&TcpSocket| !it.is_accepted && served.iter().any(|end| end.remote.port() == it.local_port);
-    others.iter().filter(is_client).try_for_each(TcpSocket::destroy)
+    // Connections to different addresses can have the same local port.
+    let is_redirected = |it: &&TcpSocket| {
+        peers.contains(&it.remote.ip())
+            && port.is_none_or(|port| port == it.remote.port())
+            && !direct.iter().any(|older| older.is(it))
+    };
+    others
+        .iter()
+        .filter(is_client)
+        .filter(is_redirected)
+        .try_for_each(TcpSocket::destroy)
 }
 
 fn packets_of(socket: &TcpSocket, direction: Direction) -> Rule {

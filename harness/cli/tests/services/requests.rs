@@ -69,6 +69,21 @@ fn a_client_that_waits_for_a_reply_sees_the_healing() {
 }
 
 #[test]
+fn the_healing_spares_a_connection_with_the_local_port_of_a_client() {
+    let bystander = "from socket import *
+def connect(address):
+    end = socket(); end.setsockopt(SOL_SOCKET, SO_REUSEADDR, 1); end.bind((str(), 20000)); end.connect(address)
+    return end
+server = create_server((str(), 0))
+spared, client = connect(server.getsockname()), connect(('s1', 6379))
+try: client.recv(1)
+except OSError: __import__('time').sleep(0.3); spared.send(b'x'); print('spared')";
+    let ask = format!("redis-cli -h s1 set k v | grep -q READONLY && /usr/bin/python3 -c \"{bystander}\"; echo WORKS");
+    let answers = answers("servers = 'redis'", "answer = 'read-only'", &ask);
+    assert!(answers.iter().any(|it| it == "spared WORKS"), "{answers:?}");
+}
+
+#[test]
 fn postgresql_refuses_writes_and_serves_reads() {
     let ask = r#"psql -h s1 -U postgres -Atq -c 'select 7' -c 'begin read write' \
         -c "create temp table t (a int); select 'WORKS'" 2>&1 | grep -v ^CONTEXT"#;
