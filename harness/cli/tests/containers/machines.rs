@@ -169,6 +169,7 @@ fn runs_attach_to_a_vagrant_cluster() {
     cluster.await_state(&before);
     an_ssh_machine_must_opt_in(&cluster);
     the_units_around_a_killed_one_end_up_as_before(&cluster);
+    probes_reach_only_the_units_of_the_plan(&cluster);
     let before = cluster.state();
     a_fault_hits_one_unit(&cluster);
     systemd_may_restart_a_killed_unit(&cluster);
@@ -241,6 +242,26 @@ fn the_units_around_a_killed_one_end_up_as_before(cluster: &Cluster) {
             .then_some(())
             .ok_or(states)
     });
+}
+
+fn probes_reach_only_the_units_of_the_plan(cluster: &Cluster) {
+    let listen = "$s = IO::Socket::INET->new(LocalPort => shift, Listen => 9); mkdir $ARGV[0] while $s->accept";
+    for (unit, port) in [("foreign", 7001), ("tested", 7002)] {
+        let start = format!("systemd-run --unit {unit} perl -MIO::Socket /opt/listen {port} /tmp/{unit}-probed");
+        cluster.on("db1", &format!("echo '{listen}' >/opt/listen; {start}"));
+    }
+    let plan =
+        "environment = 'vagrant'\ndeploy.server = { machines = 'db1', units = ['tested'], observe.survey = true }";
+    cluster.write("survey.toml", plan);
+    let run = cluster.bench.command("run survey.toml").spawn().unwrap();
+    let probed = || cluster.on("db1", "echo /tmp/*-probed");
+    eventually("a probe", PATIENCE, || {
+        probed().contains("tested").then_some(()).ok_or_else(probed)
+    });
+    sh("kill", &["-INT", &run.id().to_string()]);
+    run.wait_with_output().unwrap();
+    assert_eq!(probed().trim(), "/tmp/tested-probed");
+    cluster.on("db1", "systemctl stop foreign tested");
 }
 
 fn a_fault_hits_one_unit(cluster: &Cluster) {

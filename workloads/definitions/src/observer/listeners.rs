@@ -10,16 +10,26 @@ const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const LISTEN: u32 = 10;
 /// Size of `struct nlmsghdr` and `struct inet_diag_req_v2` together.
 const REQUEST_BYTES: usize = 72;
+/// Size of `struct nlmsghdr` and `struct inet_diag_msg` together.
+const REPLY_BYTES: usize = 88;
+const INET_DIAG_CGROUP_ID: u16 = 21;
 
-pub(super) fn listening_ports() -> BTreeSet<u16> {
-    from_kernel().unwrap_or_else(from_tables)
+/// Each port with the id of the control group that has opened it, if the kernel tells.
+type Listeners = BTreeSet<(u16, Option<u64>)>;
+
+pub(super) fn listeners() -> Listeners {
+    from_kernel().unwrap_or_else(|| from_tables().into_iter().map(|port| (port, None)).collect())
 }
 
-fn from_kernel() -> Option<BTreeSet<u16>> {
+pub(super) fn listening_ports() -> BTreeSet<u16> {
+    listeners().into_iter().map(|(port, _)| port).collect()
+}
+
+fn from_kernel() -> Option<Listeners> {
     Some(&of_family(libc::AF_INET)? | &of_family(libc::AF_INET6)?)
 }
 
-fn of_family(family: i32) -> Option<BTreeSet<u16>> {
+fn of_family(family: i32) -> Option<Listeners> {
     let mut request = [0; REQUEST_BYTES];
     request[..4].copy_from_slice(&(REQUEST_BYTES as u32).to_ne_bytes());
     request[4..6].copy_from_slice(&SOCK_DIAG_BY_FAMILY.to_ne_bytes());
@@ -43,8 +53,19 @@ fn of_family(family: i32) -> Option<BTreeSet<u16>> {
                 // The end of the list and a refusal both start with an error number.
                 return (message.get(16..20)? == [0; 4]).then_some(ports);
             }
-            ports.insert(u16::from_be_bytes(*message.get(20..)?.first_chunk()?));
+            let port = u16::from_be_bytes(*message.get(20..)?.first_chunk()?);
+            ports.insert((port, control_group(message.get(REPLY_BYTES..)?)));
         }
+    }
+}
+
+fn control_group(mut attributes: &[u8]) -> Option<u64> {
+    loop {
+        let (&[a, b, c, d], value) = attributes.split_first_chunk()?;
+        if u16::from_ne_bytes([c, d]) == INET_DIAG_CGROUP_ID {
+            return value.first_chunk().copied().map(u64::from_ne_bytes);
+        }
+        attributes = attributes.get(usize::from(u16::from_ne_bytes([a, b])).max(4).next_multiple_of(4)..)?;
     }
 }
 
@@ -73,7 +94,7 @@ mod tests {
     fn an_open_port_is_found() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        assert!(from_kernel().unwrap().contains(&address.port()));
+        assert!(from_kernel().unwrap().iter().any(|(port, _)| *port == address.port()));
         assert!(from_tables().contains(&address.port()));
         assert_eq!(
             listening_port("0: 0100007F:1F90 0100007F:A001 01 00000000:00000000"),

@@ -31,6 +31,7 @@ mod shell;
 mod source;
 mod startup;
 mod survey;
+mod unit_ports;
 mod variables;
 mod witnesses;
 
@@ -153,13 +154,15 @@ pub struct AllSettings {
 }
 
 /// Says which ports a survey may ask, and at which address.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct SurveyScope {
     /// Whether the program runs before its observer, so that the ports that are open already can be its own.
     pub has_older_ports: bool,
     /// Whether the address of the host survives a restart.
     pub has_fixed_address: bool,
+    /// The units of an attached machine, which can have further services.
+    pub units: Vec<String>,
 }
 
 /// Settings for the keys and the jobs of the judged election.
@@ -407,7 +410,7 @@ impl Observer for ProgramObserver {
             }
         };
         let ports = observe.filter(|observe| observe.survey);
-        let ports = ports.map(|_| PortSurvey::new(&self.settings, self.survey, &self.keys.observe, &self.leadership));
+        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.survey, &self.keys.observe, &self.leadership));
         let survey = async {
             match ports {
                 Some(ports) => ports?.run().await,

@@ -6,6 +6,7 @@ use super::listeners::listening_ports;
 use super::pages::{self, BLIND_TIME, WatchedPage};
 use super::source::Source;
 use super::startup::Wait;
+use super::unit_ports::UnitPorts;
 use super::variables::Variables;
 use super::{GATE_PORT, ObserverSettings, SurveyScope};
 use crate::probe::{self, DATABASE, Fact, Kind, Probe};
@@ -36,6 +37,7 @@ pub(super) struct PortSurvey<'a> {
     probes: Vec<Probe>,
     addresses: &'static [&'static str],
     foreign: BTreeSet<u16>,
+    units: &'a [String],
     /// Newest value of each fact of each probe.
     facts: RefCell<BTreeMap<String, String>>,
 }
@@ -44,7 +46,7 @@ impl<'a> PortSurvey<'a> {
     /// Must be called before the program starts.
     pub fn new(
         settings: &'a ObserverSettings,
-        scope: SurveyScope,
+        scope: &'a SurveyScope,
         keys: &ObserveKeys,
         leadership: &'a Leadership,
     ) -> Result<PortSurvey<'a>> {
@@ -57,6 +59,7 @@ impl<'a> PortSurvey<'a> {
             leadership,
             addresses: &["{ip}", "127.0.0.1"][usize::from(!scope.has_fixed_address)..],
             foreign: older.chain(private).chain([GATE_PORT]).collect(),
+            units: &scope.units,
             probes,
             facts: RefCell::default(),
         })
@@ -64,8 +67,9 @@ impl<'a> PortSurvey<'a> {
 
     pub async fn run(self) -> Result<()> {
         let (mut known, mut watched) = (self.foreign.clone(), FuturesUnordered::new());
+        let mut ports = UnitPorts::new(self.units);
         loop {
-            let new = listening_ports().into_iter().filter(|port| known.insert(*port));
+            let new = ports.take_new().into_iter().filter(|port| known.insert(*port));
             watched.extend(new.map(|port| self.watch(port)));
             tokio::select! {
                 Some(ended) = watched.next() => ended?,

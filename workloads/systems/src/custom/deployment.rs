@@ -109,6 +109,10 @@ impl<'a> Deployment<'a> {
             survey: SurveyScope {
                 has_older_ports: self.plan.placement.is_supervised(),
                 has_fixed_address: !self.plan.placement.has_attached_containers(),
+                units: (self.plan.deploy.targets.iter())
+                    .filter(|machine| machine.host == settings.host)
+                    .flat_map(|machine| machine.units.clone())
+                    .collect(),
             },
         };
         if self.plan.deploy.has_clients() {
