@@ -8,7 +8,7 @@ const POSTGRES: &str = "servers = 'postgres'";
 const MARIADB: &str = "witness.url = 'mysql://app@{ip}:3306/test'
     server.ports = [3306]
     server.command = '''PATH=$PATH:/usr/sbin; set -- --no-defaults --datadir=$PWD/db --innodb-log-file-size=8M
-    echo 'CREATE USER app; GRANT ALL ON *.* TO app;' >init.sql
+    printf '%s;\\n' 'CREATE USER app' 'GRANT ALL ON *.* TO app' 'FLUSH PRIVILEGES' >init.sql
     mariadb-install-db $* --force >/dev/null; exec mariadbd $* \
     --socket=m.sock --init-file=$PWD/init.sql --skip-name-resolve --performance-schema \
     --performance-schema-instrument=wait/lock/metadata/sql/mdl=ON'''";
@@ -96,7 +96,8 @@ fn etcd_that_lists_keys_without_leases_revokes_the_lease() {
 #[test]
 fn postgresql_keeps_other_sessions() {
     assert_ends(POSTGRES, "Postgres", "postgres/724");
-    assert_refuses(POSTGRES, "Postgres shared", "also has 'postgres/358'");
+    let named = format!("witness.prefix = 'postgres/724'\n{POSTGRES}");
+    assert_refuses(&named, "Postgres shared", "also has 'postgres/358'");
 }
 
 #[test]
