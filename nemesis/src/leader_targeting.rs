@@ -12,7 +12,7 @@ use splitbrain_core::event::{Kind, TargetMatch};
 use splitbrain_core::fault::Target;
 use splitbrain_core::model::{Model, Subject, TypedEvent};
 use splitbrain_core::op::{Role, Status};
-use splitbrain_core::{Action, Body, Epoch, FaultKind, Name, Reign, SmallMap};
+use splitbrain_core::{Action, Body, Epoch, FaultKind, Name, Nanos, Reign, SmallMap};
 
 /// Leadership that a host has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,9 @@ pub(crate) struct LeaderTargeting {
     /// Last status of each host: a word such as `leads` or `follows`, and the reported epoch.
     answers: SmallMap<Name, (&'static str, Epoch)>,
     /// Hosts that led before the last reset. A leader that is known by its work answers only with its next work.
-    earlier_leaders: Vec<Name>,
+    earlier_leaders: SmallMap<Name, Claim>,
+    /// If work is the only signal: the key `idle` of the plan, or zero.
+    pub(crate) work_gap: Option<Nanos>,
     watched: Vec<Watched>,
     expected_exits: ExpectedExits,
     /// Whether all hosts can lead at once: they share keys, permits or jobs, or each one accepts writes.
@@ -69,6 +71,9 @@ impl LeaderTargeting {
             )),
             None => Ok(LeaderTargeting {
                 can_all_lead: !holders.shape().is_single() || plan.subject == Subject::Database,
+                work_gap: (plan.deploy.judged_signal())
+                    .filter(|signal| signal.elected.is_none() && !signal.is_sampled())
+                    .map(|signal| signal.idle.unwrap_or_default()),
                 holders,
                 ..LeaderTargeting::default()
             }),
@@ -77,8 +82,11 @@ impl LeaderTargeting {
 
     /// Forgets which hosts claim to lead, because that information may be outdated.
     pub(crate) fn reset(&mut self) {
-        self.earlier_leaders.retain(|host| self.answers.get(host).is_none());
-        self.earlier_leaders.extend(self.claims.iter().map(|(host, _)| *host));
+        self.earlier_leaders
+            .extract_if(|host, _| self.answers.contains_key(host));
+        for (host, claim) in self.claims.iter() {
+            self.earlier_leaders.insert(*host, *claim);
+        }
         self.claims.clear();
         self.answers.clear();
     }
@@ -122,7 +130,7 @@ impl LeaderTargeting {
     pub(crate) fn standbys(&self, hosts: &[Name]) -> Vec<Name> {
         let leader = self.leader(hosts, None).map(|(host, _)| host);
         let others = hosts.iter().copied().filter(|host| Some(*host) != leader);
-        let may_lead = |host: &Name| self.earlier_leaders.contains(host) && self.answers.get(host).is_none();
+        let may_lead = |host: &Name| self.earlier_leaders.contains_key(host) && self.answers.get(host).is_none();
         let idle = Vec::from_iter(others.clone().filter(|host| !self.leads(*host) && !may_lead(host)));
         match idle.is_empty() && self.can_all_lead {
             true => others.collect(),
@@ -213,6 +221,13 @@ impl LeaderTargeting {
                 }
                 self.lost(*host, |claim| claim.reign <= *reign, "was deposed");
             }
+            // Rare work can fall between all requests, which then fail.
+            (Body::Worked { host, .. }, _) if self.work_gap.is_some() && !self.answers.contains_key(host) => {
+                if let Some(&claim) = self.earlier_leaders.get(host) {
+                    self.claims.insert(*host, claim);
+                    self.answers.insert(*host, ("works", claim.epoch));
+                }
+            }
             _ if event.added().is_some() => {
                 for watched in self.watched.iter_mut().filter(|watched| !watched.is_power_cut) {
                     let host = watched.host;
@@ -225,7 +240,7 @@ impl LeaderTargeting {
             (Body::Started { host, .. }, _) => {
                 self.claims.remove(host);
                 self.answers.remove(host);
-                self.earlier_leaders.retain(|other| other != host);
+                self.earlier_leaders.remove(host);
                 self.lost(*host, |_| true, "was restarted");
             }
             (Body::Exited { host, .. }, _) => {

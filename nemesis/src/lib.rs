@@ -153,7 +153,9 @@ impl Nemesis {
     pub fn set_timers_of_episodes(&mut self, failure_timeout: Nanos, recovery_timeout: Nanos) {
         // The checkers can judge jobs that start at least twice in the recovery time.
         let next_job = Nanos(recovery_timeout.0 / 2 * u64::from(self.leaders.holders.shape().has_job_lines));
-        self.leader_timeout = LEADER_TIMEOUT.max(next_job);
+        self.leader_timeout = LEADER_TIMEOUT
+            .max(next_job)
+            .max(self.leaders.work_gap.unwrap_or_default());
         self.recovery_timeout = recovery_timeout;
         if let Some(episodes) = &mut self.episodes {
             (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);

@@ -305,6 +305,25 @@ fn the_leader_of_a_pool_has_run_the_last_job_and_all_others_stand_by() {
 }
 
 #[test]
+fn work_replaces_an_answer_if_it_is_the_only_signal() {
+    let hosts = ["n1", "n2"].map(name);
+    for (elected_line, target) in [(None, Some(name("n2"))), (Some("won"), None)] {
+        let mut plan = Plan::new("candidate", splitbrain_core::Environment::Local);
+        let observe = plan.deploy.candidate.observe.get_or_insert_default();
+        (observe.elected, observe.work) = (elected_line.map(String::from), Some("sent".into()));
+        let mut leaders = LeaderTargeting::new(&Model::of(&plan)).unwrap();
+        leaders.notify(&TypedEvent::of(&elected("n2", 0, 1)));
+        leaders.reset();
+        assert_eq!(leaders.leader(&hosts, None), None);
+        for host in hosts {
+            let line = "sent".into();
+            leaders.notify(&TypedEvent::of(&event(Kind::Info, Body::Worked { host, line })));
+        }
+        assert_eq!(leaders.leader(&hosts, None).map(|(host, _)| host), target);
+    }
+}
+
+#[test]
 fn only_with_keys_can_a_leader_be_a_standby() {
     for (elected_line, standbys) in [("(?P<key>.)", vec![name("n2")]), ("won", Vec::new())] {
         let mut leaders = of_program(Some(elected_line), None);
