@@ -164,11 +164,16 @@ const JOB_CHECKERS: &[CheckerInfo] = &[
     takeovers::CHECKER,
 ];
 
+/// Returns `true` if a replica counts as a leader only because it works.
+fn has_only_work(header: &TypedHeader) -> bool {
+    let signal = header.plan.deploy.judged_signal();
+    signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled())
+}
+
 /// Returns the checkers that judge a history with this header.
 fn checkers_of(header: &TypedHeader) -> Vec<CheckerInfo> {
     use Guarantee::*;
-    let (shape, signal) = (header.plan.shape, header.plan.deploy.judged_signal());
-    let has_only_work = signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled());
+    let shape = header.plan.shape;
     let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
         Ok(OrderedEffects) if shape.has_job_rows => false,
         Ok(Progress) if shape.has_steady_jobs() => true,
@@ -177,7 +182,7 @@ fn checkers_of(header: &TypedHeader) -> Vec<CheckerInfo> {
         // Such a reign is no claim, and lasts beyond the last write.
         Ok(Exclusion | StepDown | FinalAgreement | Stability) if shape.follows_writes => false,
         // An answer waits for the next work line, which can belong to another key.
-        Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed && has_only_work => false,
+        Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed && has_only_work(header) => false,
         Ok(_) => shape.has_leaders || keys::scope(checker.name).is_none(),
         Err(_) => true,
     };

@@ -191,11 +191,14 @@ impl Removal {
 
     fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Anomaly {
         let Removal { victim, began, .. } = *self;
-        let title = format!("nobody took over from {victim} within {}", bound(state));
+        // A standby can have the role, and get no work.
+        let sees_only_work = state.shape.has_leaders && crate::has_only_work(&state.header);
+        let what = if sees_only_work { " the work" } else { "" };
+        let title = format!("nobody took over{what} from {victim} within {}", bound(state));
         let mut story = vec![
             format!("A fault removed {victim}: {} (#{}).", self.description, began.index),
             format!(
-                "{} later, {standby} ran, but had not taken over (#{}).",
+                "{} later, {standby} ran, but had not taken over{what} (#{}).",
                 answer.time - began.time,
                 answer.index
             ),

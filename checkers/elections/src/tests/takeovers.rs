@@ -1,6 +1,6 @@
 //! Tests of takeovers. The failure timeout is 100 ms, and the bound 1 s.
 use super::jobs::pool;
-use super::keys::{answers, check, keyed, run, unkeyed};
+use super::keys::{answers, check, deployed, keyed, run, unkeyed};
 use super::*;
 use splitbrain_core::model::{TypedEvent, TypedHeader, Written};
 
@@ -41,6 +41,18 @@ fn is_held(header: &Header, text: &str, now: u64) -> bool {
         .filter(|it| it.time <= now)
         .for_each(|it| lookout.notify(&TypedEvent::of(it)));
     lookout.held_hosts(now) == [name("n1")]
+}
+
+#[test]
+fn a_plan_that_sees_only_work_says_nothing_about_the_role() {
+    let header = awaiting(deployed(r#"{"work":"synced"}"#, ""));
+    let found = verdict(&header, "recovery", &removed("pause n1", "50 n1 elected 0/1")).anomalies;
+    assert!(
+        found
+            .iter()
+            .any(|it| it.title.starts_with("nobody took over the work from n1")),
+        "{found:?}"
+    );
 }
 
 #[test]
