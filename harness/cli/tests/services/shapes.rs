@@ -91,6 +91,21 @@ fn a_late_clock_runs_a_job_twice_in_the_log_and_in_the_table() {
 }
 
 #[test]
+fn the_lock_of_a_tick_must_outlast_a_very_late_clock() {
+    let plan = CRON_PLAN.split("[[script]]").next().unwrap();
+    let plan = plan.replace("REDIS_HOST =", "FIXED = '1', REDIS_HOST =");
+    for (expiry, code) in [("EX 2", 1), ("EX 3600", 0)] {
+        let bench = Bench::new();
+        std::fs::write(bench.dir.path().join("plan.toml"), &plan).unwrap();
+        std::fs::write(bench.dir.path().join("cron.py"), CRON.replace("EX 3600", expiry)).unwrap();
+        let ran = bench
+            .run("run plan.toml --seed 1 --scenario scheduler-clock-is-very-late")
+            .exits(code);
+        assert_eq!(ran.out.contains("job-lock-too-short"), code == 1, "{}", ran.out);
+    }
+}
+
+#[test]
 fn keys_that_do_not_fit_are_refused_with_a_remedy() {
     for (deploy, candidate, error) in [
         ("", "observe.elected = 'won'", "have no keys"),

@@ -62,6 +62,7 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "worker-is-redeployed-in-job",
     "scheduler-wakes-late",
     "scheduler-clock-is-late",
+    "scheduler-clock-is-very-late",
     "leader-dies-before-tick",
     "deployment-spans-tick",
     "summer-time-ends",
