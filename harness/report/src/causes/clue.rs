@@ -43,7 +43,7 @@ pub(crate) enum Fact {
     BrieflyAfterLostLock,
     /// A leader had a rival sooner after SIGTERM than its lease can end.
     RivalEarlyInShutdown,
-    /// A leader had a rival later in its shutdown.
+    /// A leader had a rival later in its shutdown, or one that only its writes show.
     RivalLateInShutdown,
     /// A host began to lead while it reached no server.
     ClaimedWithoutServer,

@@ -49,6 +49,21 @@ pub(super) fn of_order(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     Some(clue.about(format!("the token {} after the token {}", token.0, high.0)))
 }
 
+/// Returns a clue if `other` began to write during the shutdown of `host`, which nothing else had disturbed.
+fn in_shutdown(course: &Course, host: Name, other: Name, anomaly: &Anomaly) -> Option<Clue> {
+    let [(Effect::Terminated, fault)] = course.hits(host, anomaly.from - course.notice(), anomaly.to)[..] else {
+        return None;
+    };
+    let began = *course
+        .work
+        .get(&other)?
+        .iter()
+        .find(|at| **at + course.notice() > fault.from)?;
+    let is_same_process = course.start_of(host, anomaly.to) < fault.from;
+    let clue = Clue::new(Fact::RivalLateInShutdown, host).beside(other, anomaly.to - began);
+    (is_same_process && fault.from < began && began < anomaly.to).then(|| clue.lasting(began - fault.from))
+}
+
 /// Returns the clue of double work in a run whose only signal is writes.
 pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let [a, b] = anomaly.hosts[..] else { return None };
@@ -76,7 +91,12 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let of_grants = pairs
         .iter()
         .find_map(|(own, other)| grants::without_grant(course, own, other));
-    of_grants.or(Some(
+    let of_shutdown = || {
+        pairs
+            .iter()
+            .find_map(|(own, other)| in_shutdown(course, own.host, other.host, anomaly))
+    };
+    of_grants.or_else(of_shutdown).or(Some(
         Clue::new(fact, old.host).beside(new.host, anomaly.to - anomaly.from),
     ))
 }

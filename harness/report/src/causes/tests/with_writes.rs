@@ -40,6 +40,17 @@ fn the_end_of_the_writes_is_no_step_down() {
 }
 
 #[test]
+fn a_rival_that_begins_to_write_in_a_shutdown_shows_an_early_release() {
+    let story = |rival_from| {
+        let story = Story::new(ONLY_WRITES).fault(act("terminate", "c1"), 5.5, 12.0);
+        let story = story.wrote("c1", None, 2..11).wrote("c2", None, rival_from..30);
+        story.shows(Guarantee::ExclusiveWork, &["c1", "c2"], 6.0, 10.0)
+    };
+    assert_eq!(named([story(6)]), "early-release");
+    assert_eq!(named([story(4)]), "");
+}
+
+#[test]
 fn the_tokens_of_a_late_write_tell_its_cause() {
     let story = |old, new| paused(WITH_LOG).wrote("c1", old, [2, 11]).wrote("c2", new, [8]);
     let cause = |story: Story, severity| causes([story.misordered(severity)]).remove(0).evidence;
