@@ -242,16 +242,19 @@ fn bug_of_work(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) 
         .find_map(|(value, samples)| {
             let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
             match (capture, &turns[..]) {
-                (Capture::Job(_), [a, b, ..]) => Some(format!("{a} and {b} both ran the job {value:.40}")),
+                (Capture::Job(_), [a, b, ..]) => {
+                    Some(without_fault(format!("{a} and {b} both ran the job {value:.40}")))
+                }
                 (_, [a, b, _, _, ..]) if !signal.is_released && signal.holders == 1 => {
-                    Some(format!("{a} and {b} both did the work"))
+                    let mut bug = without_fault(format!("{a} and {b} both did the work"));
+                    bug.what += ". If replicas may take turns, this plan gives false violations: select a value that \
+                                 names the job, or give the lines of the lock with --elected and --deposed";
+                    Some(bug)
                 }
                 _ => None,
             }
         });
-    overlap
-        .map(without_fault)
-        .or_else(|| Some(no_failover(own.stopped_by(scene)?, scene)))
+    overlap.or_else(|| Some(no_failover(own.stopped_by(scene)?, scene)))
 }
 
 /// Returns the pattern of a line that follows the start of each job on its replica, and says that it has ended.

@@ -369,7 +369,10 @@ fn behaviour_that_contradicts_the_user_is_a_bug() {
     for (seen, expected) in [
         (stuck, "No replica took over"),
         (two, "c1 and c2 led at once"),
-        (inquire(work("visits"), "", invoices), "both did the work"),
+        (
+            inquire(work("visits"), "", invoices),
+            "both did the work, without any fault. If replicas may take turns",
+        ),
     ] {
         assert!(
             seen.discovery.bug().is_some_and(|(what, _)| what.contains(expected)),
