@@ -14,8 +14,9 @@ does not count the flags of `init`, or the configuration of the application.
 METHOD = """\
 - `init` got at most one answer, as a hint. For Slurm, Zabbix and ShedLock, it was also told the timeout.
 - `splitbrain test --seed 1` ran each scenario once, on 2 cores and \
-with the profile `fast-build`. Runs of `init` overlapped some of them. Other work also ran while Dagu and Slurm \
-waited for their last rows at real speed.
+with the profile `fast-build`. Runs of `init` overlapped some of them. Other work also ran while Dagu \
+waited for its last row at real speed.
+- The scorecards of jobs lack the row `scheduler-clock-is-very-late`.
 - The times begin with `test`. A first finding can still be unconfirmed.
 - The judgements are model-labelled. A language model compared each failing row, and at least three that survived, \
 with the logs or the data of the program. No maintainer has confirmed them.
