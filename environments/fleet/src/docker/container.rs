@@ -12,7 +12,7 @@ use bollard::models::{
     ContainerCreateBody, DeviceMapping, EndpointSettings, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
     MountType, NetworkingConfig,
 };
-use bollard::query_parameters::{ContainerArchiveInfoOptions, CreateContainerOptions, UploadToContainerOptions};
+use bollard::query_parameters::{ContainerArchiveInfoOptions, CreateContainerOptions};
 use splitbrain_core::Name;
 use splitbrain_core::environment::Isolation;
 use splitbrain_host::isolation::ProcessIsolation;
@@ -149,12 +149,7 @@ impl Container {
         if let Some(loader) = &archive.dynamic_loader {
             self.check_loader(&id, loader)?;
         }
-        let folder = UploadToContainerOptions {
-            path: PROGRAM_FOLDER.into(),
-            ..Default::default()
-        };
-        let tar = bollard::body_full(archive.tar.clone());
-        let uploaded = engine.request(async |docker| docker.upload_to_container(&id, Some(folder), tar).await);
+        let uploaded = engine.upload(&id, PROGRAM_FOLDER, archive.tar.clone());
         uploaded.context("failed to upload the splitbrain binary")?;
         // The streams are attached before the start, so that no output is lost.
         let streams = engine.attach(&id).context("failed to attach to the container")?;

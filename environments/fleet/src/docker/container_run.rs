@@ -8,8 +8,6 @@ use crate::guard::CleanupGuard;
 use crate::labels::{ControlProcess, run_labels};
 use crate::program::PerProgramCache;
 use anyhow::{Context, Result};
-use bollard::Docker;
-use bollard::query_parameters::UploadToContainerOptions;
 use splitbrain_core::environment;
 use splitbrain_host::backend::HostBackendConfig;
 use std::collections::{HashMap, HashSet};
@@ -69,13 +67,8 @@ impl ContainerRun {
         if !(self.equipped.lock().expect("the mutex is not poisoned")).insert(sidecar.to_string()) {
             return Ok(());
         }
-        let tar = bollard::body_full(self.archive.get_or_load(program, Archive::pack)?.tar.clone());
-        let folder = UploadToContainerOptions {
-            path: PROGRAM_FOLDER.into(),
-            ..Default::default()
-        };
-        let uploaded =
-            (self.engine).request(async |docker| docker.upload_to_container(sidecar, Some(folder), tar).await);
+        let tar = self.archive.get_or_load(program, Archive::pack)?.tar.clone();
+        let uploaded = self.engine.upload(sidecar, PROGRAM_FOLDER, tar);
         uploaded.context("failed to upload the splitbrain binary")
     }
 
@@ -97,21 +90,8 @@ impl ContainerRun {
 
     /// Writes an executable file into a folder of a sidecar.
     pub fn upload_into(&self, folder: &str, sidecar: &str, name: &str, content: &[u8]) -> Result<()> {
-        let path = folder.to_string();
-        let (tar, folder) = (
-            archive::of_executable(name, content)?,
-            UploadToContainerOptions {
-                path,
-                ..Default::default()
-            },
-        );
-        let upload = async |docker: &Docker| {
-            docker
-                .upload_to_container(sidecar, Some(folder), bollard::body_full(tar))
-                .await
-        };
         self.engine
-            .request(upload)
+            .upload(sidecar, folder, archive::of_executable(name, content)?)
             .with_context(|| format!("failed to upload the file {name}"))
     }
 

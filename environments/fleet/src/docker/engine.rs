@@ -11,8 +11,9 @@ use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::errors::Error;
 use bollard::exec::StartExecResults;
 use bollard::models::ExecConfig;
-use bollard::query_parameters::AttachContainerOptions;
+use bollard::query_parameters::{AttachContainerOptions, UploadToContainerOptions};
 use bollard::{API_DEFAULT_VERSION, Docker};
+use bytes::Bytes;
 use futures::StreamExt;
 use splitbrain_host::threads::in_new_thread;
 use std::collections::HashMap;
@@ -25,6 +26,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Grace period of a container that sets none.
 pub(super) const STOP_TIMEOUT: splitbrain_core::Nanos = splitbrain_core::Nanos::secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// All hosts receive the binary at the same time, which is several hundred megabytes for one disk.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(180);
 /// Maximum time to pull or build an image. The build may download packages over a slow connection.
 pub(super) const BUILD_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -93,6 +96,18 @@ impl Engine {
         send: impl AsyncFnOnce(&Docker) -> Result<T, Error> + Send,
     ) -> Result<T> {
         self.in_new_runtime(timeout, send, |result, _| result)
+    }
+
+    /// Unpacks an archive into a folder of a container.
+    pub fn upload(&self, container: &str, folder: &str, tar: Bytes) -> Result<()> {
+        let options = UploadToContainerOptions {
+            path: folder.into(),
+            ..Default::default()
+        };
+        let tar = bollard::body_full(tar);
+        self.request_within(UPLOAD_TIMEOUT, async |docker| {
+            docker.upload_to_container(container, Some(options), tar).await
+        })
     }
 
     /// Connects to the standard streams of a container.
@@ -315,9 +330,7 @@ mod tests {
     #[test]
     fn a_refused_upload_returns_the_response() {
         let fake = FakeEngine::start("1.41", |_| Some((500, r#"{"message":"no space left on device"}"#)));
-        let tar = bollard::body_full(vec![0; 8 << 20].into());
-        let upload = async |docker: &Docker| docker.upload_to_container("c", None, tar).await;
-        let error = fake.connect().request(upload).unwrap_err();
+        let error = fake.connect().upload("c", "/", vec![0; 8 << 20].into()).unwrap_err();
         assert!(error.to_string().contains("docker system df"), "{error}");
     }
 
