@@ -17,6 +17,8 @@ const MAX_REPLY: u64 = 64 * 1024;
 /// Number of transactions between two stored hashes (`DataTree.DIGEST_LOG_INTERVAL`).
 const HASH_INTERVAL: usize = 128;
 const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Time for a session and all its transactions. The hashes also count if they arrive after the operation's timeout.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the mode of the server, for example `leader`. Returns `None` if the server does not accept clients.
 pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
@@ -32,12 +34,12 @@ pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
 /// Reads from each server the newest hash of the data tree, and the zxid at which the hash was computed.
 pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ReplicaDigests {
     let addresses: Vec<String> = servers.iter().map(|(_, address)| address.to_string()).collect();
-    if let Err(error) = in_time(create_hash(&addresses.join(","))).await {
+    if let Err(error) = within(COMMIT_TIMEOUT, create_hash(&addresses.join(","))).await {
         return vec![(servers[0].0, Err(error))];
     }
     let mut states = Vec::new();
     for (name, address) in servers {
-        states.push((name, in_time(newest_hash(address)).await));
+        states.push((name, within(TIMEOUT, newest_hash(address)).await));
     }
     states
 }
@@ -50,8 +52,8 @@ pub(super) async fn commit_empty(client: Client) -> Result<()> {
     Ok(())
 }
 
-async fn in_time<T>(request: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(TIMEOUT, request).await?
+async fn within<T>(limit: Duration, request: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(limit, request).await?
 }
 
 async fn create_hash(cluster: &str) -> Result<()> {
