@@ -21,6 +21,7 @@ use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::model::{Subject, TypedEvent};
+use splitbrain_core::verdict::SCHEDULING_DELAY;
 use splitbrain_core::{Body, Kind, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -243,7 +244,7 @@ impl Checker for Coverage {
                      {delay} (limit: {limit})"
                 );
             }
-            (verdict.measurements).push(figure("scheduling delay max", delay.as_secs_f64(), "s"));
+            (verdict.measurements).push(figure(SCHEDULING_DELAY, delay.as_secs_f64(), "s"));
         }
         if let Some(rate) = self.rate.rate_if_below_plan(&state.header.plan) {
             verdict.summary += &format!(

@@ -358,6 +358,15 @@ impl Header {
     pub fn max_scheduling_delay(&self) -> crate::Nanos {
         crate::Nanos(self.failure_timeout().0 / 4)
     }
+
+    /// Returns `true` if a correct system can break this guarantee when its processes run too late.
+    #[doc(hidden)]
+    pub fn depends_on_time(&self, guarantee: crate::Guarantee) -> bool {
+        use crate::{FaultKind, Guarantee};
+        let mut own = self.promises.iter().filter(|promise| promise.guarantee == guarantee);
+        matches!(guarantee, Guarantee::FinalAgreement | Guarantee::Stability)
+            || own.any(|promise| promise.time_bound.is_some() || promise.holds.excludes(FaultKind::Pause))
+    }
 }
 
 #[cfg(test)]

@@ -98,6 +98,10 @@ pub struct Measurement {
     pub unit: String,
 }
 
+/// Name of the measurement of the longest scheduling delay, in seconds.
+#[doc(hidden)]
+pub const SCHEDULING_DELAY: &str = "scheduling delay max";
+
 /// Verdict of one checker on one history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(remote = "Self")]

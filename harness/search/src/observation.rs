@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::event::{FaultStep, RunPhase};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{
-    Action, Body, Event, FaultKind, Guarantee, Header, Kind, Name, Nanos, Role, Severity, SmallMap, Validity, Verdict,
+    Action, Body, Event, Guarantee, Header, Kind, Name, Nanos, Role, Severity, SmallMap, Validity, Verdict,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -297,7 +297,9 @@ impl<'a> Observer<'a> {
                     checker,
                     brief: first.severity == Severity::Hazard && first.is_brief_overlap(),
                 };
-                if self.was_overloaded && kind.severity == Severity::Violation && self.depends_on_time(first.guarantee)
+                if self.was_overloaded
+                    && kind.severity == Severity::Violation
+                    && self.header.depends_on_time(first.guarantee)
                 {
                     self.result.doubtful.push(kind.clone());
                 }
@@ -335,17 +337,6 @@ impl<'a> Observer<'a> {
     /// Returns the time since the start of the faults phase.
     fn elapsed(&self, time: Nanos) -> Nanos {
         time - self.faults_start.unwrap_or(time)
-    }
-
-    /// Returns `true` if a correct system can break this guarantee when its processes run too late.
-    fn depends_on_time(&self, guarantee: Guarantee) -> bool {
-        let mut own = self
-            .header
-            .promises
-            .iter()
-            .filter(|promise| promise.guarantee == guarantee);
-        matches!(guarantee, Guarantee::FinalAgreement | Guarantee::Stability)
-            || own.any(|promise| promise.time_bound.is_some() || promise.holds.excludes(FaultKind::Pause))
     }
 
     fn update(&mut self, hosts: &[Name], change: impl Fn(&mut HostState)) {
