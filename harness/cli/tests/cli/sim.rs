@@ -226,7 +226,7 @@ fn messages_are_drawn_only_for_a_run_that_can_be_repeated() {
 
 #[test]
 fn a_failover_counts_from_the_fault() {
-    crate::common::failovers::check_failovers("raft", "sim", 2);
+    crate::common::failovers::check_failovers("raft", "sim", &["partition", "kill", "pause"], 2);
 }
 
 #[test]

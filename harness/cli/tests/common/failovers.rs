@@ -2,17 +2,21 @@
 use super::{Bench, verdict};
 use splitbrain_core::{Body, Kind};
 
-/// Partitions, kills and pauses the leader of a system for `seconds` each. Asserts that each reported failover is the
+/// Injects `faults` on the leader of a system for `seconds` each. Asserts that each reported failover is the
 /// time from the fault to the next election.
-pub fn check_failovers(system: &str, environment: &str, seconds: u64) {
+pub fn check_failovers(system: &str, environment: &str, faults: &[&str], seconds: u64) {
     let bench = Bench::new();
     let period = seconds + 2;
     let mut plan = format!(
         "system = '{system}'\nenvironment = '{environment}'\ntime-limit = '{}s'\n",
-        3 * period
+        faults.len() as u64 * period
     );
-    for (fault, n) in ["partition", "kill", "pause"].into_iter().zip(0..) {
-        let shape = if n == 0 { "shape = 'isolate-one'" } else { "" };
+    for (&fault, n) in faults.iter().zip(0..) {
+        let shape = if fault == "partition" {
+            "shape = 'isolate-one'"
+        } else {
+            ""
+        };
         let times = format!("at = '{}s'\nlasting = '{seconds}s'", 1 + n * period);
         plan += &format!("[[script]]\n{times}\nfault = '{fault}'\ntarget = 'leader'\n{shape}\n");
     }
@@ -30,7 +34,7 @@ pub fn check_failovers(system: &str, environment: &str, seconds: u64) {
         let elected = later.find(|next| matches!(next.body, Body::Elected { .. })).unwrap();
         let (kind, expected) = (step.kind.name(), (elected.time - event.time).as_secs_f64());
         for suffix in ["p50", "max"] {
-            let reported = figure(format!("failover ({kind}) {suffix}")).unwrap();
+            let reported = figure(format!("failover ({kind}) {suffix}")).expect(&ran.err);
             assert!(
                 (reported - expected).abs() < 1e-9,
                 "{kind}: {reported} s instead of {expected} s"
@@ -41,5 +45,5 @@ pub fn check_failovers(system: &str, environment: &str, seconds: u64) {
         assert!(ran.out.lines().any(is_row), "{}", ran.out);
         compared += 1;
     }
-    assert_eq!(compared, 3);
+    assert_eq!(compared, faults.len());
 }

@@ -94,5 +94,8 @@ fn the_failure_timeout_decides_a_long_overlap() {
 
 #[test]
 fn a_failover_of_etcd_counts_from_the_fault() {
-    check_failovers("etcd", "local", 7);
+    // A member that returns can start elections, which would delay the next fault of the same run.
+    for fault in ["partition", "kill", "pause"] {
+        check_failovers("etcd", "local", &[fault], 9);
+    }
 }

@@ -1,5 +1,5 @@
 //! Tests of `splitbrain fetch`, and of the versions that a run records.
-use crate::common::{Bench, Ran};
+use crate::common::{Bench, Ran, one_large_cluster};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -41,13 +41,14 @@ fn check_recorded(run: &Path, program: &str) -> String {
 
 /// `vary` selects the program of Debian, and then its version `fetched`.
 fn check_matrix(system: &str, program: &str, vary: &str, fetched: &str) {
+    let _one = one_large_cluster();
     let bench = Bench::new();
     std::os::unix::fs::symlink(
         splitbrain_systems::download_cache_folder(),
         bench.dir.path().join("cache"),
     )
     .unwrap();
-    let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 2");
+    let line = format!("matrix --systems {system} --vary {vary} --faults none --time-limit 1s --jobs 1");
     assert!(bench.run(&line).exits(0).out.contains(fetched));
     let runs = glob::glob(&format!("{}/cells/*/{system}/latest", bench.latest("matrix").display()));
     let runs: Vec<_> = runs.unwrap().flatten().collect();
