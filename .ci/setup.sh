@@ -144,5 +144,7 @@ summarize() {
     awk '/^test result:/ { passed += $4; failed += $6; ignored += $8 }
          END { print passed + 0 " passed, " failed + 0 " failed, " ignored + 0 " ignored" }' "$logs"/*
     grep -hE -A3 '^error|^thread .* panicked' "$logs"/* || true
+    # The verdicts in the output of failed tests.
+    grep -hE '^(\?|✗) ' "$logs"/* || true
     echo "== everything took $((SECONDS - begun)) s"
 }

@@ -133,6 +133,7 @@ impl Drop for Containers {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn a_partition_holds_across_an_exit_and_earlier_data_is_not_judged() {
     let _one = one_docker_run();
     let containers = Containers::start(

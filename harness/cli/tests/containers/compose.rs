@@ -183,6 +183,7 @@ fn a_killed_control_process_leaves_only_the_files_of_the_user() {
 
 /// The replicas of `web` show no election, and their coordination service must not take their place.
 #[test]
+#[ignore = "nightly: takes two minutes"]
 fn init_asks_by_protocol_and_prefers_the_application() {
     let (_one, bench) = (one_docker_run(), Bench::new());
     let web = "  web: { image: IMAGE, command: sleep 600, restart: always, deploy: { replicas: 2 } }";

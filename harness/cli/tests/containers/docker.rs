@@ -60,6 +60,7 @@ fn all_faults_work_in_containers() {
 }
 
 #[test]
+#[ignore = "nightly: repeats a local test in containers"]
 fn election_recipe_runs_in_containers() {
     let _one = one_docker_run();
     let bench = Bench::new();
@@ -179,6 +180,7 @@ fn errors_name_a_remedy() {
 }
 
 #[test]
+#[ignore = "nightly: repeats a local test in containers"]
 fn a_protocol_with_a_server_runs_with_stonith() {
     let _one = one_docker_run();
     let bench = Bench::new();

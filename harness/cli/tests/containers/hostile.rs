@@ -117,6 +117,7 @@ fn much_output_is_bounded() {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn many_reigns_are_judged() {
     let (_one, bench) = (one_docker_run(), Bench::new());
     check(&bench, "reigns", "");

@@ -141,6 +141,7 @@ fn the_first_run_works_where_user_namespaces_are_forbidden() {
 }
 
 #[test]
+#[ignore = "nightly: compresses the whole binary"]
 fn the_release_archive_has_the_names_that_binstall_expects() {
     let bench = Bench::new();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../.ci/release");

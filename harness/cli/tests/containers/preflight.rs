@@ -94,6 +94,7 @@ fn missing_rights_refuse_only_the_faults_that_need_them() {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn wrong_lists_of_hosts_and_sudo_settings_are_named() {
     let hosts = SshHosts::start(2);
     let (flags, on_n1) = (&hosts.flags(2), |command| hosts.exec(&hosts.names[0], command));

@@ -260,6 +260,7 @@ const NAMES: &str = r#"
 "#;
 
 #[test]
+#[ignore = "nightly: takes two minutes"]
 fn names_resolve_on_machines_and_a_wrong_one_is_reported() {
     let (hosts, bench) = (SshHosts::start(3), Bench::new());
     let files = || Vec::from_iter(hosts.names.iter().map(|name| hosts.exec(name, "cat /etc/hosts")));

@@ -56,6 +56,7 @@ fn bisect_finds_both_changes_and_skips_a_missing_version() {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn bisect_without_a_good_version_has_no_result() {
     let line = format!("bisect --system toy.toml@1.0 {RUN} --versions 1.1,1.2 --jobs 1");
     let out = run(&bench_with_versions(), &line).exits(3).out;

@@ -324,6 +324,7 @@ fn protocol_violation_is_in_the_history() {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn examples_run_with_faults() {
     for plan in ["etcd_lease", "etcd_lease_sh", "zk_election"] {
         let bench = Bench::new();

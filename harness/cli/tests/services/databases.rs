@@ -37,6 +37,7 @@ fn result(plan: &str, code: i32) -> Value {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn an_isolated_master_loses_writes_directly_and_through_sentinel() {
     let check = |url: &str| {
         let (bench, ran) = run(&format!("{SENTINEL}[deploy.client]\nurl = '{url}'"));

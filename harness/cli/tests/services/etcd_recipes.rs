@@ -92,6 +92,7 @@ fn election_without_the_own_key_is_a_hazard() {
 /// After the first kill, c2 leads and c1 waits. The lease of c1 expires during the partition. After the second kill,
 /// c1 learns that no older key exists.
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn only_a_detached_campaign_succeeds_after_its_session() {
     let plan = r#"
         system = "etcd-election"

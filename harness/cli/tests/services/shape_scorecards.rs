@@ -32,6 +32,7 @@ fn shards(arguments: &str, deploy: &str, observe: &str, scenarios: &str) -> (Ran
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn keys_have_a_scorecard_that_names_the_system_after_its_plan() {
     let observe = format!(r"{LINES}, work = 'processed shard (?P<key>\d+)'");
     let (ran, rows) = shards("keeps 2 1", "", &observe, "rebalance-without-leader");

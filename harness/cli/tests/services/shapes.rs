@@ -91,6 +91,7 @@ fn a_late_clock_runs_a_job_twice_in_the_log_and_in_the_table() {
 }
 
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn the_lock_of_a_tick_must_outlast_a_very_late_clock() {
     let plan = CRON_PLAN.split("[[script]]").next().unwrap();
     let plan = plan.replace("REDIS_HOST =", "FIXED = '1', REDIS_HOST =");

@@ -20,6 +20,7 @@ fn a_start_that_advances_gets_more_time() {
 }
 
 #[test]
+#[ignore = "nightly: takes two minutes"]
 fn a_start_that_repeats_itself_fails_and_states_its_cause_once() {
     let ran = run("while echo retrying; do sleep 1; done").exits(4);
     let cause = "on s1, the command ready never succeeded";

@@ -150,6 +150,7 @@ fn the_address_restores_window_filter_and_selection() {
 
 /// Prints the times. They depend on the machine, so the test has no limits for them.
 #[test]
+#[ignore = "nightly: slow; tier 2 has a shorter test of this feature"]
 fn a_million_operations_and_200_mb_of_logs_fit() {
     let made = synthetic::run(Nanos::micros(224));
     let interval = Nanos::micros(47);
