@@ -2,7 +2,7 @@
 //!
 //! A grant is certain from its first event to the last report that confirmed it. Each server has its own grants, so the
 //! three members of an etcd cluster show one lock three times.
-use splitbrain_core::added::{AddedEvent, LockChange, LockEvent, WitnessReport};
+use splitbrain_core::added::{AddedEvent, Demand, LockChange, LockEvent, WitnessReport};
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Body, Name, Nanos};
@@ -17,6 +17,8 @@ pub struct Grant {
     pub holder: Option<Name>,
     /// The event `granted` or `found`, the renewals, and the end if the witness saw it.
     pub events: Vec<(Position, LockEvent)>,
+    /// The clients that wanted the lock in this time, each with its host if the server tells.
+    pub demands: Vec<(Option<Name>, Demand)>,
     /// Last event that showed the lock as held.
     pub confirmed: Position,
     /// Event that ended the grant, or the contact. `None` while the grant lasts.
@@ -90,6 +92,11 @@ impl GrantLog {
         match (event.added(), &event.body) {
             (Some((server, AddedEvent::Lock(lock))), _) => self.change(server, at, lock),
             (Some((server, AddedEvent::Witness(report))), _) => self.report(server, at, report),
+            (Some((server, AddedEvent::LockWanted(wanted))), _) => {
+                if let Some(index) = self.open.get(&server).and_then(|open| open.get(&wanted.key)) {
+                    self.grants[*index].demands.push((wanted.by, wanted.demand));
+                }
+            }
             _ if self.witnesses.is_empty() => {}
             (_, Body::Started { host, .. }) => self.lose_contact(*host, at),
             _ => (event.killed_or_exited_hosts().iter()).for_each(|host| self.lose_contact(*host, at)),
@@ -106,6 +113,7 @@ impl GrantLog {
                 server,
                 holder: None,
                 events: Vec::new(),
+                demands: Vec::new(),
                 confirmed: at,
                 closed: None,
             });

@@ -3,11 +3,14 @@
 //! An election lock belongs to the leader, is no younger than its reign, ends without its holder, and is *kept*: by
 //! renewals or by a session. A lock that is not kept needs two elections that each came with a grant, or its whole name
 //! in the plan. A word such as "lock" in a name never selects a lock. It only keeps the lock as a rival.
-use super::{Election, Reign, Revocable, SETTLING, names};
+//!
+//! Data that the leader saves again and again can have all these properties. The proof of a lock is that it keeps
+//! another replica out: it is *contended*.
+use super::{Election, Reign, Revocable, SETTLING, Servers, names};
 use crate::election_locks::{LATE_START, NEAR, began};
 use crate::grants::Grant;
-use splitbrain_core::Nanos;
-use splitbrain_core::added::{LockChange, LockEvent, LockServer, is_lock_name};
+use splitbrain_core::added::{Demand, LockChange, LockEvent, LockServer, is_lock_name};
+use splitbrain_core::{Name, Nanos};
 
 /// Time in which a program logs what a grant has allowed.
 const REACTION: Nanos = Nanos::secs(3);
@@ -15,7 +18,9 @@ const REACTION: Nanos = Nanos::secs(3);
 /// Why a lock may not be ended. The weakest doubt is first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Doubt {
+    Unproven,
     Young,
+    LikeData,
     UnknownHolder,
     Intermittent,
     NotKept,
@@ -29,6 +34,8 @@ pub(super) enum Doubt {
 impl Doubt {
     pub fn describe(self) -> &'static str {
         match self {
+            Doubt::Unproven => "the server shows no standby that was refused it or waits for it",
+            Doubt::LikeData => "its value changes like data",
             Doubt::Young => "not watched for long enough",
             Doubt::UnknownHolder => "its holder is unknown",
             Doubt::Intermittent => "taken again and again in one reign",
@@ -46,7 +53,8 @@ impl Doubt {
 pub(super) struct Candidate<'a> {
     pub name: &'a str,
     /// The name without the number of a database of Redis.
-    plain_name: &'a str,
+    pub plain_name: &'a str,
+    server: LockServer,
     pub doubt: Option<Doubt>,
     /// The grant of each server that must be asked.
     open: Vec<&'a Grant>,
@@ -62,6 +70,11 @@ pub(super) struct Candidate<'a> {
     has_moved: bool,
     /// Whether the name contains the key of the reign.
     has_key: bool,
+    /// The strongest demand of a standby.
+    pub demand: Option<Demand>,
+    /// Whether the witness sees each request of the replicas, so that the lack of a demand counts.
+    sees_requests: bool,
+    is_rewritten: bool,
 }
 
 fn any_event(grants: &[&Grant], test: impl Fn(&LockEvent) -> bool) -> bool {
@@ -95,12 +108,14 @@ impl<'a> Candidate<'a> {
             _ => name,
         };
         let is_renewed = grants.iter().any(|it| is_renewed(it));
+        let is_monitored = report.server == LockServer::Redis && report.note.is_empty();
         let mut lock = Candidate {
             name,
             plain_name,
+            server: report.server,
             doubt: None,
             is_own,
-            has_addresses: (report.server == LockServer::Redis && report.note.is_empty()) || (is_sql && has_session),
+            has_addresses: is_monitored || (is_sql && has_session),
             is_named: any_event(grants, |it| it.named),
             is_renewed,
             is_kept: has_session || is_renewed,
@@ -108,12 +123,17 @@ impl<'a> Candidate<'a> {
             is_permanent: !has_session && !is_sql && !any_event(&open, |it| it.ttl.is_some()),
             has_moved: earlier.iter().any(|it| it.host != reign.host),
             has_key: names::mentions(plain_name, reign.key),
+            demand: reign.demand(grants, &open),
+            sees_requests: is_monitored && is_own,
+            is_rewritten: any_event(grants, |it| it.rewritten),
             open,
         };
         lock.doubt = match intermittent {
             Some(_) if is_free || !lock.is_named => Some(Doubt::Intermittent),
             _ if lock.is_named => lock.doubt_despite_name(grants, reign),
-            _ => (lock.other_purpose(grants, reign)).or_else(|| lock.lack_of_proof(grants, !earlier.is_empty(), reign)),
+            _ => (lock.other_purpose(grants, reign))
+                .or_else(|| lock.lack_of_proof(grants, !earlier.is_empty(), reign))
+                .or_else(|| lock.lack_of_demand(reign)),
         };
         Some(lock)
     }
@@ -127,13 +147,12 @@ impl<'a> Candidate<'a> {
             .iter()
             .filter(|it| it.closed.is_none() || (it.end().is_none() && self.open[0].is_found()));
         let follows = newest.is_some_and(|it| it.host == reign.host && unended.any(|grant| reign.explains(grant, it)));
-        self.is_own || (is_alone && follows && (self.has_moved || !run.is_attached))
+        self.is_own || (is_alone && follows && (self.has_moved || run.servers != Servers::Attached))
     }
 
     fn doubt_despite_name(&self, grants: &[&Grant], reign: &Reign) -> Option<Doubt> {
         // Within its timeout, the leader would have shown a lock of the same name in another database.
-        let is_settled = reign.now >= reign.start + reign.run.failure_timeout;
-        let is_held = self.is_own || (!self.is_permanent && (is_settled || self.is_attributed(grants, reign)));
+        let is_held = self.is_own || (!self.is_permanent && (reign.is_settled() || self.is_attributed(grants, reign)));
         (!is_held).then_some(Doubt::UnknownHolder)
     }
 
@@ -173,14 +192,58 @@ impl<'a> Candidate<'a> {
             Some(Doubt::UnknownHolder)
         } else {
             // On an attached server, an older lock may show only at its next renewal.
-            let is_watched = !reign.run.is_attached || reign.now >= reign.start + reign.run.failure_timeout;
+            let is_watched = reign.run.servers != Servers::Attached || reign.is_settled();
             let is_settled = self.is_kept && is_watched && reign.now >= reign.start + SETTLING;
             (!is_settled && !is_repeated).then_some(Doubt::Young)
         }
     }
 
+    /// Replicas also use `NX` to give data its first value, so a refusal proves nothing for a value that changes.
+    fn is_contended(&self) -> bool {
+        self.demand == Some(Demand::Blocked) && !self.is_rewritten
+    }
+
+    fn lack_of_demand(&self, reign: &Reign) -> Option<Doubt> {
+        let needs_proof = reign.run.servers != Servers::Own;
+        match self.is_rewritten {
+            true => (needs_proof || self.demand.is_none()).then_some(Doubt::LikeData),
+            false => (needs_proof && !self.is_contended()).then_some(Doubt::Unproven),
+        }
+    }
+
+    /// Returns `true` if the requests of the standbys decide for this lock, and against `other`.
+    fn is_more_wanted(&self, other: &Candidate, reign: &Reign) -> bool {
+        // With keys, the standbys may want the lock of another key.
+        let may_decide = reign.run.servers == Servers::Own && (self.has_key || !reign.run.shape.is_keyed);
+        let is_comparable = other.sees_requests || (self.is_contended() && self.server == other.server);
+        may_decide && reign.is_settled() && is_comparable && !self.is_rewritten && self.demand > other.demand
+    }
+
+    /// Returns `true` if the standbys may be kept out by `other`, however little it looks like a lock.
+    fn is_challenged_by(&self, other: &Candidate) -> bool {
+        other.demand.is_some() && !self.is_contended() && (self.may_be_data() || other.may_be_lease())
+    }
+
+    fn may_be_data(&self) -> bool {
+        self.is_rewritten || (self.sees_requests && self.demand.is_none())
+    }
+
+    /// This includes a key whose expiry is in its value.
+    fn may_be_lease(&self) -> bool {
+        self.is_kept && any_event(&self.open, |it| !it.permanent)
+    }
+
+    /// Returns `true` if a message may propose this lock for the plan.
+    pub fn is_worth_naming(&self) -> bool {
+        match self.doubt {
+            _ if self.is_named => false,
+            Some(Doubt::Permanent) => self.demand.is_some() && self.may_be_lease(),
+            doubt => doubt <= Some(Doubt::Unproven) && !self.may_be_data(),
+        }
+    }
+
     /// Returns `true` if `other` is no election lock, given that this lock has no doubt.
-    pub fn beats(&self, other: &Candidate) -> bool {
+    pub fn beats(&self, other: &Candidate, reign: &Reign) -> bool {
         if self.is_named || other.is_named {
             // A prefix that is meant for several locks can be the name of a key by chance.
             let is_plausible = !self.is_permanent || other.doubt > Some(Doubt::UnknownHolder);
@@ -196,7 +259,8 @@ impl<'a> Candidate<'a> {
         let is_unlikely = other.doubt > Some(strongest) || (self.has_moved && !other.has_moved);
         let is_abandoned = !other.is_own && other.doubt == Some(Doubt::NotKept);
         let has_better_name = is_lock_name(other.name) && !is_lock_name(self.name) && !self.has_key && !is_abandoned;
-        other.doubt >= Some(Doubt::OfJob) || is_foreign || (is_unlikely && !has_better_name)
+        let is_weaker = is_unlikely && !has_better_name && !self.is_challenged_by(other);
+        other.doubt >= Some(Doubt::OfJob) || is_foreign || is_weaker || self.is_more_wanted(other, reign)
     }
 
     pub fn revocable(&self) -> Result<Revocable, String> {
@@ -213,6 +277,29 @@ impl<'a> Candidate<'a> {
 }
 
 impl Reign<'_> {
+    /// Returns `true` if each replica has had the time to use the election lock.
+    fn is_settled(&self) -> bool {
+        self.now >= self.start + self.run.failure_timeout
+    }
+
+    /// Returns the strongest demand for a lock while a leader had it. `open` are the grants of this reign.
+    fn demand(&self, grants: &[&Grant], open: &[&Grant]) -> Option<Demand> {
+        // Each client of the run's own server belongs to the tested system.
+        let is_standby = |by: Option<Name>, leader| by.map_or(self.run.servers == Servers::Own, |by| by != leader);
+        let of_standbys = |grant: &Grant, leader: Name| {
+            let demands = grant.demands.iter().filter(|(by, _)| is_standby(*by, leader));
+            demands.map(|(_, demand)| *demand).max()
+        };
+        let earlier = grants.iter().filter_map(|grant| {
+            let election = self.elections.iter().find(|it| self.explains(grant, it))?;
+            of_standbys(grant, election.host)
+        });
+        open.iter()
+            .filter_map(|grant| of_standbys(grant, self.host))
+            .chain(earlier)
+            .max()
+    }
+
     /// Returns `true` if `grant` can be the reason for `election`.
     fn explains(&self, grant: &Grant, election: &Election) -> bool {
         let lead = if grant.is_found() { LATE_START } else { NEAR };

@@ -5,7 +5,7 @@
 //! if the history shows that it decides who leads, and that no other lock does (see `candidate`).
 //!
 //! Caveat: if no witness sees the election lock, another lock that the leader takes at its election and then keeps
-//! cannot be told from it.
+//! can pass for it. Unless the servers are the run's own, a standby must have asked for that lock too.
 mod candidate;
 mod names;
 #[cfg(test)]
@@ -14,7 +14,7 @@ mod tests;
 use crate::election_locks::NEAR;
 use crate::grants::{Grant, GrantLog};
 use candidate::{Candidate, Doubt};
-use splitbrain_core::model::{LeaderShape, TypedEvent};
+use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
 use splitbrain_core::{Body, Kind, Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,31 @@ use std::collections::BTreeMap;
 const SETTLING: Nanos = Nanos(2 * NEAR.0);
 /// Most locks that an error names.
 const MAX_NAMED: usize = 5;
-const REMEDY: &str = "set prefix in [deploy.witness] to the whole name of the election lock";
+
+/// Whose data a mistake would delete.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Servers {
+    /// The run has created the servers and their data.
+    Own,
+    /// The run has started the replicas, but a server can have data of the user.
+    Shared,
+    /// The leader is older than the run too, so the time of its election is unknown.
+    #[default]
+    Attached,
+}
+
+impl Servers {
+    /// Returns the kind of servers that `plan` uses.
+    pub fn of(plan: &Model) -> Servers {
+        if plan.creates_lock_servers() {
+            Servers::Own
+        } else if plan.placement.is_attached() {
+            Servers::Attached
+        } else {
+            Servers::Shared
+        }
+    }
+}
 
 /// The lock that the fault may end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +68,7 @@ struct Election {
 #[derive(Default)]
 pub struct LockEvidence {
     shape: LeaderShape,
-    /// Whether the leader is older than the run, so that the time of its election is unknown.
-    is_attached: bool,
+    servers: Servers,
     failure_timeout: Nanos,
     grants: GrantLog,
     /// The elections of each key. A run without keys has the key `""`.
@@ -58,10 +81,10 @@ pub struct LockEvidence {
 
 impl LockEvidence {
     /// Creates the state at the start of a run.
-    pub fn new(shape: LeaderShape, is_attached: bool, failure_timeout: Nanos) -> LockEvidence {
+    pub fn new(shape: LeaderShape, servers: Servers, failure_timeout: Nanos) -> LockEvidence {
         LockEvidence {
             shape,
-            is_attached,
+            servers,
             failure_timeout,
             ..LockEvidence::default()
         }
@@ -164,22 +187,39 @@ impl Reign<'_> {
         let host = self.host;
         let mut all = Vec::from_iter(self.locks.iter().filter_map(|grants| Candidate::of(grants, self)));
         all.sort_by_key(|it| it.doubt);
-        let beats_all = |one: &&Candidate| all.iter().all(|other| std::ptr::eq(*one, other) || one.beats(other));
+        let beats_all = |one: &&Candidate| {
+            all.iter()
+                .all(|other| std::ptr::eq(*one, other) || one.beats(other, self))
+        };
+        let remedy = remedy(&all);
         let mut proven = all.iter().filter(|it| it.doubt.is_none());
         match (proven.find(beats_all), all.first()) {
             (Some(lock), _) => lock.revocable(),
-            (None, None) => Err(format!("the witness sees no lock of {host}: {REMEDY}, or set query")),
+            (None, None) => Err(format!("the witness sees no lock of {host}: {remedy}, or set query")),
             (None, Some(best)) if best.doubt.is_none() => {
-                let rivals = list(all.iter().filter(|other| !best.beats(other)));
+                let rivals = list(all.iter().filter(|other| !best.beats(other, self)));
                 Err(format!(
-                    "nothing was ended, because each of these can be the election lock: {rivals}: {REMEDY}"
+                    "nothing was ended, because each of these can be the election lock: {rivals}: {remedy}"
                 ))
             }
             (None, Some(_)) => Err(format!(
-                "nothing was ended, because none of these is known to be the election lock: {}: {REMEDY}",
+                "nothing was ended, because none of these is known to be the election lock: {}: {remedy}",
                 list(all.iter())
             )),
         }
+    }
+}
+
+/// Returns the line to add. It has a name only if one lock stands out, because a user may copy it without a check.
+fn remedy(locks: &[Candidate]) -> String {
+    let plausible = locks.iter().filter(|it| it.is_worth_naming());
+    let strongest = plausible.clone().filter_map(|it| it.demand).max();
+    match Vec::from_iter(plausible.filter(|it| it.demand == strongest))[..] {
+        [lock] => format!(
+            "if '{}' is the election lock, set prefix = {:?} in [deploy.witness]",
+            lock.name, lock.plain_name
+        ),
+        _ => r#"set prefix = "NAME" in [deploy.witness], with the whole name of the election lock"#.into(),
     }
 }
 

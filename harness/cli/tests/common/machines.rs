@@ -39,13 +39,22 @@ pub fn try_sh(program: &str, args: &[&str]) -> Option<String> {
 
 /// Builds the base image if it does not exist.
 pub fn base_image() -> &'static str {
+    image_with(BASE, &["openssh-server", "sudo", "procps"])
+}
+
+/// Like [`base_image`], with the server and the client of Redis.
+pub fn redis_image() -> &'static str {
+    image_with("splitbrain-test-redis", &["redis-server"])
+}
+
+fn image_with(name: &'static str, packages: &[&str]) -> &'static str {
     static MAKING: Mutex<()> = Mutex::new(());
     let _one = MAKING.lock().unwrap_or_else(|e| e.into_inner());
-    if try_sh("docker", &["image", "inspect", BASE]).is_none() {
+    if try_sh("docker", &["image", "inspect", name]).is_none() {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../environments/docker/base-image");
-        sh(script.to_str().unwrap(), &[BASE, "openssh-server", "sudo", "procps"]);
+        sh(script.to_str().unwrap(), &[&[name], packages].concat());
     }
-    BASE
+    name
 }
 
 /// Returns a lock for tests that use the environment `docker`. These tests check that no container of a run remains.

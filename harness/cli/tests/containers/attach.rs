@@ -1,5 +1,5 @@
 //! Tests of runs that attach to running containers.
-use crate::common::machines::{base_image, eventually, labelled, one_docker_run, sh, try_sh};
+use crate::common::machines::{base_image, eventually, labelled, one_docker_run, redis_image, sh, try_sh};
 use crate::common::{Bench, Ran, shop, verdict};
 use std::process::Command;
 use std::time::Duration;
@@ -54,7 +54,11 @@ impl Containers {
         Containers::start_with("--restart=always", [&sink, APP], &format!("{faults}\n{PLAN}"))
     }
 
-    fn start_with(policy: &str, [sink, app]: [&str; 2], plan: &str) -> Containers {
+    fn start_with(policy: &str, scripts: [&str; 2], plan: &str) -> Containers {
+        Containers::start_from(base_image(), policy, scripts, plan)
+    }
+
+    fn start_from(image: &str, policy: &str, [sink, app]: [&str; 2], plan: &str) -> Containers {
         let name = format!("t{}", std::process::id());
         let containers = Containers {
             name,
@@ -65,8 +69,7 @@ impl Containers {
         for (n, (host, script)) in [("sink", sink), ("first", app), ("second", app)].iter().enumerate() {
             let flags = format!(
                 "run --detach {policy} {label} --name={name}-{n} --network={name} --network-alias={host} \
-                 --hostname={host} {} bash -c",
-                base_image()
+                 --hostname={host} {image} bash -c"
             );
             sh("docker", &Vec::from_iter(flags.split(' ').chain([*script])));
         }
@@ -266,15 +269,69 @@ fn a_revocation_leaves_the_other_keys_of_an_attached_server() {
     let others = || on_server(r#"post kv/range "{'key':'YXBwL20=','range_end':'AA=='}" | grep -o kvs.*"#);
     let before = others();
     assert!(before.contains(r#""count":"4""#), "{before}");
+    // etcd does not show that it has refused the transactions of the standby.
+    let refusal = containers.bench.run(&containers.arguments()).exits(4);
+    let refusal = Vec::from_iter((refusal.err + &refusal.out).split_whitespace()).join(" ");
+    assert!(refusal.contains(r#"set prefix = "app/leader" in"#), "{refusal}");
+    let has_lost = |n| sh("docker", &["logs", &containers.container(n)]).contains("lost");
+    assert!(!has_lost(1) && !has_lost(2));
+    let plan = plan.replace("NAME", &containers.name).replace("app/", "app/leader");
+    std::fs::write(containers.bench.dir.path().join("plan.toml"), plan).unwrap();
     let ran = containers.bench.run(&containers.arguments());
     assert_eq!(others(), before);
     let output = ran.exits(0).err;
     assert!(output.contains("revoke the lock 'app/leader'"), "{output}");
+    assert!(has_lost(1) || has_lost(2));
+}
+
+#[test]
+fn an_attached_redis_loses_the_lock_that_a_standby_was_refused_and_never_a_cursor() {
+    let _one = one_docker_run();
+    let app = r#"ask() { redis-cli -h sink "$@"; }
+        id=token-without-a-host-$SRANDOM saves=0
+        until ask set app/leader $id nx ex 9 | grep -q OK; do sleep 0.3; done; echo won
+        renew="return redis.call('get', KEYS[1]) == '$id' and redis.call('expire', KEYS[1], 9)"
+        while ask eval "$renew" 1 app/leader | grep -qx 1; do
+            ask eval "return redis.call('set', 'saved/cursor', $((++saves)), 'ex', 86400)" 0; sleep 0.3
+        done; echo lost; sleep 600"#;
+    let scripts = ["exec redis-server --protected-mode no", app];
+    let containers = Containers::start_from(redis_image(), "--restart=always", scripts, "");
+    let run = |prefix: &str, code| {
+        let plan = format!(
+            "time-limit = '4s'
+            script = [{{ at = '0s', lasting = '3s', fault = 'revoke', target = 'leader' }}]
+            compose.candidates = '{0}-1, {0}-2'
+            [deploy]
+            failure-timeout = '5s'
+            witness.prefix = '{prefix}'
+            candidate.observe = {{ elected = '^won', deposed = '^lost' }}",
+            containers.name
+        );
+        std::fs::write(containers.bench.dir.path().join("plan.toml"), plan).unwrap();
+        containers.bench.run(&containers.arguments()).exits(code).err
+    };
+    let refusal = run("saved/", 4);
     assert!(
-        [1, 2]
-            .iter()
-            .any(|n| sh("docker", &["logs", &containers.container(*n)]).contains("lost"))
+        refusal.contains("'saved/cursor' (") && refusal.contains(r#"prefix = "NAME""#),
+        "{refusal}"
     );
+    let commands = sh(
+        "docker",
+        &["exec", &containers.container(0), "redis-cli", "info", "commandstats"],
+    );
+    assert!(
+        commands.contains("cmdstat_eval:") && !commands.contains("cmdstat_del:"),
+        "{commands}"
+    );
+    let output = run("app/", 0);
+    assert!(output.contains("revoke the lock 'app/leader'"), "{output}");
+    // After the revocation, an address names no holder.
+    let history = containers.bench.history("candidate");
+    let mut locks = history.events.iter().filter_map(|event| match event.body.added()? {
+        (_, splitbrain_core::added::AddedEvent::Lock(lock)) => Some(lock),
+        _ => None,
+    });
+    assert_eq!(locks.next_back().unwrap().holder, None);
 }
 
 #[test]

@@ -1,8 +1,11 @@
 //! Tests that the fault `revoke` ends the election lock and nothing else, on servers that are full of other things.
 use crate::common::{Bench, one_large_cluster};
+use std::os::unix::fs::PermissionsExt;
 
 const PROGRAM: &str = include_str!("witness/crowd.py");
 const REDIS: &str = "servers = 'redis'\nwitness.prefix = 'app/'";
+const REDIS_BY_COMMAND: &str = "witness = { prefix = 'app/', url = 'redis://{ip}:6379/0' }
+    server = { command = 'redis-server --protected-mode no', ports = [6379] }";
 const ETCD: &str = "servers = 'etcd:1'\nwitness.prefix = 'app/'";
 const POSTGRES: &str = "servers = 'postgres'";
 const MARIADB: &str = "witness.url = 'mysql://app@{ip}:3306/test'
@@ -58,15 +61,54 @@ fn redis_keeps_orders_idempotency_keys_job_locks_and_other_databases() {
     assert_ends(REDIS, "Redis", "app/leader");
 }
 
+/// Returns `deploy` with a writable folder of the user, in which a server could have its data.
+fn sharing(folder: &tempfile::TempDir, deploy: &str) -> String {
+    std::fs::set_permissions(folder, PermissionsExt::from_mode(0o777)).unwrap();
+    format!(
+        "hosts.mounts = ['{}:/data:rw']\n[deploy]{deploy}",
+        folder.path().display()
+    )
+}
+
+#[track_caller]
+fn assert_selects(deploy: &str, arguments: &str) {
+    let (output, logs) = run(deploy, arguments, "leader", 0);
+    assert!(logs.contains("lost app/leader"), "{output}");
+}
+
 #[test]
-fn of_two_possible_locks_only_a_named_one_ends() {
+fn of_two_possible_locks_on_a_server_of_the_user_only_a_named_one_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let redis = sharing(&folder, REDIS_BY_COMMAND);
     assert_refuses(
-        REDIS,
+        &redis,
         "Redis twins",
         "can be the election lock: 'app/leader', 'app/migration'",
     );
-    let named = "servers = 'redis'\nwitness = { prefix = 'app/leader', url = 'redis://{ip}:6379/0' }";
-    assert!(run(named, "Redis twins", "leader", 0).1.contains("lost app/leader"));
+    assert_selects(&redis.replace("app/", "app/leader"), "Redis twins");
+}
+
+#[test]
+fn a_server_of_the_user_must_show_a_standby_that_is_kept_out() {
+    let folder = tempfile::tempdir().unwrap();
+    assert_selects(&sharing(&folder, REDIS_BY_COMMAND), "Redis");
+    assert_refuses(&sharing(&folder, MARIADB), "MySql", r#"set prefix = "app/leader" in"#);
+}
+
+#[test]
+fn a_cursor_stays_beside_each_kind_of_lock() {
+    assert_refuses(REDIS_BY_COMMAND, "RedisStamp", r#"set prefix = "app/owner" in"#);
+    assert_selects(&REDIS_BY_COMMAND.replace("app/", "app/owner"), "RedisStamp");
+    assert_selects(REDIS, "RedisCursor");
+}
+
+#[test]
+fn of_two_possible_locks_the_one_that_a_standby_waits_for_ends() {
+    assert_selects(ETCD, "Etcd waits");
+    assert_selects(POSTGRES, "Postgres waits");
+    assert_selects(MARIADB, "MySql waits");
+    let _one = one_large_cluster();
+    assert_selects("servers = 'zookeeper:1'", "ZooKeeper waits");
 }
 
 #[test]

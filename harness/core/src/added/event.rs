@@ -1,7 +1,7 @@
 //! The added events.
 use super::calendar::{Skip, TickEvent};
 use super::client_events::{ClientsStarted, ContentsPart, OperationBatch};
-use super::witness::{LockEvent, WitnessReport};
+use super::witness::{LockDemand, LockEvent, WitnessReport};
 use super::writes::{SampledRequest, UnreadTraffic, WriteEvent};
 use crate::deploy::WriterRun;
 use crate::secrets::Secrets;
@@ -119,6 +119,9 @@ pub enum AddedEvent {
         /// The request without its values.
         kind: String,
     },
+    /// A client wants a lock that is held on the server of this host.
+    #[doc(hidden)]
+    LockWanted(LockDemand),
 }
 
 /// Content of the event `speed`.
@@ -164,6 +167,7 @@ impl AddedEvent {
         "resolved",
         "unread",
         "requested",
+        "lock-wanted",
     ];
 
     /// Returns the key of an event about leadership, and the event as a run without keys has it.
@@ -227,6 +231,7 @@ impl AddedEvent {
             AddedEvent::KeyEffects { key, runs } => (Some(key), runs.iter_mut().map(|run| &mut run.writer).collect()),
             AddedEvent::Contradicted { line } => (None, vec![line]),
             AddedEvent::Lock(event) => (Some(&mut event.key), Vec::new()),
+            AddedEvent::LockWanted(demand) => (Some(&mut demand.key), Vec::new()),
             AddedEvent::Witness(report) => (None, vec![&mut report.note]),
             AddedEvent::Tick(_) | AddedEvent::Skipped(_) => (None, Vec::new()),
             AddedEvent::Speed(report) => (None, report.obstacle.iter_mut().collect()),

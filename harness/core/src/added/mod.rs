@@ -26,6 +26,6 @@ pub use event::{AddedEvent, SpeedReport};
 pub use shapes::{Column, KeyList, KeySelector};
 pub use ssh::SshKeys;
 #[doc(hidden)]
-pub use witness::{LockChange, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
+pub use witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
 #[doc(hidden)]
 pub use writes::{SampledRequest, UnreadTraffic, WriteEvent, WriteFault, WriteOutcome, WritePatterns, WriteProtocol};

@@ -107,6 +107,9 @@ pub struct LockEvent {
     /// Whether `prefix` is the whole name of the lock. The field `key` cannot tell, because it has masked secrets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub named: bool,
+    /// Whether the holder has changed the value since the grant, as it would that of a cursor. Only Redis tells.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rewritten: bool,
     /// Number by which the fault `revoke` names this grant to its witness. Only the first event of a grant has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grant: Option<u64>,
@@ -125,9 +128,32 @@ impl LockEvent {
             age: Nanos::ZERO,
             session: false,
             named: false,
+            rewritten: false,
             grant: None,
         }
     }
+}
+
+/// How a client has shown that it wants a lock. The weaker evidence is first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Demand {
+    /// A request has named the lock. Clients also read data, so this proves nothing.
+    Looked,
+    /// The client has asked for the lock, and was refused or waits.
+    Blocked,
+}
+
+/// A request for a lock that is held. It belongs to the grant that the server has reported last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LockDemand {
+    /// Name of the lock.
+    pub key: String,
+    /// Host of the client. `None` if the server does not tell, or if it is no replica.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<Name>,
+    /// What the server has shown.
+    pub demand: Demand,
 }
 
 /// Says whether the lock events of a host are complete. A witness repeats it while it has contact.

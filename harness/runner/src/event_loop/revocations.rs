@@ -4,7 +4,7 @@
 //! evidence. A witness gets the request [`Op::Run`] with the id of one grant. It ends this grant, and answers after the
 //! server has shown the end. The history has the fault and the events of the locks, but not this request.
 use super::Loop;
-use splitbrain_analysis::revocable::LockEvidence;
+use splitbrain_analysis::revocable::{LockEvidence, Servers};
 use splitbrain_core::model::{Model, OwnKind, TypedEvent};
 use splitbrain_core::{Name, Nanos, Op, Outcome, Proof, RunView, SmallMap};
 use std::collections::VecDeque;
@@ -52,7 +52,7 @@ impl Revocations {
         let keys = Vec::from_iter(entries.map(|entry| entry.target?.key()));
         let timeout = plan.deploy.failure_timeout.unwrap_or(timeout);
         (!keys.is_empty()).then(|| Revocations {
-            evidence: LockEvidence::new(plan.shape, plan.placement.is_attached(), timeout),
+            evidence: LockEvidence::new(plan.shape, Servers::of(plan), timeout),
             keys,
             waits_since: None,
             is_ready: false,

@@ -15,6 +15,7 @@ use splitbrain_core::compose::REDIS_PASSWORD_VARIABLE;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_drivers::{Revocation, Witness};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
+use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
@@ -51,10 +52,14 @@ pub struct WitnessSettings {
     pub ports: Option<Vec<u16>>,
     /// Words that stand for each host that can hold a lock.
     pub holders: Vec<(String, Name)>,
+    /// Addresses of these hosts that are valid until the first revocation, after which a replica may restart.
+    pub first_addresses: Vec<(String, Name)>,
     /// See [`Witness::heartbeat`].
     pub heartbeat: Option<Nanos>,
     /// See [`Witness::patience`].
     pub patience: u32,
+    /// See [`Witness::reports_demands`].
+    pub reports_demands: bool,
 }
 
 /// Returns the kind of server that the table names, with its key `server` or with the scheme of its `url`.
@@ -95,6 +100,19 @@ async fn await_server(settings: &WitnessSettings, own: IpAddr) -> (LockServer, I
     }
 }
 
+fn host_finder(
+    settings: &WitnessSettings,
+    server: LockServer,
+    has_revoked: Rc<Cell<bool>>,
+) -> impl Fn(&str) -> Option<Name> + use<> {
+    let (lasting, mut first) = (settings.holders.clone(), settings.holders.clone());
+    // The other servers do not show their clients, and only one of their members learns of a revocation.
+    if matches!(server, LockServer::Redis | LockServer::Postgres | LockServer::MySql) {
+        first.extend(settings.first_addresses.clone());
+    }
+    move |text| host_named_in(text, if has_revoked.get() { &lasting } else { &first })
+}
+
 /// Runs the witness of this host, as soon as the host has a lock server. Never returns `Ok`.
 pub(super) async fn run(
     settings: &WitnessSettings,
@@ -127,13 +145,14 @@ pub(super) async fn run(
         let url = url.replace("{name}", "{ip}").replace("{ip}", &ip.to_string());
         variables.fill(&url.replace("{port}", &port.to_string())).ok()
     };
-    let holders = settings.holders.clone();
+    let has_revoked = Rc::new(Cell::new(false));
     let mut witness = Witness::new(
         (server, urls.iter().filter_map(complete).collect()),
         settings.keys.clone(),
-        Rc::new(move |text| host_named_in(text, &holders)),
+        Rc::new(host_finder(settings, server, has_revoked.clone())),
         move |event| writer.write_event(event.into()),
     );
     (witness.heartbeat, witness.patience) = (settings.heartbeat.map(Duration::from), settings.patience);
+    (witness.reports_demands, witness.has_revoked) = (settings.reports_demands, has_revoked);
     match witness.run(revocations).await {}
 }

@@ -33,6 +33,7 @@ pub(super) struct Entry {
     key: String,
     lease: i64,
     revision: i64,
+    is_in_queue: bool,
 }
 
 /// The gateway writes numbers as texts, and omits 0.
@@ -96,7 +97,9 @@ impl Listing for Etcd {
 
     /// The recipes watch their lease, and not their key. The end of a lease deletes its keys under each prefix.
     async fn end(&mut self, lock: &Held<Entry>) -> Result<(), Failure> {
-        let Entry { key, lease, revision } = &lock.handle;
+        let Entry {
+            key, lease, revision, ..
+        } = &lock.handle;
         if *lease == 0 {
             let request = json!({
                 "compare": [{"key": key, "target": "MOD", "mod_revision": revision.to_string()}],
@@ -139,7 +142,7 @@ impl Listing for Etcd {
         let mut entries = Vec::from_iter(items(&reply["kvs"]));
         entries.sort_by_key(|entry| number(&entry["create_revision"]));
         self.read_details(&entries, &reply["header"]["revision"]).await?;
-        let (mut locks, mut keys) = (Vec::new(), BTreeSet::new());
+        let (mut locks, mut keys) = (Vec::<Held<Entry>>::new(), BTreeSet::new());
         for entry in entries {
             let (path, version) = (decoded(&entry["key"]), version(entry));
             let (lease, holder) = self.details.get(&version).copied().unwrap_or_default();
@@ -147,6 +150,11 @@ impl Listing for Etcd {
             let suffixes = [format!("/{lease:x}"), format!("/{lease}")];
             let queue = (suffixes.iter().find_map(|suffix| path.strip_suffix(suffix))).filter(|_| lease != 0);
             let key = queue.unwrap_or(&path).to_string();
+            if queue.is_some()
+                && let Some(lock) = locks.iter_mut().find(|lock| lock.key == key && lock.handle.is_in_queue)
+            {
+                lock.enqueue(&path, holder);
+            }
             if (lease == 0 && !self.scope.names_lock(&key)) || !keys.insert(key.clone()) {
                 continue;
             } else if keys.len() > MAX_LEASES {
@@ -174,6 +182,7 @@ impl Listing for Etcd {
                         key: version.0,
                         lease,
                         revision: version.1,
+                        is_in_queue: queue.is_some(),
                     },
                     ttl: seconds("grantedTTL").map(|time| Nanos::secs(time.into())),
                     left: (lease != 0).then(|| Nanos::secs(seconds("TTL").unwrap_or(0).into())),

@@ -23,8 +23,9 @@ mod zookeeper;
 use crate::connection::{Failure, Pending};
 use crate::url::Url;
 use splitbrain_core::Name;
-use splitbrain_core::added::{self, AddedEvent, LockChange, LockEvent, LockServer, WitnessReport};
-use std::collections::BTreeMap;
+use splitbrain_core::added::{self, AddedEvent, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -73,6 +74,9 @@ impl Scope {
 trait Source {
     /// Returns the changes since the last call. The first call returns the locks that are held.
     fn read(&mut self) -> Pending<'_, Vec<LockEvent>>;
+
+    /// Returns who wants the locks of the last read.
+    fn demands(&self) -> Vec<LockDemand>;
 
     /// Ends a lock of the last read. Fails without a change if the lock has changed, or if more would end with it.
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()>;
@@ -133,8 +137,8 @@ pub struct Witness {
     send: Box<dyn Fn(AddedEvent)>,
     #[cfg(feature = "databases")]
     redis: redis::SharedMemory,
-    /// The id of the grant of each lock.
-    held: BTreeMap<String, u64>,
+    /// The id of the grant of each lock, and the demands that were reported for this grant.
+    held: BTreeMap<String, (u64, BTreeSet<LockDemand>)>,
     /// It begins at a random number, so that a request to an earlier process names no grant.
     last_id: u64,
     last_report: Option<(Instant, WitnessReport)>,
@@ -144,6 +148,10 @@ pub struct Witness {
     pub heartbeat: Option<Duration>,
     /// Factor for the times in which the server must answer.
     pub patience: u32,
+    /// Whether the witness says who else wants a lock. With a lock for each job, these are many events.
+    pub reports_demands: bool,
+    /// Becomes `true` when the witness has ended a lock.
+    pub has_revoked: Rc<Cell<bool>>,
 }
 
 impl Witness {
@@ -167,6 +175,8 @@ impl Witness {
             last_change: Instant::now(),
             heartbeat: None,
             patience: 1,
+            reports_demands: false,
+            has_revoked: Rc::default(),
         }
     }
 
@@ -273,6 +283,9 @@ impl Witness {
     ) -> Failure {
         loop {
             self.publish(events);
+            if self.reports_demands {
+                self.publish_demands(source.demands());
+            }
             self.report(Some(source.is_replicated()), source.note());
             let revocation = match self.wait(source.as_mut(), revocations).await {
                 Ok(revocation) => revocation,
@@ -296,7 +309,7 @@ impl Witness {
     async fn lock_of(&mut self, source: &mut dyn Source, grant: u64) -> Result<Option<String>, Failure> {
         let events = self.in_time(source.read()).await;
         self.publish(events.map_err(|it| Failure::Unknown(it.to_string()))?);
-        Ok((self.held.iter()).find_map(|(key, id)| (*id == grant).then(|| key.clone())))
+        Ok((self.held.iter()).find_map(|(key, (id, _))| (*id == grant).then(|| key.clone())))
     }
 
     /// Ends `grant`, and waits until the server shows its end.
@@ -310,6 +323,7 @@ impl Witness {
                 result => break result?,
             }
         }
+        self.has_revoked.set(true);
         while self.lock_of(source, grant).await?.is_some() {
             if start.elapsed() >= PATIENCE * self.patience {
                 return Err(Failure::Unknown("the server still shows it".into()));
@@ -329,9 +343,19 @@ impl Witness {
             } else if event.change != LockChange::Renewed {
                 self.last_id += 1;
                 event.grant = Some(self.last_id);
-                self.held.insert(event.key.clone(), self.last_id);
+                self.held.insert(event.key.clone(), (self.last_id, BTreeSet::new()));
             }
             (self.send)(AddedEvent::Lock(event));
+        }
+    }
+
+    fn publish_demands(&mut self, demands: Vec<LockDemand>) {
+        for demand in demands {
+            if let Some((_, reported)) = self.held.get_mut(&demand.key)
+                && reported.insert(demand.clone())
+            {
+                (self.send)(AddedEvent::LockWanted(demand));
+            }
         }
     }
 

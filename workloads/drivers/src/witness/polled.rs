@@ -4,7 +4,7 @@
 use super::watch::{Notices, Watch};
 use super::{CHANGED, Source, refused, wait_until};
 use crate::connection::{Failure, Pending};
-use splitbrain_core::added::{LockChange, LockEvent};
+use splitbrain_core::added::{Demand, LockChange, LockDemand, LockEvent, is_lock_name};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,6 +27,8 @@ pub(super) struct Held<H> {
     /// Text that changes when the lock is granted again. It never leaves the witness.
     pub grant: String,
     pub holder: Option<Name>,
+    /// The host of each client that waits for the lock.
+    pub waiters: Vec<Option<Name>>,
     /// Time to live after a renewal. Default: `left`.
     pub ttl: Option<Nanos>,
     /// Remaining time. It grows at a renewal.
@@ -44,6 +46,16 @@ pub(super) struct Held<H> {
     pub unwatched: Option<Nanos>,
     /// What [`Listing::end`] needs to end the lock.
     pub handle: H,
+}
+
+impl<H> Held<H> {
+    /// Notes a further entry in the queue of this lock. A registry of members has the same form as a queue, although
+    /// nobody waits in it, so the path of the entry must have the name of a lock.
+    pub fn enqueue(&mut self, path: &str, client: Option<Name>) {
+        if is_lock_name(path) || path.contains("-latch-") {
+            self.waiters.push(client);
+        }
+    }
 }
 
 /// A server that lists its locks.
@@ -164,6 +176,17 @@ impl<L: Listing> Source for Polled<L> {
         })
     }
 
+    fn demands(&self) -> Vec<LockDemand> {
+        let of_locks = self.1.locks.values().flat_map(|(lock, _)| {
+            lock.waiters.iter().map(|by| LockDemand {
+                key: lock.key.clone(),
+                by: *by,
+                demand: Demand::Blocked,
+            })
+        });
+        of_locks.collect()
+    }
+
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()> {
         Box::pin(async move {
             let (lock, _) = self.1.locks.get(key).ok_or_else(|| refused(CHANGED))?;
@@ -218,6 +241,19 @@ mod tests {
             left: Some(Nanos::millis(left)),
             ..Held::default()
         })
+    }
+
+    #[test]
+    fn nobody_waits_in_a_registry_of_members() {
+        for (path, waiters) in [
+            ("/election/5f", 1),
+            ("/app/_c_5f-latch-0000000002", 1),
+            ("/workers/5f", 0),
+        ] {
+            let mut lock = Held::default();
+            lock.enqueue(path, None);
+            assert_eq!(lock.waiters.len(), waiters, "{path}");
+        }
     }
 
     #[test]

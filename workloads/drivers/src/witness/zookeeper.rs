@@ -112,7 +112,14 @@ impl Listing for ZooKeeper {
             }
         }
         locks.sort_by_key(|(created, _)| *created);
-        Ok(locks.into_iter().map(|(_, held)| held).collect())
+        let mut oldest = Vec::<Held<(String, i64)>>::new();
+        for (_, node) in locks {
+            match oldest.iter_mut().find(|lock| lock.key == node.key) {
+                Some(lock) => lock.enqueue(&node.handle.0, node.holder),
+                None => oldest.push(node),
+            }
+        }
+        Ok(oldest)
     }
 }
 

@@ -7,9 +7,12 @@ use splitbrain_core::model::{Model, OwnKind};
 use splitbrain_definitions::observer::{ObserverSettings, WitnessSettings, named_lock_server};
 use splitbrain_drivers::take_password;
 
+fn revokes(plan: &Model) -> bool {
+    plan.script.iter().any(|entry| entry.own_kind() == OwnKind::Revoke)
+}
+
 pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
-    let revokes = plan.script.iter().any(|entry| entry.own_kind() == OwnKind::Revoke);
-    if let Some(obstacle) = plan.obstacle_to_revoking().filter(|_| revokes) {
+    if let Some(obstacle) = plan.obstacle_to_revoking().filter(|_| revokes(plan)) {
         return Err(format!("the fault revoke needs {obstacle}"));
     }
     let Some(keys) = plan.deploy.witness.as_ref().filter(|keys| keys.enabled != Some(false)) else {
@@ -47,6 +50,18 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
 }
 
 impl Deployment<'_> {
+    /// The fault `revoke` must tell the requests of attached containers apart. Another fault could restart them, which
+    /// can swap their addresses.
+    fn first_addresses(&self, observer: &ObserverSettings) -> Vec<(String, Name)> {
+        let plan = &self.plan;
+        let has_others = !plan.faults.kinds.is_empty() || plan.script.iter().any(|it| it.own_kind() != OwnKind::Revoke);
+        if has_others || !revokes(plan) || !plan.placement.has_attached_containers() {
+            return Vec::new();
+        }
+        let address = |host: &Name| Some((observer.addresses.0.get(host)?.to_string(), *host));
+        self.candidates.iter().filter_map(address).collect()
+    }
+
     /// Returns the settings of the witness beside an observer, if its host can have a lock server.
     pub(super) fn witness(&self, observer: &ObserverSettings) -> Option<WitnessSettings> {
         let deploy = &self.plan.deploy;
@@ -76,8 +91,10 @@ impl Deployment<'_> {
             keys,
             ports,
             holders,
+            first_addresses: self.first_addresses(observer),
             heartbeat: self.plan.witness_heartbeat(),
             patience: self.plan.patience(),
+            reports_demands: revokes(&self.plan),
         })
     }
 }

@@ -5,6 +5,7 @@ The election lock is "app/leader". Later, each replica takes further locks in se
     seed     writes the data and the locks of other services, and exits
     shared   the session of the election lock also holds "other/billing"
     twins    the leader takes "app/migration" at its election
+    waits    the same, and the standby waits at the server
     shards   the leader holds "app/shard-1" and "app/shard-2" instead
 """
 
@@ -73,6 +74,39 @@ class Redis(Session):
         return self.ask("SELECT 1") and self.ask("EXISTS app/config app/leader") == ":2"
 
 
+class RedisCursor(Redis):
+    """The leader saves its progress with an expiry."""
+
+    saves = 0
+
+    def holds(self, name):
+        if name != "app/leader":
+            return super().holds(name)
+        script = f"return redis.call('set','app/cursor',{self.saves},'ex',600,'get') and 1 or 0"
+        if self.ask(f'EVAL "{script}" 0') == ":0" and self.saves:
+            logging.info("gone: the cursor")
+        self.saves += 1
+        return self.renew(name)
+
+    def renew(self, name):
+        return super().holds(name)
+
+
+class RedisStamp(RedisCursor):
+    """The key of the election lock is "app/owner". It has its expiry in its value, and the standby only reads it."""
+
+    def take(self, name):
+        if name != "app/leader":
+            return super().take(name)
+        self.until = time.time_ns() + self.seconds * 10**9
+        return self.ask("GET app/owner") == "$-1" and self.ask(f"SETNX app/owner {self.until}") == ":1"
+
+    def renew(self, name):
+        old, self.until = self.until, time.time_ns() + self.seconds * 10**9
+        script = f"return redis.call('get',KEYS[1])=='{old}' and redis.call('set',KEYS[1],'{self.until}')"
+        return self.ask(f'EVAL "{script}" 1 app/owner') == "+OK"
+
+
 class Etcd(Session):
     def ask(self, path, **body):
         return http("POST", f"http://s1:2379/v3/{path}", body)
@@ -85,6 +119,15 @@ class Etcd(Session):
         put = {"request_put": {"key": key, "value": value, "lease": self.lease if is_leased else 0}}
         is_absent = {"key": key, "target": "CREATE", "create_revision": 0}
         return "succeeded" in self.ask("kv/txn", compare=[is_absent], success=[put])
+
+    def wait(self, name):
+        self.take(f"{name}/{int(self.lease):x}")
+        start, end = (base64.b64encode(f"{name}{last}".encode()).decode() for last in "/0")
+        while self.holds(name):
+            queue = self.ask("kv/range", key=start, range_end=end, sort_target="CREATE", sort_order="ASCEND")
+            if queue["kvs"][0]["lease"] == self.lease:
+                return True
+            time.sleep(0.4)
 
     def holds(self, _):
         return "TTL" in self.ask("lease/keepalive", ID=self.lease)["result"]
@@ -121,6 +164,8 @@ class Consul(Session):
 
 
 class ZooKeeper(Session):
+    child = ""
+
     def open(self):
         from kazoo.client import KazooClient
 
@@ -136,8 +181,14 @@ class ZooKeeper(Session):
         except NodeExistsError:
             self.client.stop()
 
+    def wait(self, name):
+        lock = self.client.Lock(name, self.owner)
+        lock.acquire()
+        self.child = f"/{lock.node}"
+        return True
+
     def holds(self, name):
-        node = self.client.exists(name)
+        node = self.client.exists(name + self.child)
         return node and node.ephemeralOwner == self.client.client_id[0]
 
     def seed(self):
@@ -209,6 +260,9 @@ class Postgres(Sql):
             self.open("template1")
         return self.ask(f"SELECT pg_try_advisory_lock({zlib.crc32(name.encode()) % 1000})")
 
+    def wait(self, name):
+        return self.ask(f"SELECT true, pg_advisory_lock({zlib.crc32(name.encode()) % 1000})")
+
 
 class MySql(Sql):
     def open(self):
@@ -218,6 +272,9 @@ class MySql(Sql):
 
     def take(self, name):
         return self.ask(f"SELECT GET_LOCK('{name}', 0)")
+
+    def wait(self, name):
+        return self.ask(f"SELECT GET_LOCK('{name}', 600)")
 
 
 class Table:
@@ -249,6 +306,7 @@ def main(server):
         sys.exit(not service.has_seed())
     wanted = ["app/shard-1", "app/shard-2"] if MODE == "shards" else ["app/leader"]
     leading, others, jobs_at = {}, {}, None
+    campaign = server.wait if MODE == "waits" else server.take
 
     def keep(name, session):
         if session.take(name):
@@ -259,12 +317,12 @@ def main(server):
             if name in leading and not leading[name].holds(name):
                 logging.info("lost %s", name)
                 wanted.remove(name)
-            elif name not in leading and (session := server(4)).take(name):
+            elif name not in leading and campaign(session := server(4), name):
                 leading[name] = session
                 if MODE == "shared":
                     keep("other/billing", session)
-                elif MODE == "twins":
-                    keep("app/migration", server(600))
+                elif MODE in ("twins", "waits"):
+                    keep("app/migration", server(4))
                 logging.info("acquired %s", name)
         jobs_at = jobs_at or time.monotonic() + 3
         for name in {f"app/job-{HOST}", f"other/job-{HOST}"} - others.keys():

@@ -18,7 +18,7 @@ use crate::url::Url;
 use model::{Content, KeyName, Model, VALUE_BYTES};
 use monitor::{Command, Monitor};
 use redis::{Value, cmd};
-use splitbrain_core::added::LockEvent;
+use splitbrain_core::added::{LockDemand, LockEvent};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -352,6 +352,16 @@ impl Source for Redis {
             }
             Ok(events)
         })
+    }
+
+    fn demands(&self) -> Vec<LockDemand> {
+        self.memory
+            .borrow()
+            .model
+            .keys
+            .values()
+            .flat_map(model::Key::demands)
+            .collect()
     }
 
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()> {

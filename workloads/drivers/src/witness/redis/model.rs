@@ -7,7 +7,7 @@
 //! older than the witness shows when a script reads it and then renews it.
 use super::monitor::Command;
 use crate::witness::Scope;
-use splitbrain_core::added::{LockChange, LockEvent};
+use splitbrain_core::added::{Demand, LockChange, LockDemand, LockEvent};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -56,6 +56,10 @@ pub(super) struct Key {
     is_exclusive: bool,
     /// Whether a client has counted in the key, as for a fencing token. Such a key is no lock.
     is_counter: bool,
+    /// See [`LockEvent::rewritten`].
+    is_rewritten: bool,
+    /// The strongest demand of each host since the last lock ended. The holder is among them.
+    askers: BTreeMap<Name, Demand>,
     lock: Option<Lock>,
     /// The lock at the last reading.
     confirmed: Option<Lock>,
@@ -132,21 +136,36 @@ impl Content {
                 .map_or(self.expiry == other.expiry, is_near)
     }
 
-    /// Some recipes keep the expiry in the value, as a time since 1970.
+    /// Some recipes keep the expiry in the value, as a time since 1970. Returns the latest one in milliseconds.
+    fn time_in_value(&self) -> Option<i64> {
+        let numbers = self.value.split(|byte| !byte.is_ascii_digit());
+        let times = numbers.filter(|digits| [10, 13, 16, 19].contains(&digits.len()) && digits[0] < b'3');
+        times
+            .filter_map(|digits| number(Some(&digits.iter().chain(b"000").take(13).copied().collect())))
+            .max()
+    }
+
     fn is_permanent(&self) -> bool {
-        let mut numbers = self.value.split(|byte| !byte.is_ascii_digit());
-        self.expiry.is_none() && !numbers.any(|digits| [10, 13, 16, 19].contains(&digits.len()) && digits[0] < b'3')
+        self.expiry.is_none() && self.time_in_value().is_none()
     }
 }
 
 impl Key {
     fn note(&mut self, change: LockChange, lock: &Lock, origin: Origin) {
         let expiry = lock.content.expiry.filter(|_| !change.is_end());
+        if change.is_end() {
+            self.is_rewritten = false;
+            self.askers.clear();
+        }
+        // While a lock has its expiry in its value, the standbys may only read it.
+        let is_polled = lock.content.time_in_value() > Some(origin.time)
+            && self.askers.keys().any(|host| Some(*host) != lock.holder);
         let mut event = LockEvent {
             sender: origin.sender,
             ttl: expiry.map(|expiry| millis(expiry - origin.time)),
             permanent: !change.is_end() && lock.content.is_permanent(),
-            named: self.is_named && (self.is_exclusive || expiry.is_some()),
+            named: self.is_named && (self.is_exclusive || expiry.is_some() || is_polled),
+            rewritten: self.is_rewritten,
             ..LockEvent::new(&self.label, change, lock.holder)
         };
         // No client can see the state between two commands of a transaction.
@@ -202,6 +221,7 @@ impl Key {
             let is_same_token = old.content.value == content.value && content.value.len() >= TOKEN_BYTES;
             if is_same_token || (holder.is_some() && old.holder == holder) {
                 let holder = old.holder.or(holder);
+                self.is_rewritten |= old.content.value != content.value;
                 return self.note(LockChange::Renewed, &Lock { content, holder }, origin);
             } else if (self.is_exclusive || self.is_named) && old.content.expiry.is_some() {
                 self.note(LockChange::Released, &old, origin);
@@ -219,6 +239,24 @@ impl Key {
         }
         (lock.content.expiry, lock.holder) = (expiry, lock.holder.or(origin.sender));
         self.note(LockChange::Renewed, &lock, origin);
+    }
+
+    fn note_demand(&mut self, sender: Option<Name>, demand: Demand) {
+        if let Some(sender) = sender {
+            let strongest = self.askers.entry(sender).or_insert(demand);
+            *strongest = demand.max(*strongest);
+        }
+    }
+
+    /// Returns who wants the lock of the last reading. A host that has sent `NX` and is not the holder was refused.
+    pub fn demands(&self) -> impl Iterator<Item = LockDemand> {
+        let lock = self.confirmed.as_ref().filter(|_| self.changes.is_empty());
+        let others = (self.askers.iter()).filter(move |(host, _)| lock.is_some_and(|it| it.holder != Some(**host)));
+        others.map(|(host, demand)| LockDemand {
+            key: self.label.clone(),
+            by: Some(*host),
+            demand: *demand,
+        })
     }
 
     /// Returns `true` if the model may differ from the server, or has changes to report.
@@ -257,6 +295,7 @@ impl Model {
         for key in self.keys.values_mut() {
             (key.lock, key.confirmed, key.read_at) = (None, None, None);
             key.changes.clear();
+            key.askers.clear();
         }
     }
 
@@ -337,6 +376,12 @@ impl Model {
             }
             return;
         }
+        let has_only_keys = matches!(verb, b"mget" | b"exists" | b"watch");
+        for name in names.clone().take(if has_only_keys { arguments.len() } else { 1 }) {
+            if let Some(key) = self.keys.get_mut(&name) {
+                key.note_demand(origin.sender, Demand::Looked);
+            }
+        }
         let Some(name) = names.next() else { return };
         let (is_in_script, until) = (command.client == "lua", expiry(verb, arguments.get(1), origin.time));
         if let Some(key) = self.keys.get_mut(&name) {
@@ -376,6 +421,9 @@ impl Model {
         };
         (key.is_touched, key.is_hash) = (true, false);
         key.is_exclusive |= is_exclusive;
+        if has(b"nx") {
+            key.note_demand(origin.sender, Demand::Blocked);
+        }
         let value = value[..value.len().min(VALUE_BYTES)].to_vec();
         // An older key with the same value and no expiry would look like a success.
         key.is_doubtful |= key.read_at.is_none() && expiry.is_none() && !saw_all_commands;
@@ -413,6 +461,7 @@ impl Model {
         let Some(key) = is_wanted.then(|| self.follow(name, scope)).flatten() else {
             return;
         };
+        key.is_rewritten |= field.is_some() && key.is_held();
         match field.filter(|_| !key.is_held()) {
             Some((_, value)) => {
                 (key.is_touched, key.is_hash, key.is_exclusive) = (true, true, true);

@@ -4,9 +4,12 @@ const TOKEN: &str = "0123456789abcdef";
 
 /// Runs a script, and returns the events. A line is `TIME CLIENT COMMAND`, or `TIME = [VALUE [EXPIRY]]` for a reading
 /// of the key `k`. The times are in milliseconds. A script that begins after 0 has missed commands.
-fn events(script: &str) -> Vec<String> {
+fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
     let scope = Scope {
-        keys: Default::default(),
+        keys: splitbrain_core::added::Witness {
+            prefix: prefix.map(String::from),
+            ..Default::default()
+        },
         host_of: Rc::new(|text| text.starts_with('c').then(|| text.parse().ok())?),
     };
     let (mut model, mut events) = (Model::default(), Vec::new());
@@ -26,6 +29,10 @@ fn events(script: &str) -> Vec<String> {
             model.apply(&Command::parse(line.as_bytes()).unwrap(), &scope);
         }
     }
+    (events, model)
+}
+
+fn events(script: &str) -> Vec<String> {
     let describe = |event: LockEvent| {
         let [holder, sender] = [event.holder, event.sender].map(|host| host.map_or("?".into(), |it| it.to_string()));
         let ttl = event
@@ -35,7 +42,7 @@ fn events(script: &str) -> Vec<String> {
         let permanent = if event.permanent { " forever" } else { "" };
         format!("{:?} {holder} by {sender}{ttl}{permanent}", event.change)
     };
-    events.into_iter().map(describe).collect()
+    run(script, None).0.into_iter().map(describe).collect()
 }
 
 #[test]
@@ -112,4 +119,62 @@ fn a_line_has_binary_words_and_may_be_cut_off() {
     let command = Command::parse(br#"+17.250000 [3 [::1]:80] "SET" "a\"\\\xff\n" "" "cut"#).unwrap();
     assert_eq!((command.time, command.database, command.client), (17250, 3, "[::1]:80"));
     assert_eq!(command.words, [&b"set"[..], b"a\"\\\xff\n", b""]);
+}
+
+#[test]
+fn only_a_refused_attempt_on_the_present_lock_blocks_a_host() {
+    let demands = |script: &str| {
+        let (_, model) = run(script, None);
+        let demands = model.keys.values().flat_map(model::Key::demands);
+        String::from_iter(demands.map(|it| format!("{:?} {}", it.demand, it.by.unwrap())))
+    };
+    for (steps, expected) in [
+        ("0 c2 SET k b NX PX 1000; 0 c2 GET k", "Blocked c2"),
+        ("0 c2 EVAL script 1 k; 0 lua setnx k b", "Blocked c2"),
+        ("0 c2 EVAL script 1 k; 0 lua exists k", "Looked c2"),
+        ("0 c2 MGET j k", "Looked c2"),
+        ("0 c1 SETNX k b; 0 stranger SETNX k b; 0 c2 SETNX j k", ""),
+        ("0 c2 SETNX k b; 0 c1 DEL k; 0 c3 SET k a NX PX 1000", ""),
+    ] {
+        assert_eq!(
+            demands(&format!("0 c1 SET k a NX PX 1000; {steps}; 50 = a 1000")),
+            expected,
+            "{steps}"
+        );
+    }
+    assert_eq!(demands("9 c2 SET k b NX PX 1000; 50 = TOKEN 700"), "Blocked c2");
+}
+
+#[test]
+fn a_renewal_says_whether_the_value_has_changed() {
+    for (first, second, value, expected) in [
+        ("set k 1 px 900", "set k 2 px 900", "2", true),
+        ("set k 1 px 900", "set k 1 px 900", "1", false),
+        (
+            "hset k at 1; 0 lua pexpire k 900",
+            "hset k at 2; 0 lua pexpire k 900",
+            "at",
+            true,
+        ),
+        ("hset k id 1; 0 lua pexpire k 900", "pexpire k 900", "id", false),
+    ] {
+        let script = format!("0 c1 EVAL s; 0 lua {first}; 0 c1 EVAL s; 0 lua {second}; 50 = {value} 900");
+        let flags = Vec::from_iter(run(&script, None).0.iter().map(|it| it.rewritten));
+        assert_eq!(flags, [false, expected], "{script}");
+    }
+}
+
+#[test]
+fn a_plain_key_is_the_named_lock_only_if_a_standby_reads_its_expiry() {
+    for (value, reader, expected) in [
+        ("1800000003", "c2", true),
+        ("c1:1800000000400999", "c2", true),
+        ("1800000003", "c1", false),
+        ("1799999999999", "c2", false),
+        ("17", "c2", false),
+    ] {
+        let script = format!("@ c1 SET k c1; @ = c1; @ {reader} GET k; @ c1 SET k {value}; @ = {value}");
+        let (events, _) = run(&script.replace('@', "1800000000000"), Some("k"));
+        assert_eq!(events.last().unwrap().named, expected, "{script}");
+    }
 }

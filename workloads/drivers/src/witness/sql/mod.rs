@@ -12,7 +12,7 @@ use crate::sql::{Row, Sql};
 use crate::url::Url;
 use regex::Regex;
 use serde::Deserialize;
-use splitbrain_core::Nanos;
+use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -23,12 +23,12 @@ use zones::Zones;
 const ADVISORY_LOCKS: &str = "SELECT (SELECT datname FROM pg_database WHERE oid = l.database) || '/' || \
     CASE objsubid WHEN 1 THEN (classid::bigint << 32 | objid::bigint)::text \
     ELSE classid::int || ',' || objid::int END, l.pid, \
-    (SELECT host(client_addr) FROM pg_stat_get_activity(l.pid) a WHERE a.pid = l.pid) \
-    FROM pg_locks l WHERE locktype = 'advisory' AND granted";
+    (SELECT host(client_addr) FROM pg_stat_get_activity(l.pid) a WHERE a.pid = l.pid), granted::int \
+    FROM pg_locks l WHERE locktype = 'advisory'";
 /// MySQL lists its named locks. MariaDB does so only with `performance_schema`, which is off by default.
 const LOCK_NAMES: &str = "SELECT OBJECT_NAME FROM performance_schema.metadata_locks \
     WHERE OBJECT_TYPE = 'USER LEVEL LOCK'";
-const WAITING_STATEMENTS: &str = "SELECT INFO FROM information_schema.PROCESSLIST WHERE STATE = 'User lock'";
+const WAITING_STATEMENTS: &str = "SELECT INFO, HOST FROM information_schema.PROCESSLIST WHERE STATE = 'User lock'";
 const MAX_NAMES: usize = 100;
 /// Number of lists after which the witness looks for new tables.
 const TABLE_ROUNDS: u64 = 5;
@@ -91,6 +91,14 @@ enum Ending {
 }
 
 type Lock = Held<Ending>;
+
+/// The locks of sessions.
+struct SessionLocks {
+    /// The key, the session and the address of each lock.
+    held: Vec<Row>,
+    /// The key and the host of each session that waits.
+    awaited: Vec<(String, Option<Name>)>,
+}
 
 struct Database<S> {
     session: S,
@@ -217,16 +225,27 @@ impl<S: Sql> Database<S> {
         Ok(found.iter().filter_map(leases).collect())
     }
 
-    /// Returns the key, the session and the address of each lock of a session.
-    async fn session_locks(&mut self) -> Result<Vec<Row>, Failure> {
+    fn host_in(&self, row: &Row, index: usize) -> Option<Name> {
+        (self.scope.host_of)(column(row, index)?)
+    }
+
+    async fn session_locks(&mut self) -> Result<SessionLocks, Failure> {
         if self.dialect == Dialect::Postgres {
-            return self.rows(&format!("{ADVISORY_LOCKS} AND mode = 'ExclusiveLock'")).await;
+            let rows = self
+                .rows(&format!("{ADVISORY_LOCKS} AND mode = 'ExclusiveLock'"))
+                .await?;
+            let (held, waiting): (Vec<Row>, _) = rows.into_iter().partition(|row| column(row, 3) == Some("1"));
+            let waiter = |row: &Row| Some((column(row, 0)?.to_string(), self.host_in(row, 2)));
+            let awaited = waiting.iter().filter_map(waiter).collect();
+            return Ok(SessionLocks { held, awaited });
         }
         let listed = self.rows(LOCK_NAMES).await.unwrap_or_default();
         self.lists_names |= !listed.is_empty();
         let waiting = self.rows(WAITING_STATEMENTS).await?;
-        let awaited = (waiting.iter()).filter_map(|row| Some(GET_LOCK.captures(column(row, 0)?)?.get(1)?.as_str()));
-        let mut names = BTreeSet::from_iter(listed.iter().filter_map(|row| column(row, 0)).chain(awaited));
+        let waiter = |row: &Row| Some((GET_LOCK.captures(column(row, 0)?)?[1].to_string(), self.host_in(row, 1)));
+        let awaited = Vec::from_iter(waiting.iter().filter_map(waiter));
+        let mut names = BTreeSet::from_iter(listed.iter().filter_map(|row| column(row, 0)));
+        names.extend(awaited.iter().map(|(name, _)| name.as_str()));
         names.retain(|name| name.starts_with(self.scope.prefix()));
         if self.names.len() > MAX_NAMES {
             self.names.clear();
@@ -240,13 +259,14 @@ impl<S: Sql> Database<S> {
                  LEFT JOIN information_schema.PROCESSLIST p ON p.ID = l.id"
             )
         };
-        match Vec::from_iter(self.names.iter().map(select))
+        let held = match Vec::from_iter(self.names.iter().map(select))
             .join(" UNION ALL ")
             .as_str()
         {
-            "" => Ok(Vec::new()),
-            sql => self.rows(sql).await,
-        }
+            "" => Vec::new(),
+            sql => self.rows(sql).await?,
+        };
+        Ok(SessionLocks { held, awaited })
     }
 }
 
@@ -293,19 +313,21 @@ impl<S: Sql> Listing for Database<S> {
         }
         self.rounds += 1;
         let known = self.names.clone();
-        let rows = self.session_locks().await?;
+        let SessionLocks { held, awaited } = self.session_locks().await?;
         let of_session = |row: &Row| {
+            let waiters = awaited.iter().filter(|(key, _)| column(row, 0) == Some(key));
             Some(Held {
                 key: column(row, 0)?.to_string(),
                 handle: Ending::Session(column(row, 1)?.parse().ok()?),
                 has_session: true,
                 grant: column(row, 1)?.to_string(),
                 was_hidden: self.dialect == Dialect::MySql && !self.lists_names && !known.contains(column(row, 0)?),
-                holder: column(row, 2).and_then(|address| (self.scope.host_of)(address)),
+                holder: self.host_in(row, 2),
+                waiters: waiters.map(|(_, host)| *host).collect(),
                 ..Held::default()
             })
         };
-        let mut locks = Vec::from_iter(rows.iter().filter_map(of_session));
+        let mut locks = Vec::from_iter(held.iter().filter_map(of_session));
         for table in &self.tables {
             let of_row = |row: &Row| {
                 let [key, holder] = [column(row, 0)?, column(row, 1)?].map(|text| self.dialect.literal(text));

@@ -10,9 +10,12 @@ impl<S: Sql> Database<S> {
     /// Returns the locks of a session under each prefix. Without `performance_schema`, MariaDB shows only known names.
     async fn locks_of_session(&mut self, id: u64) -> Result<BTreeSet<String>, Failure> {
         let rows = match self.dialect {
-            Dialect::Postgres => self.rows(&format!("{ADVISORY_LOCKS} AND l.pid = {id}")).await?,
+            Dialect::Postgres => {
+                self.rows(&format!("{ADVISORY_LOCKS} AND granted AND l.pid = {id}"))
+                    .await?
+            }
             Dialect::MySql => {
-                let mut rows = self.session_locks().await?;
+                let mut rows = self.session_locks().await?.held;
                 rows.retain(|row| column(row, 1) == Some(&id.to_string()));
                 let listed = self
                     .rows(&format!("{LOCK_NAMES} AND IS_USED_LOCK(OBJECT_NAME) = {id}"))
