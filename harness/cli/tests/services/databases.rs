@@ -8,7 +8,8 @@ const ETCD: &str = include_str!("../../../../workloads/drivers/examples/etcd.tom
 const PASSWORD: &str = "hunter2-of-the-test";
 const CERTIFICATE: &str = "[ -e key ] || openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
     -subj /CN=test -keyout key -out crt";
-const KILL: &str = "nodes = 1\ntime-limit = '6s'
+/// A verdict needs 30 acknowledged rows. On a busy machine, only the 3 s before the kill are sure to add some.
+const KILL: &str = "nodes = 1\nrate = 100\ntime-limit = '6s'
 script = [{ at = '3s', lasting = '1s', fault = 'kill', target = 'leader' }]";
 const SENTINEL: &str = r#"
 time-limit = '14s'
@@ -77,7 +78,8 @@ fn survives_a_kill(command: &str, url: &str) {
 
 /// Kills a server that demands TLS and a password. Checks the verdict, the stored files, and the removal of the data.
 fn survives_a_kill_with(keys: &str, command: &str, url: &str) {
-    let client = format!("url = '{}'\nhosts = 1", url.replace("PASSWORD", PASSWORD));
+    let url = url.replace("PASSWORD", PASSWORD);
+    let client = format!("url = '{url}'\nhosts = 1\nconnections = 2");
     let server = format!("command = '''{CERTIFICATE}\n{command}'''\nenv.DB_PASSWORD = '{PASSWORD}'");
     let (bench, ran) = run(&format!(
         "{keys}\nworkload = 'register'\n{KILL}\n[deploy.server]\n{server}\n[deploy.client]\n{client}"
@@ -141,10 +143,7 @@ server.recv(4096)
 #[ignore = "nightly: needs MongoDB"]
 fn mongodb_survives_a_kill_with_each_mechanism() {
     let program = Bench::new().run("fetch mongodb").exits(0).out;
-    let keys = format!(
-        "rate = 50\nhosts.mounts = ['{}']",
-        program.trim().trim_end_matches("/bin/mongod")
-    );
+    let keys = format!("hosts.mounts = ['{}']", program.trim().trim_end_matches("/bin/mongod"));
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-1"] {
         let command = format!(
             "cat key crt >pem; mkdir -p db; cat >account.py <<'END'\n{}END
