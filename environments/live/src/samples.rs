@@ -43,6 +43,7 @@ impl Samples {
             protocol: write.protocol,
             to: write.to,
             outcome: write.outcome,
+            change: write.change,
         }))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::event::{Direction, Event, Outcome, Protocol, Request, Settled, Unreadable};
 use crate::line::Line;
+use splitbrain_core::added::WriteChange;
 use std::collections::BTreeMap;
 
 /// The largest message that is held in memory. A MongoDB document of the maximum size fits.
@@ -28,7 +29,7 @@ pub trait Decoder: Send + Sync {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     Read,
-    Write,
+    Write(Option<WriteChange>),
     Commit,
 }
 
@@ -67,12 +68,17 @@ impl Ledger {
         self.next += 1;
         self.in_transaction &= access != Access::Commit;
         self.open.insert(id, self.now);
+        let change = match access {
+            Access::Write(change) => change,
+            Access::Read | Access::Commit => None,
+        };
         self.events.push(Event::Sent(Request {
             id,
             protocol: self.protocol,
             line,
             kind,
-            read_only: access != Access::Write,
+            read_only: !matches!(access, Access::Write(_)),
+            change,
             commits: access == Access::Commit,
             in_transaction: self.in_transaction,
         }));

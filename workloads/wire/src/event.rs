@@ -1,5 +1,6 @@
 //! What a connection is fed, and what it yields.
 
+use splitbrain_core::added::WriteChange;
 use std::fmt;
 
 /// The direction of bytes. The client is the side that opened the connection.
@@ -72,6 +73,8 @@ pub struct Request {
     pub kind: String,
     /// Whether the request looks as if it changed no data. This is a hint: a `SELECT` can call a function that writes.
     pub read_only: bool,
+    /// What a second, equal request does. `None` for a read, and if the request does not show it.
+    pub change: Option<WriteChange>,
     /// Whether the request commits the open transaction, as `COMMIT` and `EXEC` do.
     pub commits: bool,
     /// Whether the request takes effect only with a later one that commits.

@@ -1,18 +1,25 @@
 //! HTTP/1.0 and HTTP/1.1. The server answers in order, and the status decides the outcome.
 
 use crate::compression::Compression;
-use crate::cursor::{MAX_HEAD, decimal, first_line};
+use crate::cursor::{MAX_HEAD, decimal, find, first_line};
 use crate::decoder::{Access, Decoder, Ledger, MALFORMED, MAX_MESSAGE, Result, lists};
 use crate::etcd::{Call, Message, Method};
 use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::{Line, MAX_LINE, name};
 use httparse::{EMPTY_HEADER, Header, Status};
 use serde_json::Value;
+use splitbrain_core::added::WriteChange;
 use std::collections::VecDeque;
 
 const MAX_HEADERS: usize = 128;
 /// Length up to which the body of a successful answer is read, because it may be a refusal.
 const MAX_REFUSAL: u64 = 1024;
+/// The headers, the parameters and the fields of a body with which a write states a condition.
+const CONDITION_HEADERS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];
+const CONDITION_PARAMETERS: &str = "acquire release cas prevExist prevValue prevIndex ifGenerationMatch if_seq_no";
+const CONDITION_FIELDS: [&[u8]; 2] = [b"\"resourceVersion\"", b"\"ConditionExpression\""];
+/// The services at the gateway of etcd. Each of their calls is a `POST`, whatever it does.
+const ETCD_SERVICES: &str = "kv lease lock election watch maintenance";
 
 /// The place in the messages of one direction.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -82,7 +89,7 @@ enum Expected {
 
 /// A request whose body is arriving.
 struct Upload {
-    method: String,
+    access: Access,
     answer: Answer,
     etcd: Option<Method>,
     kind: String,
@@ -161,11 +168,12 @@ impl Http {
         };
         let line = Line::of(format!("{kind}{path}"));
         let has = |key: &str| header(request.headers, key).is_some_and(|value| !value.is_empty());
-        if has("idempotency-key") || has("x-idempotency-key") {
+        let is_keyed = has("idempotency-key") || has("x-idempotency-key");
+        if is_keyed {
             kind.push_str(" (idempotency key)");
         }
         self.upload = Some(Upload {
-            method: method.into(),
+            access: access(method, path, request.headers, is_keyed),
             answer,
             etcd: Method::at(path),
             kind,
@@ -200,18 +208,19 @@ impl Http {
             return Ok(());
         } else if !upload.body.is_empty() {
             upload.line.push(" ");
-            upload.line.push(match upload.compression {
+            let body = match upload.compression {
                 Some(compression) => compression.expand(&upload.body)?,
                 None => upload.body,
-            });
+            };
+            if let Access::Write(Some(change)) = &mut upload.access
+                && CONDITION_FIELDS.iter().any(|field| find(&body, field).is_some())
+            {
+                *change = with_condition(*change);
+            }
+            upload.line.push(body);
         }
-        let access = if lists("GET HEAD OPTIONS TRACE", &upload.method) {
-            Access::Read
-        } else {
-            Access::Write
-        };
         self.expected.push_back(Expected::Status(
-            ledger.send(upload.line, upload.kind, access)?,
+            ledger.send(upload.line, upload.kind, upload.access)?,
             upload.answer,
         ));
         Ok(())
@@ -271,6 +280,30 @@ impl Http {
         }
         self.server = place;
         Ok(length)
+    }
+}
+
+fn access(method: &str, path: &str, headers: &[Header], is_keyed: bool) -> Access {
+    let (path, query) = path.split_once('?').unwrap_or((path, ""));
+    let service = path.strip_prefix("/v3/").and_then(|rest| rest.split('/').next());
+    let change = match method {
+        "GET" | "HEAD" | "OPTIONS" | "TRACE" => return Access::Read,
+        "POST" if service.is_some_and(|service| lists(ETCD_SERVICES, service)) => return Access::Write(None),
+        "POST" if !is_keyed => WriteChange::Addition,
+        "POST" | "PUT" | "PATCH" => WriteChange::Overwrite,
+        "DELETE" => WriteChange::Conditional,
+        _ => return Access::Write(None),
+    };
+    let mut parameters = query.split('&').filter_map(|pair| pair.split_once('='));
+    let has_condition = CONDITION_HEADERS.iter().any(|name| header(headers, name).is_some())
+        || parameters.any(|(name, _)| lists(CONDITION_PARAMETERS, name));
+    Access::Write(Some(if has_condition { with_condition(change) } else { change }))
+}
+
+fn with_condition(change: WriteChange) -> WriteChange {
+    match change.adds() {
+        true => WriteChange::ConditionalAddition,
+        false => WriteChange::Conditional,
     }
 }
 

@@ -4,10 +4,13 @@ use crate::cursor::{Cursor, signed};
 use crate::decoder::{Access, Decoder, Ledger, MALFORMED, Result};
 use crate::event::{Direction, Outcome};
 use crate::line::Line;
+use splitbrain_core::added::WriteChange;
 use std::collections::BTreeMap;
 
 const CREATES: [i64; 4] = [1, 15, 19, CREATE_WITH_TTL];
 const CREATE_WITH_TTL: i64 = 21;
+/// The modes of a node that gets a number and outlives its session, such as an item of a queue.
+const PERSISTENT_SEQUENTIAL: [i64; 2] = [2, 6];
 const DELETE: i64 = 2;
 const SET_DATA: i64 = 5;
 const CHECK: i64 = 13;
@@ -47,12 +50,13 @@ impl Decoder for Zookeeper {
 impl Zookeeper {
     fn call(&mut self, fields: &mut Cursor, ledger: &mut Ledger) -> Result<()> {
         let (call, operation) = (int(fields)?, int(fields)?);
-        let mut requests = Vec::from_iter(change(operation, fields, ledger)?);
+        let mut requests = Vec::from_iter(change(operation, false, fields, ledger)?);
         if operation == MULTI {
+            let mut is_checked = false;
             while let (part, 0, _) = (int(fields)?, fields.byte()?, int(fields)?) {
                 match part {
-                    CHECK => _ = (buffer(fields)?, int(fields)?),
-                    _ => requests.push(change(part, fields, ledger)?.ok_or(MALFORMED)?),
+                    CHECK => (_, _, is_checked) = (buffer(fields)?, int(fields)?, true),
+                    _ => requests.push(change(part, is_checked, fields, ledger)?.ok_or(MALFORMED)?),
                 }
             }
         }
@@ -77,7 +81,7 @@ impl Zookeeper {
 }
 
 /// Reads an operation if it changes a node, and returns its request.
-fn change(operation: i64, fields: &mut Cursor, ledger: &mut Ledger) -> Result<Option<u64>> {
+fn change(operation: i64, is_checked: bool, fields: &mut Cursor, ledger: &mut Ledger) -> Result<Option<u64>> {
     let verb = match operation {
         DELETE => "delete",
         SET_DATA => "set",
@@ -91,10 +95,15 @@ fn change(operation: i64, fields: &mut Cursor, ledger: &mut Ledger) -> Result<Op
             let _permission = (int(fields)?, buffer(fields)?, buffer(fields)?);
         }
     }
-    // The version, or the flags of a new node.
-    fields.take(if operation == CREATE_WITH_TTL { 12 } else { 4 })?;
+    let version_or_mode = int(fields)?;
+    fields.take(if operation == CREATE_WITH_TTL { 8 } else { 0 })?;
+    let change = match verb {
+        "create" if PERSISTENT_SEQUENTIAL.contains(&version_or_mode) => WriteChange::Addition,
+        "set" if version_or_mode == -1 && !is_checked => WriteChange::Overwrite,
+        _ => WriteChange::Conditional,
+    };
     let line = Line::of_key(verb, path, data);
-    ledger.send(line, verb.into(), Access::Write).map(Some)
+    ledger.send(line, verb.into(), Access::Write(Some(change))).map(Some)
 }
 
 fn int(fields: &mut Cursor) -> Result<i64> {

@@ -1,6 +1,7 @@
 //! Answers HTTP/1 requests. The decoder of the tap finds their ends, and gives them their lines.
 use super::session::{Session, unreadable};
 use crate::tap::Served;
+use splitbrain_core::added::WriteChange;
 use splitbrain_core::model::Answer;
 use splitbrain_linux::wildcard::matches;
 use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
@@ -69,6 +70,10 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
     let kind = request.kind.trim_end_matches(" (idempotency key)").to_string();
     let served = Served {
         read_only: request.read_only,
+        change: match method {
+            "POST" if key.is_some() => Some(WriteChange::Addition),
+            _ => request.change,
+        },
         is_accepted: answer.status.is_none_or(|status| status < 300),
         idempotency_key: key.map(|key| BuildHasherDefault::<DefaultHasher>::new().hash_one((session.name, key))),
         ..session.served(kind, request.line)

@@ -4,6 +4,7 @@ use crate::prober::monotonic_raw_now;
 use crate::tap::{Report, Reporter, Served};
 use socket2::SockRef;
 use splitbrain_core::Nanos;
+use splitbrain_core::added::WriteChange;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
@@ -75,6 +76,7 @@ impl<'a> Session<'a> {
             line,
             kind,
             read_only: false,
+            change: Some(WriteChange::Addition),
             is_accepted: true,
             idempotency_key: None,
             sent: now - self.time_since_data(),

@@ -42,6 +42,7 @@ impl Patterns {
                 Protocol::Smtp => WriteProtocol::Smtp,
             },
             to: None,
+            change: request.change,
             pattern,
             outcome: WriteOutcome::Info,
             sent: Nanos::ZERO,

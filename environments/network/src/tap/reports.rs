@@ -2,7 +2,7 @@
 use super::conversation::{Conversation, Listener};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{UnreadTraffic, WriteFault};
+use splitbrain_core::added::{UnreadTraffic, WriteChange, WriteFault};
 use splitbrain_wire::{Event, Outcome, Protocol, Request, Settled};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,6 +29,7 @@ pub struct Served {
     pub(crate) line: String,
     pub(crate) kind: String,
     pub(crate) read_only: bool,
+    pub(crate) change: Option<WriteChange>,
     pub(crate) is_accepted: bool,
     /// Hash of the name of the service and of the key.
     pub(crate) idempotency_key: Option<u64>,
@@ -56,6 +57,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
         line: served.line,
         kind: served.kind,
         read_only: served.read_only,
+        change: served.change,
         commits: false,
         in_transaction: false,
     };

@@ -28,4 +28,6 @@ pub use ssh::SshKeys;
 #[doc(hidden)]
 pub use witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
 #[doc(hidden)]
-pub use writes::{SampledRequest, UnreadTraffic, WriteEvent, WriteFault, WriteOutcome, WritePatterns, WriteProtocol};
+pub use writes::{
+    SampledRequest, UnreadTraffic, WriteChange, WriteEvent, WriteFault, WriteOutcome, WritePatterns, WriteProtocol,
+};

@@ -58,6 +58,32 @@ pub enum WriteOutcome {
     Info,
 }
 
+/// What a second, equal write does. The decoder of the protocol reads it from the request alone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WriteChange {
+    /// It adds something again, as a plain `INSERT`, `SET n = n + 1`, `RPUSH` and `POST` do.
+    Addition,
+    /// The receiver is asked to ignore it, as with `ON CONFLICT DO NOTHING`. If it accepts both, it has added twice.
+    ConditionalAddition,
+    /// The receiver lets only one of them win, as with a deletion, `SET NX`, or an `UPDATE` that tests what it sets.
+    Conditional,
+    /// It leaves the same state as the first one.
+    Overwrite,
+}
+
+impl WriteChange {
+    /// Returns `true` if two accepted writes add twice as much as one.
+    pub fn adds(self) -> bool {
+        matches!(self, WriteChange::Addition | WriteChange::ConditionalAddition)
+    }
+
+    /// Returns `true` if the write asks its receiver to let only one replica win.
+    pub fn is_conditional(self) -> bool {
+        matches!(self, WriteChange::Conditional | WriteChange::ConditionalAddition)
+    }
+}
+
 /// A request that matches `writes`, with its outcome. The host of the event is the sender.
 ///
 /// The write took effect between `sent` and `ended`, which are times of the history. The event can be much later, and
@@ -74,6 +100,9 @@ pub struct WriteEvent {
     /// Position of the pattern in `writes`, counted from 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pattern: usize,
+    /// What a repetition does, if the request shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<WriteChange>,
     /// What the receiver answered.
     pub outcome: WriteOutcome,
     /// Time at or before which the request had not left the sender.
@@ -114,6 +143,15 @@ impl WriteEvent {
         self.is_accepted() && self.job.is_none()
     }
 
+    /// Returns `true` if each accepted repetition adds something.
+    pub fn adds(&self) -> bool {
+        // A stored history can lack the change. The first word of the kind is then the only hint.
+        let words = "INSERT COPY POST MAIL LPUSH RPUSH XADD APPEND PUBLISH INCR INCRBY DECR DECRBY HINCRBY ZINCRBY";
+        let verb = self.kind.split(' ').next().unwrap_or_default();
+        let is_listed = || words.split(' ').any(|it| it.eq_ignore_ascii_case(verb)) && !self.kind.ends_with(')');
+        self.change.map_or_else(is_listed, WriteChange::adds)
+    }
+
     /// Returns the job that the write has done.
     pub fn accepted_job(&self) -> Option<&str> {
         self.job.as_deref().filter(|_| self.is_accepted())
@@ -139,6 +177,9 @@ pub struct SampledRequest {
     pub to: Option<Name>,
     /// What the receiver answered.
     pub outcome: WriteOutcome,
+    /// What a repetition does, if the request shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<WriteChange>,
 }
 
 impl SampledRequest {

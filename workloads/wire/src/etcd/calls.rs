@@ -4,6 +4,7 @@ use super::message::{Field, Message};
 use crate::decoder::{Access, Ledger, MALFORMED, Result};
 use crate::event::{Outcome, Protocol, Unreadable};
 use crate::line::Line;
+use splitbrain_core::added::WriteChange;
 
 /// The deepest nesting of transactions.
 const MAX_DEPTH: usize = 8;
@@ -38,6 +39,7 @@ impl Method {
 /// The place of an operation in a transaction.
 #[derive(Clone, Copy)]
 struct Step {
+    is_compared: bool,
     needs_success: bool,
     index: usize,
     result: Field,
@@ -67,17 +69,23 @@ impl Call {
             Method::Transaction => return self.add_branches(request, &way, ledger),
         };
         let line = Line::of_key(verb, &request.bytes((1, "key"))?, &request.bytes((2, second))?);
-        self.0
-            .push((ledger.send(line, verb.into(), Access::Write)?, method, way));
+        let change = match method == Method::Delete || way.iter().any(|step| step.is_compared) {
+            true => WriteChange::Conditional,
+            false => WriteChange::Overwrite,
+        };
+        let id = ledger.send(line, verb.into(), Access::Write(Some(change)))?;
+        self.0.push((id, method, way));
         Ok(())
     }
 
     fn add_branches(&mut self, transaction: Message, way: &[Step], ledger: &mut Ledger) -> Result<()> {
+        let is_compared = !transaction.all((1, "compare"))?.is_empty();
         for (needs_success, branch) in [(true, (2, "success")), (false, (3, "failure"))] {
             for (index, operation) in transaction.all(branch)?.into_iter().enumerate() {
                 for (method, field, result) in OPERATIONS {
                     if let Some(request) = operation.all(field)?.pop() {
                         let step = Step {
+                            is_compared,
                             needs_success,
                             index,
                             result,

@@ -1,5 +1,6 @@
 //! The commands of MongoDB: their requests, and what their replies mean. Each item of a batch is one request.
 
+use super::change::{self, only_inserts};
 use super::documents::{array, first, has, number, show};
 use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
@@ -60,7 +61,9 @@ impl Command {
             "delete" => (Verb::InsertOrDelete, Some("deletes")),
             "update" => (Verb::Update, Some("updates")),
             "bulkWrite" => (Verb::BulkWrite, Some("ops")),
-            "findAndModify" | "findandmodify" if only_inserts(message.body) => (Verb::InsertIfAbsent, None),
+            "findAndModify" | "findandmodify" if message.body.get_document("update").is_ok_and(only_inserts) => {
+                (Verb::InsertIfAbsent, None)
+            }
             "findAndModify" | "findandmodify" => (Verb::FindAndModify, None),
             "commitTransaction" => (Verb::Commit, None),
             "abortTransaction" => (Verb::Abort, None),
@@ -81,7 +84,8 @@ impl Command {
             let access = match verb {
                 Verb::Commit => Access::Commit,
                 _ if lists(READS, word) && !stores => Access::Read,
-                _ => Access::Write,
+                Verb::FindAndModify | Verb::InsertIfAbsent => Access::Write(Some(change::of(word, message.body))),
+                _ => Access::Write(None),
             };
             let hidden = [
                 word,
@@ -107,7 +111,8 @@ impl Command {
                 Verb::BulkWrite => describe_operation(item, &namespaces)?,
                 _ => describe(word, collection, item, &[])?,
             };
-            command.ids.push(ledger.send(line, kind, Access::Write)?);
+            let change = change::of(if verb == Verb::BulkWrite { first(item)?.0 } else { word }, item);
+            command.ids.push(ledger.send(line, kind, Access::Write(Some(change)))?);
         }
         Ok(command)
     }
@@ -163,12 +168,6 @@ impl Command {
             Verb::Commit | Verb::Abort | Verb::Other => Some(1),
         }
     }
-}
-
-fn only_inserts(command: &RawDocument) -> bool {
-    command
-        .get_document("update")
-        .is_ok_and(|update| has(update, "$setOnInsert") && update.iter().nth(1).is_none())
 }
 
 /// The line and the kind of a request.

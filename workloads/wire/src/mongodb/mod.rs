@@ -3,6 +3,7 @@
 //! A transaction belongs to a session, which can use several connections. If its end passes another connection, the
 //! outcomes of its writes on this one are unknown.
 
+mod change;
 mod commands;
 mod documents;
 

@@ -4,6 +4,7 @@ use super::replies::Value;
 use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
+use splitbrain_core::added::WriteChange;
 
 const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME KEYS SCAN DBSIZE DUMP GETBIT \
     BITCOUNT PFCOUNT HGET HMGET HGETALL HEXISTS HKEYS HVALS HLEN HSCAN LINDEX LLEN LPOS LRANGE SCARD SDIFF SINTER \
@@ -14,6 +15,15 @@ const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PE
 /// The commands that have changed nothing if they return 0.
 const COUNTING: &str = "SETNX MSETNX HSETNX RENAMENX DEL DELEX DELIFEQ UNLINK COPY MOVE SMOVE EXPIRE PEXPIRE EXPIREAT \
     PEXPIREAT PERSIST LPUSHX RPUSHX LINSERT LREM PFADD XACK XTRIM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE";
+const ADDING: &str = "LPUSH RPUSH LPUSHX RPUSHX LINSERT XADD APPEND PUBLISH SPUBLISH INCR INCRBY INCRBYFLOAT DECR DECRBY \
+    HINCRBY HINCRBYFLOAT ZINCRBY";
+/// The commands that take something away, or that add it only if it is absent.
+const CONDITIONAL: &str = "SETNX MSETNX HSETNX SADD RENAME RENAMENX COPY MOVE SMOVE DEL DELEX DELIFEQ UNLINK GETDEL \
+    HDEL HGETDEL SREM SPOP LREM LTRIM LPOP RPOP BLPOP BRPOP LMPOP BLMPOP RPOPLPUSH BRPOPLPUSH LMOVE BLMOVE ZREM ZPOPMIN \
+    ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP BZMPOP ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE XDEL XTRIM XACK XREADGROUP \
+    XCLAIM XAUTOCLAIM";
+const OVERWRITING: &str = "SET SETEX PSETEX MSET GETSET GETEX SETBIT SETRANGE HSET HMSET LSET ZADD PFADD GEOADD EXPIRE \
+    PEXPIRE EXPIREAT PEXPIREAT PERSIST";
 const OPTIONS: [&str; 12] = [
     "NX", "XX", "GT", "LT", "CH", "INCR", "GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE", "REPLY",
 ];
@@ -63,6 +73,8 @@ pub struct Command {
     name: String,
     words: u64,
     options: Vec<&'static str>,
+    /// What the text of a script shows.
+    script: Option<WriteChange>,
     line: Line,
 }
 
@@ -74,6 +86,9 @@ impl Command {
         } else if !matches!(self.name.as_str(), "AUTH" | "HELLO") {
             self.line.push(" ");
             self.line.push(if word.is_empty() { b"\"\"" } else { word });
+        }
+        if self.words == 1 && self.name == "EVAL" {
+            self.script = change_of_script(word);
         }
         let can_be_option = match self.name.as_str() {
             "SET" => (3..10).contains(&self.words),
@@ -97,12 +112,20 @@ impl Command {
             Rule::Exec => Access::Commit,
             Rule::Subscription(_) => Access::Read,
             _ if lists(READS, &self.name) || self.name.ends_with("_RO") => Access::Read,
-            _ => Access::Write,
+            _ => Access::Write(self.change()),
         };
         if matches!(rule, Rule::Multi | Rule::Discard) {
             ledger.in_transaction = rule == Rule::Multi;
         }
         Ok((ledger.send(self.line, self.name, access)?, rule))
+    }
+
+    fn change(&self) -> Option<WriteChange> {
+        match self.options[..] {
+            _ if self.options.contains(&"INCR") => Some(WriteChange::Addition),
+            [] | ["GET" | "CH" | "XX"] => self.script.or(change_of(&self.name)),
+            _ => Some(WriteChange::Conditional),
+        }
     }
 
     fn rule(&self) -> Result<Rule> {
@@ -134,4 +157,25 @@ impl Command {
     pub fn held(&self) -> usize {
         self.line.held()
     }
+}
+
+fn change_of(command: &str) -> Option<WriteChange> {
+    let classes = [
+        (ADDING, WriteChange::Addition),
+        (CONDITIONAL, WriteChange::Conditional),
+        (OVERWRITING, WriteChange::Overwrite),
+    ];
+    let class = classes.into_iter().find(|(commands, _)| lists(commands, command));
+    class.map(|(_, change)| change)
+}
+
+/// A script that compares is conditional. Otherwise, the commands that it quotes decide.
+fn change_of_script(script: &[u8]) -> Option<WriteChange> {
+    let script = String::from_utf8_lossy(script).to_ascii_uppercase();
+    let parts = || script.split(['\'', '"']);
+    let mut code = (parts().step_by(2)).flat_map(|code| code.split(|letter: char| !letter.is_alphanumeric()));
+    let mut quoted = parts().skip(1).step_by(2);
+    let change = quoted.clone().filter_map(change_of).min()?;
+    let compares = code.any(|word| word == "IF") || quoted.any(|word| word == "NX");
+    Some(if compares { WriteChange::Conditional } else { change })
 }

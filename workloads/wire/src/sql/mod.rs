@@ -1,5 +1,6 @@
 //! The text of SQL statements, for PostgreSQL and MySQL.
 
+mod change;
 mod lexer;
 mod statement;
 

@@ -1,9 +1,11 @@
 //! What a statement does, and its kind.
 
+use super::change::{Clause, changing_clauses};
 use super::lexer::{Class, Dialect, Token, tokens};
 use crate::decoder::{Access, Ledger, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
+use splitbrain_core::added::WriteChange;
 
 const CHANGES: &[&str] = &["INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"];
 const MODIFIERS: &[&str] = &[
@@ -24,6 +26,8 @@ const OTHER_VERBS: &str = "CREATE ALTER DROP RENAME TRUNCATE GRANT REVOKE COMMEN
     ANALYZE REINDEX CLUSTER CHECKPOINT OPTIMIZE FLUSH KILL";
 /// The most tokens outside of parentheses that are kept to classify a statement.
 const MAX_OUTLINE: usize = 4096;
+/// The most tokens of a statement that are read to tell what it changes.
+const MAX_TOKENS: usize = 1 << 19;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Action {
@@ -55,6 +59,7 @@ pub struct Statement {
     pub rows: u64,
     /// Whether it has `ON DUPLICATE KEY UPDATE`, `DO UPDATE` or `INSERT OR REPLACE`.
     pub upserts: bool,
+    pub change: Option<WriteChange>,
     /// Whether a `WITH` clause changes rows that the answer does not count.
     hides_changes: bool,
     /// Whether it can contain a write that it does not run, which a pattern would match.
@@ -104,7 +109,14 @@ impl Statement {
         let hides_changes = !outline.changing.is_empty() && !selects_changes;
         let is_routine = |token: &Token| token.is_any(&["FUNCTION", "PROCEDURE", "TRIGGER", "RULE", "EVENT"]);
         let quotes = lists("PREPARE EXPLAIN", &verb) || (verb == "CREATE" && main.iter().any(is_routine));
+        let changes = (action == Action::Change || hides_changes) && !quotes;
+        let all = Vec::from_iter(words(text, dialect).take(if changes { MAX_TOKENS } else { 0 }));
+        let is_verb = |token: &Token| main.first().is_some_and(|verb| std::ptr::eq(verb.text, token.text));
+        let outer = all.iter().position(is_verb).filter(|_| verb != "SELECT");
+        let inner = changing_clauses(&all, CHANGES);
+        let clause = outer.map(|at| Clause(&all[at..])).or(inner.first().map(|it| it.1));
         Self {
+            change: clause.map(Clause::change),
             quotes,
             action,
             rows: outline.rows,
@@ -117,8 +129,8 @@ impl Statement {
     pub fn send(&self, line: Line, ledger: &mut Ledger) -> Result<u64> {
         let access = match self.action {
             Action::Commit => Access::Commit,
-            Action::Change | Action::Call | Action::Utility | Action::Opaque => Access::Write,
-            _ if self.hides_changes => Access::Write,
+            Action::Change | Action::Call | Action::Utility | Action::Opaque => Access::Write(self.change),
+            _ if self.hides_changes => Access::Write(self.change),
             _ => Access::Read,
         };
         if matches!(self.action, Action::Begin | Action::Rollback) {
@@ -140,6 +152,10 @@ impl Statement {
             _ => Outcome::Ok,
         }
     }
+}
+
+fn words(text: &[u8], dialect: Dialect) -> impl Iterator<Item = Token<'_>> {
+    tokens(text, dialect).filter(|token| token.class != Class::Space && !token.is(";"))
 }
 
 /// Whether `token` starts a block of statements in the statement that begins with `verb`.
@@ -171,7 +187,7 @@ impl<'a> Outline<'a> {
             depth: 0,
         };
         let mut depth_of_rows = None;
-        for token in tokens(text, dialect).filter(|token| token.class != Class::Space && !token.is(";")) {
+        for token in words(text, dialect) {
             if depth_of_rows.is_some_and(|depth| token.depth <= depth) {
                 outline.rows += u64::from(token.is("("));
                 depth_of_rows =

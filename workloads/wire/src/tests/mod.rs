@@ -1,5 +1,6 @@
 //! Each protocol has a list of conversations with their outcomes. The fuzz test damages the same conversations.
 
+mod changes;
 mod etcd;
 mod fuzz;
 mod http;

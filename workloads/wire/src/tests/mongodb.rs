@@ -14,7 +14,7 @@ fn message(answered: u32, code: u32, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 impl Talk {
-    fn ask(self, command: RawDocumentBuf) -> Self {
+    pub fn ask(self, command: RawDocumentBuf) -> Self {
         self.client(message(0, 2013, &[&[0; 5], command.as_bytes()]))
     }
 
@@ -37,7 +37,7 @@ impl Talk {
     }
 }
 
-fn start() -> Talk {
+pub fn start() -> Talk {
     let hello = message(
         0,
         2004,

@@ -9,7 +9,7 @@ fn packet(sequence: u8, body: &[u8]) -> Vec<u8> {
     [&[body.len() as u8, 0, 0, sequence], body].concat()
 }
 
-fn start(capabilities: u32) -> Talk {
+pub fn start(capabilities: u32) -> Talk {
     let talk = Talk::default().server(packet(0, &[&b"\x0a8.0\0"[..], &[0xff; 20]].concat()));
     let talk = talk.client(packet(1, &(capabilities | 0x200).to_le_bytes()));
     talk.packets(&[b"\xfeplugin\0"])
@@ -23,7 +23,7 @@ impl Talk {
     }
 
     /// In `text`, `@` is an INSERT.
-    fn sql(self, text: &str) -> Self {
+    pub fn sql(self, text: &str) -> Self {
         self.command(format!("\x03{}", text.replace('@', INSERT)).as_bytes())
     }
 

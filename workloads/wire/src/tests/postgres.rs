@@ -31,7 +31,7 @@ fn start() -> Talk {
 }
 
 /// In `text`, `@` is an INSERT.
-fn query(text: &str, list: &str) -> Talk {
+pub fn query(text: &str, list: &str) -> Talk {
     start().query(text, list)
 }
 

@@ -1,7 +1,7 @@
 use super::Talk;
 
 /// A pipeline. Commas separate the commands, and spaces separate the lines of the replies.
-fn talk(commands: &str, replies: &str) -> Talk {
+pub fn talk(commands: &str, replies: &str) -> Talk {
     let talk = commands.split(", ").fold(Talk::default(), |talk, command| {
         let words = Vec::from_iter(command.split(' ').map(|word| format!("${}\r\n{word}\r\n", word.len())));
         talk.client(format!("*{}\r\n{}", words.len(), words.concat()))

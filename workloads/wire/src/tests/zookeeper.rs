@@ -13,7 +13,7 @@ fn part(operation: i32, is_end: bool) -> Vec<u8> {
 }
 
 /// A ping is answered between the call and its answer.
-fn call(operation: i32, fields: &[u8], error: i32, result: &[u8]) -> Talk {
+pub fn call(operation: i32, fields: &[u8], error: i32, result: &[u8]) -> Talk {
     Talk::default()
         .client(sized(&[0; 45]))
         .server(sized(&[0; 37]))

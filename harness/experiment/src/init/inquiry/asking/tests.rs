@@ -55,6 +55,7 @@ fn body(host: usize, line: String) -> Body {
         protocol,
         to,
         outcome,
+        change: None,
     })
     .into_body(name(host))
 }

@@ -1,0 +1,160 @@
+//! Tells from the text of an `INSERT`, `UPDATE`, `DELETE` or `MERGE` what a second, equal one would do.
+//!
+//! The schema is unknown. A plain `INSERT` is therefore an addition, even if a unique key refuses the second one.
+
+use super::lexer::{Class, Token};
+use splitbrain_core::added::WriteChange;
+
+const ACCUMULATING: &[&str] = &[
+    "+",
+    "-",
+    "*",
+    "|",
+    "CONCAT",
+    "CONCAT_WS",
+    "DATE_ADD",
+    "array_append",
+    "array_cat",
+    "JSON_ARRAY_APPEND",
+];
+
+/// The tokens of one changing statement or `WITH` clause, from its verb on. They have no spaces.
+#[derive(Clone, Copy)]
+pub struct Clause<'a>(pub &'a [Token<'a>]);
+
+struct Assignment<'a> {
+    column: &'a [u8],
+    value: &'a [Token<'a>],
+}
+
+pub fn has_words(tokens: &[Token], words: &[&str]) -> bool {
+    let are_equal = |run: &[Token]| run.iter().zip(words).all(|(token, word)| token.is(word));
+    tokens.windows(words.len()).any(are_equal)
+}
+
+fn names(token: &Token, column: &[u8]) -> bool {
+    token.name().is_some_and(|name| name.eq_ignore_ascii_case(column))
+}
+
+impl<'a> Clause<'a> {
+    /// The tokens after the first of the words `starts`, up to one of `ends`. Words in parentheses do not count.
+    pub fn section(self, starts: &[&str], ends: &[&str]) -> &'a [Token<'a>] {
+        let find = |tokens: &[Token], words: &[&str]| {
+            let is_wanted = |token: &Token| token.depth == self.0[0].depth && token.is_any(words);
+            tokens.iter().position(is_wanted)
+        };
+        let rest = find(self.0, starts).map_or(&[][..], |at| &self.0[at + 1..]);
+        &rest[..find(rest, ends).unwrap_or(rest.len())]
+    }
+
+    /// Whether an `INSERT` leaves out the rows that exist.
+    pub fn ignores_duplicates(self) -> bool {
+        self.0.iter().take(4).any(|token| token.is("IGNORE"))
+            || [["DO", "NOTHING"], ["NOT", "EXISTS"], ["NOT", "IN"]]
+                .iter()
+                .any(|words| has_words(self.0, words))
+            || self.0.iter().any(|token| token.is("EXCEPT"))
+            || (has_words(self.0, &["LEFT"]) && has_words(self.0, &["IS", "NULL"]))
+    }
+
+    pub fn change(self) -> WriteChange {
+        let (verb, update) = (&self.0[0], self.update());
+        let ignores = || has_words(self.0, &["ON", "DUPLICATE"]) && update == Some(WriteChange::Conditional);
+        match update {
+            _ if verb.is("DELETE") => WriteChange::Conditional,
+            _ if verb.is("REPLACE") || self.0.iter().take(3).any(|token| token.is("REPLACE")) => WriteChange::Overwrite,
+            _ if verb.is("MERGE") && has_words(self.0, &["WHEN", "MATCHED", "AND"]) => WriteChange::Conditional,
+            _ if ignores() && self.assignments().iter().all(Assignment::keeps) => WriteChange::ConditionalAddition,
+            Some(change) => change,
+            None if verb.is("UPDATE") => WriteChange::Overwrite,
+            None if verb.is("MERGE") && !has_words(self.0, &["THEN", "INSERT"]) => WriteChange::Conditional,
+            None if verb.is("MERGE") || self.ignores_duplicates() => WriteChange::ConditionalAddition,
+            None => WriteChange::Addition,
+        }
+    }
+
+    /// What the assignments do to a row that exists, if there are any.
+    fn update(self) -> Option<WriteChange> {
+        let (assignments, condition) = (self.assignments(), self.updating().section(&["WHERE"], &["RETURNING"]));
+        let is_guarded = |it: &Assignment| {
+            // A counter that must only stay in a range lets several replicas win.
+            let tests = |pair: &[Token]| names(&pair[0], it.column) && (pair[1].is("=") || !it.accumulates());
+            let ends = condition.last().is_some_and(|token| names(token, it.column));
+            condition.windows(2).any(tests) || (ends && !it.accumulates()) || it.chooses()
+        };
+        match &assignments[..] {
+            [] => None,
+            all if all.iter().all(Assignment::keeps) => Some(WriteChange::Conditional),
+            all if all.iter().filter(|it| !it.keeps()).any(is_guarded) => Some(WriteChange::Conditional),
+            all if all.iter().any(Assignment::accumulates) => Some(WriteChange::Addition),
+            _ => Some(WriteChange::Overwrite),
+        }
+    }
+
+    /// The part from the word `UPDATE` on. The one in `FOR UPDATE` only locks.
+    fn updating(self) -> Self {
+        let starts = |at: &usize| {
+            let token = &self.0[*at];
+            token.depth == self.0[0].depth && token.is("UPDATE") && (*at == 0 || !self.0[at - 1].is("FOR"))
+        };
+        Self(&self.0[(0..self.0.len()).find(starts).unwrap_or(self.0.len())..])
+    }
+
+    fn assignments(self) -> Vec<Assignment<'a>> {
+        let (updating, ends) = (self.updating(), ["WHERE", "FROM", "RETURNING", "ORDER", "LIMIT"]);
+        let list = match updating.section(&["SET"], &ends) {
+            [] => updating.section(&["UPDATE"], &ends),
+            list => list,
+        };
+        let parts = list.split(|token| token.depth == self.0[0].depth && token.is(","));
+        let assignment = |part: &'a [Token<'a>]| {
+            let (target, value) = part.split_at(part.iter().position(|token| token.is("="))?);
+            let column = target.iter().rev().find_map(Token::name)?;
+            let value = &value[1..];
+            Some(Assignment { column, value })
+        };
+        parts.filter_map(assignment).collect()
+    }
+}
+
+impl Assignment<'_> {
+    /// Whether the value depends on the old one. `EXCLUDED.x`, `new.x` and `VALUES(x)` are the proposed one.
+    fn reads_itself(&self) -> bool {
+        let is_proposed = |at: usize| at >= 2 && self.value[at - 2].is_any(&["EXCLUDED", "new", "VALUES", "VALUE"]);
+        let mut own = self.value.iter().take_while(|token| !token.is("SELECT")).enumerate();
+        own.any(|(at, token)| names(token, self.column) && !is_proposed(at))
+    }
+
+    fn accumulates(&self) -> bool {
+        self.reads_itself() && self.value.iter().any(|token| token.is_any(ACCUMULATING))
+    }
+
+    fn chooses(&self) -> bool {
+        self.reads_itself() && self.value.iter().any(|token| token.is_any(&["IF", "CASE"]))
+    }
+
+    /// Whether it is `id = id`, with which MySQL ignores a duplicate.
+    fn keeps(&self) -> bool {
+        let is_plain = |token: &Token| token.is_any(&[".", "(", ")"]) || token.class != Class::Symbol;
+        let is_call = self.value.iter().any(|token| token.is("("));
+        self.reads_itself()
+            && self.value.iter().all(is_plain)
+            && (!is_call || self.value[0].is("LAST_INSERT_ID"))
+            && !self.chooses()
+    }
+}
+
+/// The `WITH` clauses of a statement that change rows, each with its name.
+pub fn changing_clauses<'a>(tokens: &'a [Token<'a>], verbs: &[&str]) -> Vec<(&'a [u8], Clause<'a>)> {
+    let mut clauses = Vec::new();
+    for (at, run) in tokens.windows(3).enumerate() {
+        if run[0].depth == 0 && run[0].is_any(&["AS", "MATERIALIZED"]) && run[1].is("(") && run[2].is_any(verbs) {
+            let body = &tokens[at + 2..];
+            let length = body.iter().take_while(|token| token.depth > 0).count();
+            let is_name = |token: &&Token| token.depth == 0 && !token.is_any(&["AS", "NOT", "MATERIALIZED", "(", ")"]);
+            let name = tokens[..at].iter().rev().find(is_name).and_then(Token::name);
+            clauses.push((name.unwrap_or_default(), Clause(&body[..length])));
+        }
+    }
+    clauses
+}
