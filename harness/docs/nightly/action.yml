@@ -83,5 +83,11 @@ runs:
       if: ${{ !cancelled() }}
       with:
         name: ${{ inputs.name }}-store
-        path: store
+        # The files of `init` have values of requests. Disks and packet captures are not masked.
+        path: |
+          store
+          !store/init
+          !store/init-*
+          !store/**/hosts
+          !store/**/*.pcap
         retention-days: 14

@@ -3,8 +3,14 @@
 #
 # A compose file needs a runner with the shell executor, docker and Rust.
 #
-# The local environment needs Linux 5.12 and user namespaces. Docker forbids user namespaces by default. A runner with
-# the docker executor therefore needs this setting in the table [runners.docker] of its config.toml:
+# The local environment needs Linux 5.12 and user namespaces. Its clock faults, schedules and faster time also need a
+# /proc that is not masked. The shell executor has both. A runner with the docker executor needs this setting in the
+# table [runners.docker] of its config.toml:
+#
+#   privileged = true
+#
+# Each job of such a runner has root privileges on its machine, so keep the runner for this project. The narrower
+# setting below allows only the user namespaces, because GitLab does not support `systempaths=unconfined`:
 #
 #   security_opt = ["seccomp:unconfined", "apparmor:unconfined"]
 #
@@ -43,5 +49,11 @@ splitbrain:
     paths:
       - store/
       - summary.md
+    # The files of `init` have values of requests. Disks and packet captures are not masked.
+    exclude:
+      - store/init/**/*
+      - store/init-*
+      - store/**/hosts/**/*
+      - store/**/*.pcap
     reports:
       junit: store/searches/latest/junit.xml

@@ -14,7 +14,7 @@ pub use listing::*;
 use splitbrain_core::history::{History, ReadError};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -170,6 +170,15 @@ impl RunDir {
             format!("failed to compress {file}: {e}", file = plain.display())
         })
     }
+}
+
+/// Writes a file that only its owner can read, like the folder of a run. An old file is removed first, because it would
+/// keep its mode and its readers.
+#[doc(hidden)]
+pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> std::io::Result<()> {
+    let _ = fs::remove_file(path);
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    file.write_all(content.as_ref())
 }
 
 /// Returns the folders that `mkdir -p` would have to create for `path`. The deepest folder is first.
@@ -346,6 +355,18 @@ mod tests {
             "19700101T000000.045Z"
         );
         assert_eq!(format_timestamp(UNIX_EPOCH - Duration::from_secs(1)), at(0));
+    }
+
+    #[test]
+    fn a_private_file_replaces_a_public_one() {
+        use std::os::unix::fs::PermissionsExt;
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        fs::write(&path, "older").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
+        write_private(&path, "new").unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "new");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use splitbrain_core::model::Model;
 use splitbrain_core::secrets::{Secrets, masked_plan};
 use splitbrain_experiment::Discovery;
 use splitbrain_experiment::asking::{Pick, Question};
+use splitbrain_runner::run_store::write_private;
 use std::path::{Path, PathBuf};
 
 pub(super) const FILE: &str = "init-choices.json";
@@ -75,7 +76,7 @@ impl Answers {
         stored
             .plans_mut()
             .for_each(|plan| *plan = plan.lines().map(hide).collect());
-        std::fs::write(store.join(FILE), serde_json::to_vec(&stored)?)
+        write_private(&store.join(FILE), serde_json::to_vec(&stored)?)
     }
 
     pub fn load(store: &Path) -> Result<Answers, Failure> {

@@ -2,6 +2,7 @@
 use crate::common::{Bench, Ran, shop};
 use splitbrain_core::added::WriteOutcome;
 use std::collections::BTreeSet;
+use std::os::unix::fs::PermissionsExt;
 
 /// Each replica charges the same orders, and retries. Its argument is the expression of the idempotency key.
 const CHARGER: &str = r#"
@@ -137,4 +138,35 @@ while not time.sleep(0.2):
             .any(|it| it.starts_with("writes") && it.contains("charges")),
         "{plan}"
     );
+}
+
+#[test]
+fn init_stores_requests_privately_and_without_secrets() {
+    let source = r#"
+import base64, json, os, redis, socket, time, urllib.parse, urllib.request
+HOLD = "if (redis.call('get', 'l') or ARGV[1]) == ARGV[1] then return redis.call('set', 'l', ARGV[1], 'px', 1000) end"
+server, key = redis.Redis("s1", socket_timeout=0.3), os.environ["API_KEY"]
+query, body = urllib.parse.urlencode({"key": key}), base64.b64encode(b"me:" + key.encode())
+while not time.sleep(0.2):
+    try:
+        if server.eval(HOLD, 0, socket.gethostname()):
+            urllib.request.urlopen("http://pay.test/charges?" + query, body)
+            print("sent", query, flush=True)
+    except redis.RedisError:
+        pass
+"#;
+    let bench = Bench::new();
+    std::fs::write(bench.dir.path().join("a.py"), source).unwrap();
+    let mut init = bench.command("init --servers redis -e API_KEY=madeup+made/up==");
+    let ran = Ran::of(init.args(["--", "/usr/bin/python3", "a.py"]).output().unwrap());
+    let mut texts = vec![ran.out, ran.err];
+    for name in ["init-evidence.jsonl", "init-choices.json"] {
+        let file = bench.store().join(name);
+        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        texts.push(std::fs::read_to_string(file).unwrap());
+    }
+    assert!(texts[2].contains("charges?key=<secret> bWU6<secret>"), "{}", texts[2]);
+    for text in texts {
+        assert!(!text.contains("madeup%2B") && !text.contains("bWFkZXVw"), "{text}");
+    }
 }

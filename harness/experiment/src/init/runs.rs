@@ -20,6 +20,7 @@ use splitbrain_core::{Body, FaultKind, HostSpec, Nanos, Plan, Validity};
 use splitbrain_definitions::probe;
 use splitbrain_host::load::is_crowded;
 use splitbrain_runner::RunOutcome;
+use splitbrain_runner::run_store::write_private;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -275,7 +276,7 @@ impl<'a> Runs<'a> {
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // The plan does not depend on this file.
-        let _ = std::fs::write(harness.store.join(EVIDENCE_FILE), inquiry.evidence());
+        let _ = write_private(&harness.store.join(EVIDENCE_FILE), inquiry.evidence());
         check_ending(&run)?;
         Ok(inquiry.into_findings())
     }
