@@ -22,6 +22,7 @@ mod search;
 mod shards;
 mod shipped;
 mod sim;
+mod snapshots;
 mod stonith;
 mod store;
 mod study;

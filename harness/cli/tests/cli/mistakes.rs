@@ -1,28 +1,16 @@
 //! Judges recorded runs of the service with classic mistakes (`workloads/definitions/benches/mistakes`).
 //!
-//! The name of a history is `MISTAKE.SOURCE.VARIANT.SEED.jsonl`. The modes `none` and `deadline` have no mistake.
-use crate::common::Bench;
-use crate::common::machines::sh;
+//! The name of such a snapshot is `mistakes.MISTAKE.SOURCE.VARIANT.SEED`. The modes `none` and `deadline` have no
+//! mistake. `UPDATE=1` cannot change what these tests expect.
+use crate::snapshots::RESULTS;
 use serde_json::Value;
 
 /// Returns the name and the result of `check` for each recorded run whose name `selects` accepts.
-fn judged(selects: impl Fn(&[&str]) -> bool) -> Vec<(String, Value)> {
-    let bench = Bench::new();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mistakes/histories.tar.zst");
-    let tar = splitbrain_runner::run_store::open_decompressed(archive.as_ref()).unwrap();
-    let file = bench.dir.path().join("histories.tar");
-    std::io::copy(&mut { tar }, &mut std::fs::File::create(&file).unwrap()).unwrap();
-    let folder = bench.dir.path().to_str().unwrap();
-    sh("tar", &["-xf", file.to_str().unwrap(), "-C", folder]);
-    let names = (bench.dir.path().read_dir().unwrap()).map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let names =
-        Vec::from_iter(names.filter(|name| name.ends_with(".jsonl") && selects(&Vec::from_iter(name.split('.')))));
-    assert!(!names.is_empty());
-    let check = |name: String| {
-        let result = serde_json::from_str(&bench.run(&format!("check {name} --json")).out).unwrap();
-        (name, result)
-    };
-    names.into_iter().map(check).collect()
+fn judged(selects: impl Fn(&[&str]) -> bool) -> Vec<(&'static str, &'static Value)> {
+    let own = (RESULTS.iter()).filter_map(|(name, result)| Some((name.strip_prefix("mistakes.")?, result)));
+    let runs = Vec::from_iter(own.filter(|(name, _)| selects(&Vec::from_iter(name.split('.')))));
+    assert!(!runs.is_empty());
+    runs
 }
 
 fn is_correct(name: &[&str]) -> bool {
