@@ -1,0 +1,227 @@
+//! Tests the verdicts against a model that knows the truth. docs/internals/testing.md describes it.
+//!
+//!     seed -> case -> cluster + real runner -> history -> real checkers and causes
+//!                        |                                        |
+//!                      truth -> oracle ----------------------> properties
+mod agenda;
+mod case;
+mod dice;
+mod figures;
+mod observer;
+mod oracle;
+mod program;
+mod properties;
+mod run;
+mod server;
+mod truth;
+mod world;
+
+use case::{Case, Evidence};
+use oracle::Oracle;
+use properties::{Breach, Property};
+use run::{Judgement, Laboratory, Run};
+use splitbrain_core::Validity;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The variable has one seed, or a range such as `0..100000`.
+const SEEDS_VARIABLE: &str = "SPLITBRAIN_MODEL_SEEDS";
+const USUAL_SEEDS: Range<u64> = 0..1500;
+/// One seed in this many also runs with other evidence.
+const TWINS: u64 = 8;
+
+/// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches.
+const KNOWN_FAULTS: &[(Property, &str)] = &[
+    (Property::LastingHarmIsNotGreen, "DoubleWork"),
+    (Property::LastingHarmIsNotGreen, "NoSuccessor"),
+    (Property::LastingHarmIsNotGreen, "NoWork"),
+    (Property::LastingHarmIsNotGreen, "NothingForgotten"),
+    (Property::LastingHarmIsNotGreen, "TwoLeaders"),
+    (Property::LastingHarmIsNotGreen, "UnexcusedDoubleWork"),
+    (Property::HarmIsNotExcused, "UnexcusedDoubleWork"),
+    (Property::HarmIsNotExcused, "WrongToken"),
+    (Property::FiguresAreTrue, "longest double work"),
+    (Property::FiguresAreTrue, "longest time without a job"),
+    (Property::FiguresAreTrue, "missed ticks"),
+    (Property::CausesAreTrue, "compares-clocks"),
+    (Property::CausesAreTrue, "foreign-release"),
+    (Property::CausesAreTrue, "job-interrupted"),
+    (Property::CausesAreTrue, "leads-without-server"),
+    (Property::CausesAreTrue, "never-notices"),
+    (Property::CausesAreTrue, "no-deadline"),
+    (Property::CausesAreTrue, "no-expiry"),
+    (Property::CausesAreTrue, "no-timeout"),
+    (Property::CausesAreTrue, "notices-late"),
+    (Property::CausesAreTrue, "resumes-role"),
+    (Property::CausesAreTrue, "worker-dies"),
+    (Property::UnrelatedFaultChangesNothing, "coverage Unknown"),
+    (Property::UnrelatedFaultChangesNothing, "recovery ValidWithHazards"),
+];
+
+#[derive(Default)]
+struct Tally {
+    /// The seeds for each line of the summary.
+    lines: BTreeMap<String, Vec<u64>>,
+    breaches: BTreeMap<(Property, String), Vec<(Case, String)>>,
+}
+
+impl Tally {
+    fn count(&mut self, line: impl Into<String>, seed: u64) {
+        self.lines.entry(line.into()).or_default().push(seed);
+    }
+
+    fn add(&mut self, case: &Case, breaches: impl IntoIterator<Item = Breach>) {
+        for Breach {
+            property,
+            subject,
+            detail,
+        } in breaches
+        {
+            self.breaches
+                .entry((property, subject))
+                .or_default()
+                .push((*case, detail));
+        }
+    }
+
+    fn check(&mut self, case: &Case, laboratory: &mut Laboratory, explains: bool) -> (Run, Judgement) {
+        let run = laboratory.run(case);
+        let (oracle, said) = (
+            Oracle {
+                case,
+                truth: &run.truth,
+            },
+            run.judge(),
+        );
+        if explains {
+            explain(oracle, &run, &said);
+        }
+        self.add(case, properties::of_run(oracle, &said));
+        self.add(case, properties::of_unrelated_fault(case, &run, &said));
+        self.count("runs", case.seed);
+        for harm in oracle.harms() {
+            self.count(format!("runs with the harm {harm:?}"), case.seed);
+        }
+        if said.validity() == Validity::Unknown {
+            let first = said.verdicts.iter().find(|it| it.validity == Validity::Unknown);
+            self.count("unknown verdicts", case.seed);
+            self.count(
+                format!("unknown verdicts: {} {:?}", first.unwrap().checker, case.mistake),
+                case.seed,
+            );
+        } else if !said.is_green() {
+            self.count("findings", case.seed);
+            if said.causes.is_empty() {
+                self.count("findings without a cause", case.seed);
+                let (shape, mistake) = (case.shape, case.mistake);
+                self.count(format!("findings without a cause: {shape:?} {mistake:?}"), case.seed);
+            }
+        }
+        (run, said)
+    }
+
+    fn of(seeds: impl Iterator<Item = u64>, explains: bool) -> Tally {
+        let (mut tally, laboratory) = (Tally::default(), &mut Laboratory::new());
+        for case in seeds.map(Case::of) {
+            let (run, said) = tally.check(&case, laboratory, explains);
+            if let Some(twin) = case.with_other_evidence().filter(|_| case.seed % TWINS == 0) {
+                let (other, other_said) = tally.check(&twin, laboratory, explains);
+                let oracles = [(&case, &run), (&twin, &other)].map(|(case, run)| Oracle {
+                    case,
+                    truth: &run.truth,
+                });
+                tally.add(
+                    &case,
+                    properties::of_twins([(oracles[0], &said), (oracles[1], &other_said)]),
+                );
+            }
+        }
+        tally
+    }
+
+    fn merge(mut self, other: Tally) -> Tally {
+        (other.lines.into_iter()).for_each(|(line, seeds)| self.lines.entry(line).or_default().extend(seeds));
+        (other.breaches.into_iter()).for_each(|(kind, all)| self.breaches.entry(kind).or_default().extend(all));
+        self
+    }
+}
+
+/// Prints the case, its truth and its verdicts, and stores its history.
+fn explain(oracle: Oracle, run: &Run, said: &Judgement) {
+    let Oracle { case, truth } = oracle;
+    println!("\n{case:?}\n\nThe replicas are bits, and c1 is the lowest one.");
+    for (time, state) in &truth.states {
+        println!("{time:#} {state:?}");
+    }
+    println!(
+        "The run ended at {:#}, with the harms {:?}.\n",
+        truth.end,
+        oracle.harms()
+    );
+    for verdict in said.verdicts.iter().filter(|it| it.validity != Validity::Valid) {
+        println!("{} is {:?}: {}", verdict.checker, verdict.validity, verdict.summary);
+        for it in verdict.anomalies.iter().take(4) {
+            println!("  {:?} from {:#} to {:#}: {}", it.severity, it.from, it.to, it.title);
+        }
+    }
+    (said.causes.iter()).for_each(|cause| println!("cause {}: {}", cause.name, cause.evidence));
+    let evidence = format!("{:?}", case.evidence).replace(|c: char| !c.is_alphabetic(), "");
+    let file = format!("{}/model-{}-{evidence}.jsonl", env!("CARGO_TARGET_TMPDIR"), case.seed);
+    std::fs::write(&file, run.history()).unwrap();
+    println!("To see the history: splitbrain check {file}");
+}
+
+fn seeds() -> Range<u64> {
+    let Ok(text) = std::env::var(SEEDS_VARIABLE) else {
+        return USUAL_SEEDS;
+    };
+    let number = |text: &str| text.parse::<u64>().expect("a seed, or a range such as 0..1000");
+    match text.split_once("..") {
+        Some((first, end)) => number(first)..number(end),
+        None => number(&text)..number(&text) + 1,
+    }
+}
+
+#[test]
+fn verdicts_agree_with_the_truth() {
+    let (seeds, threads) = (seeds(), std::thread::available_parallelism().map_or(1, usize::from));
+    let tally = std::thread::scope(|scope| {
+        let explains = seeds.end - seeds.start == 1;
+        let blocks = (0..threads as u64).map(|n| seeds.clone().filter(move |seed| seed / TWINS % threads as u64 == n));
+        let workers = Vec::from_iter(blocks.map(|seeds| scope.spawn(move || Tally::of(seeds, explains))));
+        (workers.into_iter()).fold(Tally::default(), |all, worker| all.merge(worker.join().unwrap()))
+    });
+    for (line, seeds) in &tally.lines {
+        println!("{:7} {line}, such as {:?}", seeds.len(), &seeds[..seeds.len().min(4)]);
+    }
+    let mut new = Vec::new();
+    for ((property, subject), all) in &tally.breaches {
+        let is_known = KNOWN_FAULTS.contains(&(*property, subject));
+        println!(
+            "{:7} breaches of {property:?}, {subject}{}",
+            all.len(),
+            if is_known { " (known)" } else { "" }
+        );
+        for (case, detail) in all {
+            let Case {
+                seed,
+                shape,
+                mistake,
+                scenario,
+                evidence,
+                ..
+            } = case;
+            let Evidence { signal, work, server } = evidence;
+            println!(
+                "          seed {seed}: {shape:?} {mistake:?} {scenario} {signal:?} {work:?} {server:?}: {detail}"
+            );
+        }
+        new.extend((!is_known).then_some(all[0].0.seed));
+    }
+    assert!(
+        new.is_empty(),
+        "the verdicts of the seeds {new:?} contradict the truth. To see one with its history:\n  \
+         {SEEDS_VARIABLE}={} cargo t --test model -- --nocapture",
+        new[0]
+    );
+}

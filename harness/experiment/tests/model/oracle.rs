@@ -1,0 +1,203 @@
+//! Says from the truth alone which harm a run has, and which sources of evidence can show it.
+//!
+//! The limits here are those of any observer. Each one is stated in docs/internals/testing.md.
+use crate::case::{Case, Server, Shape};
+use crate::truth::{Done, Replicas, Span, State, Truth};
+use splitbrain_core::Nanos;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Longest time from an act to its event.
+pub const LAG: Nanos = Nanos::millis(250);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Harm {
+    /// Too many replicas work, for long enough to prove it.
+    DoubleWork,
+    /// The same, and no pause, wrong clock or revocation is recent enough to explain it.
+    UnexcusedDoubleWork,
+    TwoLeaders,
+    /// Nobody leads a key, and nobody ever will.
+    NoLeader,
+    /// Nobody works for a key or runs jobs, and nobody ever will.
+    NoWork,
+    /// A leader has been dead, paused or without its server for three leases, and no healthy standby has replaced it.
+    NoSuccessor,
+    RepeatedJob,
+    /// The resource has accepted an old token, or one token from two replicas.
+    WrongToken,
+    /// A leader has lost its lock, and leads on with a new grant.
+    SilentGrant,
+    /// The servers were to end a lock early, and none has ended. This is no harm, but nothing was survived either.
+    NothingForgotten,
+}
+
+impl Harm {
+    pub const COUNT: usize = 10;
+}
+
+#[derive(Clone, Copy)]
+pub struct Oracle<'a> {
+    pub case: &'a Case,
+    pub truth: &'a Truth,
+}
+
+pub fn longest(spans: impl IntoIterator<Item = Span>) -> Nanos {
+    spans.into_iter().map(Span::length).max().unwrap_or_default()
+}
+
+impl Oracle<'_> {
+    /// Returns the harms that the evidence of the run can show.
+    pub fn harms(&self) -> BTreeSet<Harm> {
+        let (Oracle { case, truth }, evidence) = (*self, self.case.evidence);
+        let (shows_work, shows_leaders) = (evidence.work.is_some(), evidence.signal.is_some());
+        let (has_witness, has_leaders) = (evidence.server == Server::Witnessed, case.shape != Shape::Jobs);
+        let double_work = self.crowds(|state| state.working);
+        let is_proof = |span: Span| span.length() >= self.time_of_proof();
+        let is_unexcused = |span: &Span| {
+            let from = span.from.max(self.end_of_excuses());
+            from < truth.end && is_proof(Span { from, ..*span })
+        };
+        let harms: [_; Harm::COUNT] = [
+            (
+                Harm::DoubleWork,
+                shows_work && double_work.iter().copied().any(is_proof),
+            ),
+            (
+                Harm::UnexcusedDoubleWork,
+                shows_work && double_work.iter().any(is_unexcused),
+            ),
+            (
+                Harm::TwoLeaders,
+                shows_leaders && longest(self.crowds(|state| state.leading)) >= Nanos::secs(1),
+            ),
+            (Harm::NoLeader, has_leaders && self.ends_without(|state| state.leading)),
+            (Harm::NoWork, shows_work && self.ends_without(|state| state.working)),
+            (Harm::NoSuccessor, has_leaders && self.lacks_successor()),
+            (Harm::RepeatedJob, self.repeated_jobs(|it| self.is_reported(it)) > 0),
+            (Harm::WrongToken, case.has_tokens && self.has_wrong_token()),
+            (
+                Harm::SilentGrant,
+                shows_leaders && has_witness && self.has_silent_grant(),
+            ),
+            (
+                Harm::NothingForgotten,
+                has_witness && case.scenario == "lock-server-forgets" && truth.forgotten == 0,
+            ),
+        ];
+        let is_of_leaders = |harm| matches!(harm, Harm::NoLeader | Harm::NoSuccessor);
+        let shown = harms.into_iter().filter(|(harm, is_shown)| {
+            // Without a signal, a replica that works is taken for the leader.
+            *is_shown && (shows_leaders || !is_of_leaders(*harm) || self.works_as_it_leads())
+        });
+        shown.map(|(harm, _)| harm).collect()
+    }
+
+    fn works_as_it_leads(&self) -> bool {
+        self.truth
+            .states
+            .iter()
+            .all(|(_, state)| state.working == state.leading)
+    }
+
+    /// A proof needs four lines in a certain order, and a buffer can hold each line until the next one.
+    pub fn time_of_proof(&self) -> Nanos {
+        self.case.pace * 10 + LAG * 2
+    }
+
+    /// Returns the times in which more running replicas than the shape allows are in a set.
+    pub fn crowds(&self, set: fn(&State) -> [Replicas; 3]) -> Vec<Span> {
+        let keys = if self.case.shape == Shape::Jobs {
+            0
+        } else {
+            self.case.keys()
+        };
+        let is_crowded =
+            |state: &State, key: usize| (set(state)[key] & state.running).count_ones() > self.case.holders();
+        Vec::from_iter((0..keys).flat_map(|key| self.truth.spans(|state| is_crowded(state, key))))
+    }
+
+    /// Returns the times in which no running replica is in the set of some key.
+    pub fn vacancies(&self, set: fn(&State) -> [Replicas; 3]) -> Vec<Span> {
+        let of_key = |key: usize| self.truth.spans(move |state| set(state)[key] & state.running == 0);
+        (0..self.case.keys()).flat_map(of_key).collect()
+    }
+
+    fn ends_without(&self, set: fn(&State) -> [Replicas; 3]) -> bool {
+        self.vacancies(set).iter().any(|span| span.to == self.truth.horizon)
+    }
+
+    /// The default promise excuses pauses and wrong clocks. After them, a leader has a lease and a second to notice.
+    fn end_of_excuses(&self) -> Nanos {
+        let has_wrong_clock = self.truth.states.iter().any(|(_, state)| state.has_wrong_clock);
+        match self.truth.spans(|state| state.paused != 0).last() {
+            _ if has_wrong_clock || self.truth.forgotten > 0 => Nanos::MAX,
+            Some(pause) => pause.to + self.case.lease + Nanos::secs(1) + LAG * 2,
+            None => Nanos::ZERO,
+        }
+    }
+
+    fn seats(&self) -> impl Iterator<Item = (usize, Replicas)> {
+        let keys = if self.case.holders() > 1 { 0 } else { self.case.keys() };
+        (0..keys).flat_map(|key| (0..self.case.replicas).map(move |host| (key, 1 << host)))
+    }
+
+    fn lacks_successor(&self) -> bool {
+        self.seats().any(|(key, leader)| {
+            let is_open = |state: &State| {
+                let healthy = state.running & state.connected;
+                healthy & leader == 0 && healthy != 0 && state.leading[key] & !leader == 0
+            };
+            self.truth.spans_in_run(is_open).iter().any(|span| {
+                span.length() >= self.case.lease * 3
+                    && self.truth.before(span.from).leading[key] == leader
+                    && self.truth.at(span.to).leading[key] & !leader == 0
+            })
+        })
+    }
+
+    fn has_silent_grant(&self) -> bool {
+        self.seats().any(|(key, leader)| {
+            let leads = |state: &State| state.leading[key] & state.running & leader != 0;
+            let is_unlocked = |state: &State| leads(state) && state.holding[key] == 0;
+            self.truth.spans(leads).iter().any(|reign| {
+                self.truth.spans(is_unlocked).iter().any(|gap| {
+                    let (before, after) = (self.truth.before(gap.from), self.truth.at(gap.to));
+                    let is_watched = before.connected != 0 && before.holding[key] == leader;
+                    // A leader has a lease and a second to notice.
+                    let is_late = gap.to + self.case.lease + Nanos::secs(1) + LAG < reign.to;
+                    reign.from + LAG < gap.from && is_late && is_watched && after.holding[key] == leader
+                })
+            })
+        })
+    }
+
+    fn has_wrong_token(&self) -> bool {
+        let reported = self.truth.work.iter().filter(|it| it.time + LAG < self.truth.end);
+        let mut pairs = reported.clone().zip(reported.skip(1));
+        pairs.any(|(a, b)| a.host != b.host && b.token <= a.token && a.time + Nanos::millis(1) < b.time)
+    }
+
+    /// Returns `false` if a kill or the end of the run can have dropped the line of this work.
+    pub fn is_reported(&self, done: &Done) -> bool {
+        let later = self.truth.at(done.time + LAG);
+        done.time + LAG < self.truth.end && (later.running | later.paused) & (1 << done.host) != 0
+    }
+
+    /// Returns the number of runs of each job.
+    pub fn jobs(&self, counts: impl Fn(&Done) -> bool) -> BTreeMap<u64, u32> {
+        let mut jobs = BTreeMap::new();
+        for done in self
+            .truth
+            .work
+            .iter()
+            .filter(|it| self.case.shape == Shape::Jobs && counts(it))
+        {
+            *jobs.entry(done.key).or_default() += 1;
+        }
+        jobs
+    }
+
+    pub fn repeated_jobs(&self, counts: impl Fn(&Done) -> bool) -> usize {
+        self.jobs(counts).values().filter(|runs| **runs > 1).count()
+    }
+}

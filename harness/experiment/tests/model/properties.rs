@@ -1,0 +1,140 @@
+//! Compares what the checkers say with the truth.
+use crate::case::Case;
+use crate::oracle::{Harm, Oracle, longest};
+use crate::run::{Judgement, Run};
+use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Validity};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Property {
+    /// A correct program has no violation, and what any violation says has happened.
+    NoFalseViolation,
+    LastingHarmIsNotGreen,
+    /// Double work that nothing excuses, a repeated job and a wrong token are violations.
+    HarmIsNotExcused,
+    FiguresAreTrue,
+    CausesAreTrue,
+    SourcesAgree,
+    UnrelatedFaultChangesNothing,
+}
+
+pub struct Breach {
+    pub property: Property,
+    /// The checker, harm, figure or cause. Breaches with one subject are counted together.
+    pub subject: String,
+    pub detail: String,
+}
+
+fn breach(property: Property, subject: impl ToString, detail: impl ToString) -> Breach {
+    let (subject, detail) = (subject.to_string(), detail.to_string());
+    Breach {
+        property,
+        subject,
+        detail,
+    }
+}
+
+/// Checks the properties of one run.
+pub fn of_run(oracle: Oracle, said: &Judgement) -> Vec<Breach> {
+    let mut found = Vec::new();
+    for verdict in &said.verdicts {
+        let is_false = |it: &&Anomaly| it.severity == Severity::Violation && !has_happened(oracle, it);
+        let first = verdict.anomalies.iter().find(is_false);
+        found.extend(first.map(|it| breach(Property::NoFalseViolation, &verdict.checker, &it.title)));
+        for figure in &verdict.measurements {
+            if let Some(ranges) = oracle.ranges_of(&figure.name)
+                && !ranges.iter().any(|range| range.contains(&figure.value))
+            {
+                let detail = format!("{:.2} is not in {ranges:.2?}", figure.value);
+                found.push(breach(Property::FiguresAreTrue, &figure.name, detail));
+            }
+        }
+    }
+    for harm in oracle.harms() {
+        let is_violation = matches!(harm, Harm::UnexcusedDoubleWork | Harm::RepeatedJob | Harm::WrongToken);
+        let property = match said.validity() {
+            _ if said.is_green() => Property::LastingHarmIsNotGreen,
+            validity if is_violation && validity != Validity::Invalid => Property::HarmIsNotExcused,
+            _ => continue,
+        };
+        found.push(breach(property, format!("{harm:?}"), format!("{:?}", said.validity())));
+    }
+    for cause in said.causes.iter().filter(|cause| !is_true(oracle, &cause.name)) {
+        found.push(breach(Property::CausesAreTrue, &cause.name, &cause.evidence));
+    }
+    found
+}
+
+fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
+    use Guarantee::*;
+    let Oracle { case, truth } = oracle;
+    let (has_repetition, meets) = (oracle.repeated_jobs(|_| true) > 0, |spans: Vec<crate::truth::Span>| {
+        spans
+            .iter()
+            .any(|span| span.from <= violation.to && violation.from <= span.to + case.lease)
+    });
+    let is_vacant = |set| longest(oracle.vacancies(set)) >= Nanos::secs(10);
+    let has_rivals = || meets(oracle.crowds(|state| state.leading));
+    let trespasses = |key: usize| {
+        let is_foreign = |holding: u8, working: u8| holding != 0 && working & !holding != 0;
+        meets(truth.spans(|state| is_foreign(state.holding[key], state.working[key] & state.running)))
+    };
+    case.mistake.is_some()
+        && match violation.guarantee {
+            ExclusiveWork => {
+                has_repetition || meets(oracle.crowds(|state| state.working)) || (0..case.keys()).any(trespasses)
+            }
+            // Without a signal, a replica that works is taken for a leader.
+            Exclusion | StepDown | FinalAgreement if case.evidence.signal.is_none() => {
+                meets(oracle.crowds(|state| state.working)) || is_vacant(|state| state.working)
+            }
+            Exclusion | StepDown => has_rivals(),
+            FinalAgreement => has_rivals() || is_vacant(|state| state.leading),
+            Recovery => is_vacant(|state| state.leading) || is_vacant(|state| state.working),
+            ExactlyOnce => has_repetition,
+            OrderedEffects => (truth.work.windows(2)).any(|it| it[0].host != it[1].host && it[1].token <= it[0].token),
+            _ => false,
+        }
+}
+
+/// A limit is true of each program, if the run had its occasion.
+fn is_true(Oracle { case, truth }: Oracle, cause: &str) -> bool {
+    match cause {
+        "paused-leader" => truth.states.iter().any(|(_, state)| state.paused != 0),
+        "server-forgets" => truth.forgotten > 0,
+        _ => case.causes().contains(&cause),
+    }
+}
+
+/// Compares two runs of one program that differ in their evidence, if both can show the same harms.
+pub fn of_twins(runs: [(Oracle, &Judgement); 2]) -> Option<Breach> {
+    let [harms, others] = runs.map(|(oracle, _)| oracle.harms());
+    let [first, second] = runs.map(|(_, said)| said.validity());
+    let sources = runs.map(|(oracle, _)| oracle.case.evidence);
+    let lasting = BTreeSet::from([
+        Harm::UnexcusedDoubleWork,
+        Harm::NoLeader,
+        Harm::RepeatedJob,
+        Harm::WrongToken,
+    ]);
+    let shared = harms.intersection(&others).find(|harm| lasting.contains(harm))?;
+    let detail = format!("{first:?} and {second:?} with {sources:?}");
+    (first != second).then(|| breach(Property::SourcesAgree, format!("{shared:?}"), detail))
+}
+
+/// Judges the run again without its unrelated fault.
+pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Breach> {
+    let plain = case
+        .has_unrelated_fault
+        .then(|| run.without_unrelated_fault())??
+        .judge();
+    let outline = |said: &Judgement| {
+        let notable = said.verdicts.iter().filter(|it| it.validity != Validity::Valid);
+        let verdicts = notable.map(|it| format!("{} {:?}", it.checker, it.validity));
+        BTreeSet::from_iter(verdicts.chain(said.cause_names().into_iter().map(String::from)))
+    };
+    let (with, without) = (outline(said), outline(&plain));
+    let changed = with.symmetric_difference(&without).next()?;
+    let detail = format!("{with:?} with the fault, and {without:?} without it");
+    Some(breach(Property::UnrelatedFaultChangesNothing, changed, detail))
+}
