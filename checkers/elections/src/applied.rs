@@ -9,11 +9,12 @@
 //! A digest covers all earlier entries, so one wrong entry changes all later digests. The checker reports only the
 //! first of these differences.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::{Fact, fact};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Body, Guarantee, Name, Verdict};
+use splitbrain_core::{Body, Guarantee, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -75,7 +76,7 @@ impl Checker for AppliedAgreement {
         let is_consequence = earlier.is_some_and(|earlier| index - earlier <= 1 || first.term == term);
         self.diverged.insert(index);
         if !is_consequence {
-            self.findings.add_anomaly(difference(index, first, entry));
+            self.findings.add(difference(index, first, entry));
         }
     }
 
@@ -99,7 +100,7 @@ impl Checker for AppliedAgreement {
     }
 }
 
-fn difference(index: u64, first: Entry, second: Entry) -> Anomaly {
+fn difference(index: u64, first: Entry, second: Entry) -> Fact {
     let applied = |e: &Entry| {
         format!(
             "{host} applied entry {index} with term {term} and digest {digest} (#{event}).",
@@ -122,5 +123,5 @@ fn difference(index: u64, first: Entry, second: Entry) -> Anomaly {
     };
     let (evidence, hosts) = ([first.at, second.at], [first.host, second.host]);
     let story = vec![applied(&first), applied(&second)];
-    anomaly(Guarantee::AppliedAgreement, title, story, &evidence, &hosts)
+    fact(Guarantee::AppliedAgreement, title, story, &evidence, &hosts)
 }

@@ -59,8 +59,10 @@ impl Coverage {
     fn summary(&self, state: &State) -> String {
         let effective = state.fault_effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
-        let elections = match &state.jobs {
-            Some(jobs) if !state.shape.has_leaders => count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs"),
+        let elections = match &state.activity.jobs {
+            Some(jobs) if !state.shape.has_leaders() => {
+                count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs")
+            }
             _ => count(elections(state) as u64, "election", "elections"),
         };
         let mut summary = format!(

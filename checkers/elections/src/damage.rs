@@ -11,15 +11,16 @@
 //! only after the old leader's key was deleted. The checker orders writes by the sequence numbers of the storage, so
 //! message delays do not matter.
 use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::storage_order::is_stale;
 use splitbrain_core::belief::ReignEndReason;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Storage;
-use splitbrain_core::{Anomaly, Body, Guarantee, Kind, Name, Token, Verdict};
+use splitbrain_core::{Body, Guarantee, Kind, Name, Token, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -98,7 +99,7 @@ impl Damage {
                 let series = add(&mut self.stale, high, write);
                 if series.writes == 1 {
                     series.cause = cause(&write, self.invoked.get(&write.value).copied(), state);
-                    self.early.add_anomaly(stale_writes(series));
+                    self.early.add(stale_writes(series));
                     self.first_stale.insert(write.value, (write.writer(), high.writer()));
                 }
                 return;
@@ -109,7 +110,7 @@ impl Damage {
         if let Some(foreign) = self.foreign.filter(|foreign| foreign.seq > base) {
             let series = add(&mut self.lost, foreign, write);
             if series.writes == 1 {
-                self.early.add_anomaly(lost_updates(series));
+                self.early.add(lost_updates(series));
             }
         }
     }
@@ -176,7 +177,7 @@ impl Cause {
     }
 }
 
-fn stale_writes(series: &Series) -> Anomaly {
+fn stale_writes(series: &Series) -> Fact {
     let (old, new) = (series.first, series.victim);
     let mut events = series.cause.describe(old.by);
     let stored = |w: &Write| {
@@ -225,10 +226,10 @@ fn stale_writes(series: &Series) -> Anomaly {
         new = new.by,
         new_token = new.token
     );
-    anomaly(Guarantee::NoDamage, title, story, &evidence, &[old.by, new.by])
+    fact(Guarantee::NoDamage, title, story, &evidence, &[old.by, new.by])
 }
 
-fn lost_updates(series: &Series) -> Anomaly {
+fn lost_updates(series: &Series) -> Fact {
     let (over, lost) = (series.first, series.victim);
     let token = |write: &Write| Some(write.token).filter(|token| *token != Token::NONE);
     let with_token = |write: &Write| token(write).map_or(String::new(), |token| format!(" with token {token}"));
@@ -266,7 +267,7 @@ fn lost_updates(series: &Series) -> Anomaly {
         writer(&lost)
     );
     let evidence = [lost.at, over.at, series.last.at];
-    anomaly(Guarantee::NoDamage, title, story, &evidence, &[over.by, lost.by])
+    fact(Guarantee::NoDamage, title, story, &evidence, &[over.by, lost.by])
 }
 
 impl Checker for Damage {
@@ -335,11 +336,11 @@ impl Checker for Damage {
         if self.accepted == 0 {
             return state.no_evidence_verdict(CHECKER.name, Guarantee::NoDamage, "the storage accepted no write");
         }
-        let mut found: Vec<Anomaly> = self.stale.values().map(stale_writes).collect();
+        let mut found: Vec<Fact> = self.stale.values().map(stale_writes).collect();
         found.extend(self.lost.values().map(lost_updates));
-        found.sort_by_key(|anomaly| anomaly.from);
+        found.sort_by_key(|fact| fact.from);
         let mut findings = Findings::default();
-        found.into_iter().for_each(|anomaly| findings.add_anomaly(anomaly));
+        found.into_iter().for_each(|fact| findings.add(fact));
         let sum = |damages: &Damages| damages.values().map(|series| series.writes).sum::<u64>();
         let (stale, lost) = (sum(&self.stale), sum(&self.lost));
         let writes = count(self.accepted, "write", "writes");

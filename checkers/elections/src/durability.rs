@@ -7,7 +7,8 @@
 //! checked. A single server needs no votes, so it may lead before its term is on disk. A replacement server starts with
 //! an empty disk, so it may report a lower epoch than the old server.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::Position;
@@ -68,7 +69,7 @@ impl Checker for ReignPerEpoch {
             ];
             let title = format!("{host} led in epoch {epoch} before and after a restart");
             self.findings
-                .add_anomaly(anomaly(Guarantee::ReignPerEpoch, title, story, &[before, at], &[host]));
+                .add(fact(Guarantee::ReignPerEpoch, title, story, &[before, at], &[host]));
         }
     }
 
@@ -120,7 +121,7 @@ impl Checker for DurableEpochs {
                 ];
                 let title = format!("the epoch of {host} decreased from {high} to {epoch} across a restart");
                 self.findings
-                    .add_anomaly(anomaly(Guarantee::DurableEpochs, title, story, &[before, at], &[host]));
+                    .add(fact(Guarantee::DurableEpochs, title, story, &[before, at], &[host]));
                 self.highest.remove(&host);
             }
             Some((high, ..)) if epoch < high => {}

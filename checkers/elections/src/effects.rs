@@ -15,22 +15,18 @@
 //! The verdict is unknown if the command failed, printed too few rows, or named a writer that is no host. It is also
 //! unknown if a sampled status showed reigns so short that others may have been missed.
 //!
-//! With `unless`, a fault around an election excuses an anomaly, if the anomaly has at most as many rows as leaders
-//! write in the time that this fault explains. A larger anomaly is a violation if the signal shows an overlap that is
-//! too long for the fault. Otherwise, the verdict is unknown.
-//!
 //! Caveat: a single stale write can hide behind a reign without writes, or behind one of the additional turns.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{self, Excuse};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::keys::MIN_ROWS;
 use crate::state::{State, StrongEvidence};
-use splitbrain_analysis::fault_log::LoggedFault;
+use crate::table;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::WriterRun;
-use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::event::Position;
 use splitbrain_core::model::{Observe, TypedEvent};
 use splitbrain_core::{Anomaly, Body, Guarantee, Kind, Name, Nanos, Severity, SmallMap, Verdict};
 use std::collections::BTreeSet;
@@ -63,8 +59,8 @@ struct Effects {
     interleaved: Vec<Name>,
 }
 
-/// An anomaly, and the lowest number of rows that are out of order in it.
-type Disorder = (Anomaly, u64);
+/// A fact, and the lowest number of rows that are out of order in it.
+type Disorder = (Fact, u64);
 
 /// Consecutive rows of one writer.
 #[derive(Clone, Copy)]
@@ -158,10 +154,7 @@ impl Effects {
             count(turns.len() as u64 - 1, "time", "times"),
             count(state.beliefs.reigns().len() as u64, "reign", "reigns"),
         );
-        Some((
-            anomaly(Guarantee::OrderedEffects, title, story, &[listed], &hosts),
-            excess,
-        ))
+        Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &hosts), excess))
     }
 
     /// Finds consecutive rows of two replicas with one token. Other repetitions of a token include a decrease.
@@ -182,47 +175,7 @@ impl Effects {
             1 => format!("{a} and {b} both wrote with the token {token}"),
             n => format!("two writers used one token {n} times, first {a} and {b} with the token {token}"),
         };
-        Some((
-            anomaly(Guarantee::OrderedEffects, title, story, &[listed], &[a, b]),
-            times,
-        ))
-    }
-
-    /// Sets the severity of an anomaly. Returns an error if the rows are too many for their excuse, but no time proves
-    /// this.
-    fn assess(&self, (found, rows): Disorder, state: &State) -> Result<Anomaly, String> {
-        let (reigns, notice) = (state.beliefs.reigns(), excuses::notice_time(state));
-        let mut excuse = Excuse::default();
-        for time in reigns.iter().skip(1).map(|reign| reign.first_evidence.time) {
-            let fault = excuses::of_period(state, found.guarantee, &found.hosts, time, time);
-            fault.into_iter().for_each(|fault| excuse.add(fault));
-        }
-        let duration = found.to - state.phases.get(&RunPhase::Faults).map_or(Nanos::ZERO, |at| at.time);
-        let rate = self.runs.iter().map(|run| run.rows).sum::<u64>() as f64 / duration.as_secs_f64();
-        let explained = |fault: &&LoggedFault| excuses::longest_overlap(state, fault).min(duration);
-        let explained = excuse
-            .faults
-            .iter()
-            .map(explained)
-            .fold(Nanos::ZERO, |sum, time| sum + time);
-        if excuse.is_complete() && rows as f64 > 1.0 + rate * explained.as_secs_f64() {
-            let own = Vec::from_iter(reigns.iter().filter(|reign| found.hosts.contains(&reign.host)));
-            let mut pairs = (own.iter().enumerate()).flat_map(|(n, new)| own[..n].iter().map(move |old| (old, new)));
-            let too_long = pairs.find(|(old, new)| {
-                let end = old.definitely_led_until().min(new.definitely_led_until()).time;
-                state.time_at_once(&[old.host, new.host], new.first_evidence.time, end) > explained.max(notice)
-            });
-            let Some((_, new)) = too_long else {
-                return Err(format!(
-                    "{}, which is more than {} is likely to explain, but rows have no times: add the key work to the \
-                     table observe",
-                    found.title,
-                    excuse.names()
-                ));
-            };
-            excuse.unexplained = Some(new.first_evidence.time + explained);
-        }
-        Ok(excuse.apply(found, state))
+        Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &[a, b]), times))
     }
 
     fn decreasing_tokens(&self, listed: Position) -> Option<Disorder> {
@@ -241,10 +194,7 @@ impl Effects {
         let times = decreases.count() as u64;
         let title = format!("the token in the resource decreased {}", count(times, "time", "times"));
         let hosts = Vec::from_iter([before, after].iter().filter_map(|run| run.writer.parse().ok()));
-        Some((
-            anomaly(Guarantee::OrderedEffects, title, story, &[listed], &hosts),
-            times,
-        ))
+        Some((fact(Guarantee::OrderedEffects, title, story, &[listed], &hosts), times))
     }
 }
 
@@ -329,17 +279,17 @@ impl Checker for Effects {
             }
             (None, _) => {}
         }
-        let mut found = Vec::new();
-        for disorder in disorders {
-            match self.assess(disorder, state) {
-                Ok(anomaly) => found.push(anomaly),
-                Err(why) => doubt = Some(why),
-            }
-        }
         let (rows, changes) = (
             self.runs.iter().map(|run| run.rows).sum(),
             turns.len().saturating_sub(1),
         );
+        let mut found = Vec::new();
+        for (fact, wrong) in disorders {
+            match fact.of_kind(table::Kind::Disorder).judge_rows(wrong, rows, state) {
+                Ok(anomaly) => found.push(anomaly),
+                Err(why) => doubt = Some(why),
+            }
+        }
         if rows < MIN_ROWS && found.is_empty() {
             let rows = count(rows, "row", "rows");
             doubt.get_or_insert(format!("the resource has only {rows}, which cannot show a wrong order"));

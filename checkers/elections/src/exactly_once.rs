@@ -13,13 +13,15 @@
 //! missing although the storage has reported later writes. The verdict is unknown if storage events are missing from
 //! the history.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::table;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, SmallMap, Verdict, name};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, SmallMap, Verdict, name};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -102,7 +104,7 @@ impl ExactlyOnce {
     }
 }
 
-fn ran_again(job: u64, runs: &[Run]) -> Anomaly {
+fn ran_again(job: u64, runs: &[Run]) -> Fact {
     let describe = |run: &Run| {
         format!(
             "{host} ran job {job} as write {seq} (#{event}).",
@@ -119,7 +121,7 @@ fn ran_again(job: u64, runs: &[Run]) -> Anomaly {
         n => format!("job {job} ran {n} times, on {by}"),
     };
     let hosts: Vec<Name> = hosts.into_iter().collect();
-    anomaly(
+    fact(
         Guarantee::ExactlyOnce,
         title,
         runs.iter().map(describe).collect(),
@@ -128,7 +130,7 @@ fn ran_again(job: u64, runs: &[Run]) -> Anomaly {
     )
 }
 
-fn lost(job: u64, run: &Run, last_seq: u64) -> Anomaly {
+fn lost(job: u64, run: &Run, last_seq: u64) -> Fact {
     let story = vec![
         format!(
             "{host} answered that job {job} ran as write {seq} (#{event}).",
@@ -139,10 +141,10 @@ fn lost(job: u64, run: &Run, last_seq: u64) -> Anomaly {
         format!("The storage reported {last_seq} writes, and none of them is a run of job {job}."),
     ];
     let title = format!("{host} acknowledged job {job}, which never ran", host = run.by);
-    anomaly(Guarantee::ExactlyOnce, title, story, &[run.at], &[run.by])
+    fact(Guarantee::ExactlyOnce, title, story, &[run.at], &[run.by])
 }
 
-fn ran_after_fail(number: u64, job: &Job) -> Option<Anomaly> {
+fn ran_after_fail(number: u64, job: &Job) -> Option<Fact> {
     let (run, failed) = job.runs.iter().find_map(|run| {
         let requests = job.requests.get(&run.by).filter(|requests| requests.others == 0)?;
         Some((run, requests.failed?))
@@ -160,13 +162,7 @@ fn ran_after_fail(number: u64, job: &Job) -> Option<Anomaly> {
         ),
     ];
     let title = format!("{host} ran job {number}, but had answered that the job failed");
-    Some(anomaly(
-        Guarantee::ExactlyOnce,
-        title,
-        story,
-        &[failed, run.at],
-        &[host],
-    ))
+    Some(fact(Guarantee::ExactlyOnce, title, story, &[failed, run.at], &[host]))
 }
 
 impl Checker for ExactlyOnce {
@@ -198,14 +194,14 @@ impl Checker for ExactlyOnce {
         let mut findings = Findings::default();
         for (number, job) in &self.jobs {
             if job.runs.len() > 1 {
-                findings.add_anomaly(ran_again(*number, &job.runs));
+                findings.add(ran_again(*number, &job.runs));
             }
             ran_after_fail(*number, job)
                 .into_iter()
-                .for_each(|breach| findings.push_protocol_violation(breach));
+                .for_each(|breach| findings.add(breach.of_kind(table::Kind::Contradiction)));
         }
         for (job, run) in &unstored {
-            findings.add_anomaly(lost(*job, run, self.last_seq));
+            findings.add(lost(*job, run, self.last_seq));
         }
         let settled = state.phases.contains_key(&RunPhase::Final);
         let mut verdict = if let Some(doubt) = self.doubt(unreported, settled).filter(|_| findings.is_empty()) {

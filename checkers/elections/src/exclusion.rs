@@ -21,9 +21,10 @@
 //! "leader" answer.
 use crate::blame;
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses;
+use crate::excuses::Part;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::overlap_activity::{self, RivalWrites};
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
@@ -115,7 +116,7 @@ impl Exclusion {
                 && let Some(found) = self.split_brain(&a, &b, state)
             {
                 self.reported.insert(pair);
-                self.early.add_anomaly(found);
+                self.early.add(found);
             }
         }
     }
@@ -150,7 +151,7 @@ impl Exclusion {
         proven
     }
 
-    fn split_brain(&self, a: &Proven, b: &Proven, state: &State) -> Option<Anomaly> {
+    fn split_brain(&self, a: &Proven, b: &Proven, state: &State) -> Option<Fact> {
         let (from, to) = (a.from.max(b.from), a.to.min(b.to));
         if to.time <= from.time || to.index <= from.index {
             return None;
@@ -177,7 +178,7 @@ impl Exclusion {
         let title = format!("{old} and {new} both led{time}{work}");
         let evidence = [a, b].map(|p| [p.from, p.to, p.completed]);
         let hosts = [a.reign.host, b.reign.host];
-        let mut found = anomaly(Guarantee::Exclusion, title, story, evidence.as_flattened(), &hosts);
+        let mut found = fact(Guarantee::Exclusion, title, story, evidence.as_flattened(), &hosts);
         (found.from, found.to, found.overlap) = (from.time, to.time, Some(activity));
         Some(found)
     }
@@ -276,7 +277,7 @@ impl OverlapPeriod<'_> {
     /// The explanation of an anomaly lists at most this many periods of leadership.
     const MAX_REIGNS: usize = 12;
 
-    fn to_anomaly(&self, writes: &RivalWrites, state: &State) -> Anomaly {
+    fn describe(&self, writes: &RivalWrites, state: &State) -> Fact {
         let (leaders, duration) = self.peak;
         let shown = || self.reigns.iter().take(Self::MAX_REIGNS);
         let evidence: Vec<Position> = shown().flat_map(|p| [p.from, p.to, p.completed]).collect();
@@ -306,51 +307,45 @@ impl OverlapPeriod<'_> {
         if state.is_at_end(self.to, Nanos::ZERO) {
             title += "; several led until the end of the run";
         }
-        Anomaly {
+        Fact {
             from: self.from,
             to: self.to,
             overlap: Some(activity),
-            ..anomaly(Guarantee::Exclusion, title, story, &evidence, &hosts)
+            ..fact(Guarantee::Exclusion, title, story, &evidence, &hosts)
         }
+    }
+
+    /// Each pair of overlapping reigns needs its own excuse.
+    fn judge(&self, found: Fact, state: &State) -> Anomaly {
+        if state.shape.holders > 1 {
+            let spans = Vec::from_iter(self.reigns.iter().map(|proven| proven.span()));
+            let running = overlap_activity::crowded_intervals(&spans, self.from, self.to, state);
+            let reigns = Vec::from_iter(self.reigns.iter().map(|proven| proven.reign));
+            return found.judge_parts([part(&reigns, self.from, running, state)], state);
+        }
+        let pairs = (self.reigns.iter().enumerate()).flat_map(|(n, b)| self.reigns[..n].iter().map(move |a| (a, b)));
+        let parts = pairs.filter_map(|(a, b)| {
+            let (from, to, hosts) = (
+                a.from.max(b.from).time,
+                a.to.min(b.to).time,
+                [a.reign.host, b.reign.host],
+            );
+            (from < to && hosts[0] != hosts[1]).then(|| {
+                part(
+                    &[a.reign, b.reign],
+                    from,
+                    state.running_at_once(&hosts, from, to),
+                    state,
+                )
+            })
+        });
+        found.judge_parts(parts, state)
     }
 }
 
-/// Sets the severity of the anomaly of a period. Each pair of overlapping reigns needs its own excuse.
-fn assess(found: Anomaly, period: &OverlapPeriod, state: &State) -> Anomaly {
-    let mut all = excuses::Excuse::default();
-    if !state.is_binding(&found) {
-        return all.apply(found, state);
-    }
-    if state.shape.holders > 1 {
-        let spans = Vec::from_iter(period.reigns.iter().map(|proven| proven.span()));
-        let running = overlap_activity::crowded_intervals(&spans, period.from, period.to, state);
-        let reigns = Vec::from_iter(period.reigns.iter().map(|proven| proven.reign));
-        return explain(&reigns, period.from, &running, state).apply(found, state);
-    }
-    let pairs = (period.reigns.iter().enumerate()).flat_map(|(n, b)| period.reigns[..n].iter().map(move |a| (a, b)));
-    for (a, b) in pairs.filter(|(a, b)| a.reign.host != b.reign.host) {
-        let (from, to) = (a.from.max(b.from).time, a.to.min(b.to).time);
-        if from >= to {
-            continue;
-        }
-        let running = state.running_at_once(&[a.reign.host, b.reign.host], from, to);
-        let excuse = explain(&[a.reign, b.reign], from, &running, state);
-        if !excuse.is_complete() {
-            return excuse.apply(found, state);
-        }
-        excuse.faults.into_iter().for_each(|fault| all.add(fault));
-    }
-    all.apply(found, state)
-}
-
-/// Returns the excuse for `reigns`, which overlapped from `from` on, and whose leaders all ran in the times `running`.
-fn explain<'a>(
-    reigns: &[&ReignInterval],
-    from: Nanos,
-    running: &[(Nanos, Nanos)],
-    state: &'a State,
-) -> excuses::Excuse<'a> {
-    let next = |time: Nanos| {
+/// Returns the overlap of `reigns` that began at `from`, and whose leaders all ran in the times `running`.
+fn part(reigns: &[&ReignInterval], from: Nanos, running: Vec<(Nanos, Nanos)>, state: &State) -> Part<'static> {
+    let next = move |time: Nanos| {
         let mut moments = running
             .iter()
             .filter(|(_, end)| *end > time)
@@ -358,7 +353,7 @@ fn explain<'a>(
         let moment = if time <= from { Some(from) } else { moments.next() };
         moment.map(|moment| (moment, moment))
     };
-    excuses::of_overlap(state, Guarantee::Exclusion, &blame::rivals(state, reigns, from), next)
+    Part::Overlap(blame::rivals(state, reigns, from), Box::new(next))
 }
 
 impl Checker for Exclusion {
@@ -396,9 +391,9 @@ impl Checker for Exclusion {
         let found = Vec::from_iter(periods.iter().filter_map(|period| {
             let found = match period.reigns[..] {
                 [a, b] => self.split_brain(a, b, state)?,
-                _ => period.to_anomaly(&self.rival_writes, state),
+                _ => period.describe(&self.rival_writes, state),
             };
-            Some(assess(found, period, state))
+            Some(period.judge(found, state))
         }));
         let longest = found
             .iter()

@@ -12,14 +12,15 @@
 //!
 //! What remains of the overlap is a violation if the history proves it again.
 //!
-//! **Other anomalies** are explained by a fault that was in effect during the anomaly, or at most one notice time
-//! before it. Faults that can destroy stored state explain later anomalies too.
+//! **Other anomalies** are explained by a fault within their [`Reach`].
 //!
 //! Caveat: an excuse shows that a fault can be the cause, and not that it is.
+use crate::facts::Fact;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::event::RunPhase;
 use splitbrain_core::impairment::Impairment;
-use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, HostRole, Link, Name, Nanos, Severity, Skew};
+use splitbrain_core::{Action, FaultKind, Guarantee, Holds, HostRole, Link, Name, Nanos, Skew};
 
 /// Longest time that is added to an excuse, because timers fire late and events arrive late.
 const TOLERANCE: Nanos = Nanos::millis(500);
@@ -32,6 +33,92 @@ const MAX_RETRANSMISSION: Nanos = Nanos::secs(120);
 /// Maximum numbers of faults in a sentence, and of characters in the description of one.
 const MAX_NAMED: usize = 3;
 const MAX_CHARACTERS: usize = 60;
+
+/// Which faults can explain a kind of fact.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    None,
+    Overlap,
+    Nearby,
+    Earlier,
+    OwnHost,
+    AnyHost,
+    Vacancy,
+    Data,
+    Rows,
+}
+
+impl Reach {
+    /// The name and the rule of each reach in the manual. N is the notice time.
+    pub const TEXTS: [(Reach, &str, &str); 8] = [
+        (Reach::Overlap, "overlap", "able to explain each part of the overlap"),
+        (
+            Reach::Nearby,
+            "nearby",
+            "on a host of the fact or on a server, during the fact or at most N before it",
+        ),
+        (
+            Reach::Earlier,
+            "earlier",
+            "on a host of the fact or on a server, at any earlier time",
+        ),
+        (
+            Reach::OwnHost,
+            "own host",
+            "on the host itself, at any earlier time; slow syncs do not count",
+        ),
+        (
+            Reach::AnyHost,
+            "any host",
+            "during the fact or at most N before it; the kill of a server also explains later facts",
+        ),
+        (
+            Reach::Vacancy,
+            "vacancy",
+            "as for any host, from the last sign of a leader or the last job on",
+        ),
+        (
+            Reach::Data,
+            "data",
+            "on any host, within N of the acknowledgement of each lost row, or a later kill or damage of a disk",
+        ),
+        (
+            Reach::Rows,
+            "rows",
+            "around an election, and long enough for leaders to write the wrong rows; otherwise the verdict can be \
+             unknown",
+        ),
+    ];
+
+    /// Returns the time from which the harm of `fact` can have been done.
+    pub fn start(self, fact: &Fact, state: &State) -> Nanos {
+        match self {
+            Reach::Earlier | Reach::OwnHost => Nanos::ZERO,
+            Reach::Vacancy => {
+                let ends = state.beliefs.reigns().iter().map(|reign| reign.definitely_led_until());
+                let last_led = ends.map(|at| at.time).filter(|time| *time <= fact.to).max();
+                last_led.unwrap_or_default().min(fact.from)
+            }
+            _ => fact.from,
+        }
+    }
+}
+
+/// Returns the earliest and the latest time of the first proof of an overlap at or after a time.
+pub(crate) type NextProof<'a> = Box<dyn Fn(Nanos) -> Option<(Nanos, Nanos)> + 'a>;
+
+/// A part of a fact that needs an excuse.
+pub(crate) enum Part<'a> {
+    /// Harm that `hosts` suffered or did at some time from `from` to `to`.
+    Period {
+        hosts: Vec<Name>,
+        from: Nanos,
+        to: Nanos,
+    },
+    /// A lost write, with the time of its acknowledgement.
+    Write(&'a [Name], Nanos),
+    Overlap(Rivals, NextProof<'a>),
+}
 
 /// Hosts that led or worked at the same time.
 pub(crate) struct Rivals {
@@ -48,13 +135,13 @@ pub(crate) struct Rivals {
 /// The faults that explain an anomaly, or a part of it.
 #[derive(Default)]
 pub(crate) struct Excuse<'a> {
-    pub faults: Vec<&'a LoggedFault>,
+    faults: Vec<&'a LoggedFault>,
     /// Time from which `faults` do not explain the anomaly. `None` if they explain all of it, or if there are none.
-    pub unexplained: Option<Nanos>,
+    unexplained: Option<Nanos>,
 }
 
 impl<'a> Excuse<'a> {
-    pub fn add(&mut self, fault: &'a LoggedFault) {
+    fn add(&mut self, fault: &'a LoggedFault) {
         if !self.faults.iter().any(|known| std::ptr::eq(*known, fault)) {
             self.faults.push(fault);
         }
@@ -77,26 +164,82 @@ impl<'a> Excuse<'a> {
         }
     }
 
-    /// Sets the severity of `anomaly`, and adds what the faults explain to its text.
-    pub fn apply(&self, mut anomaly: Anomaly, state: &State) -> Anomaly {
-        if !state.is_binding(&anomaly) {
-            anomaly.severity = Severity::Hazard;
-        } else if self.is_complete() {
-            anomaly.severity = Severity::Hazard;
-            anomaly.title += &format!("; excused by {}", self.names());
-        } else if let Some(time) = self.unexplained.filter(|_| !self.faults.is_empty()) {
-            let note = format!(
+    /// Says where an excuse that is not complete ends.
+    pub fn describe_limit(&self, state: &State, guarantee: Guarantee) -> Option<String> {
+        Some(match self.unexplained.filter(|_| !self.faults.is_empty()) {
+            Some(time) => format!(
                 "The promise excuses {}, but not what happened from {time:#} on.",
                 self.names()
-            );
-            anomaly.explanation.push(note);
-        } else if let Some(fault) = candidates(state, anomaly.guarantee).next() {
-            let kind = fault.kind.display_name();
-            let note = format!("The promise excuses what a {kind} explains, and no fault of this run explains this.");
-            anomaly.explanation.push(note);
-        }
-        anomaly
+            ),
+            None => format!(
+                "The promise excuses what a {} explains, and no fault of this run explains this.",
+                candidates(state, guarantee).next()?.kind.display_name()
+            ),
+        })
     }
+}
+
+/// Explains the parts in order, up to the first one that has no excuse.
+pub(crate) fn of_parts<'a, 'p>(
+    state: &'a State,
+    guarantee: Guarantee,
+    reach: Reach,
+    parts: impl IntoIterator<Item = Part<'p>>,
+) -> Excuse<'a> {
+    let mut all = Excuse::default();
+    for part in parts {
+        let in_period = |hosts: &[Name], from, to, harm| {
+            let fault = of_period(state, guarantee, reach, hosts, from, to);
+            Excuse {
+                faults: Vec::from_iter(fault),
+                unexplained: fault.is_none().then_some(harm),
+            }
+        };
+        let excuse = match part {
+            Part::Period { hosts, from, to } => in_period(&hosts, from, to, to),
+            // A fault can also lose a write that was acknowledged shortly before, and not yet copied.
+            Part::Write(hosts, time) => in_period(hosts, time, time + notice_time(state), time),
+            Part::Overlap(rivals, next) => of_overlap(state, guarantee, &rivals, next),
+        };
+        excuse.faults.into_iter().for_each(|fault| all.add(fault));
+        all.unexplained = excuse.unexplained;
+        if all.unexplained.is_some() {
+            break;
+        }
+    }
+    all
+}
+
+/// Explains `wrong` of `all` rows. A fault around an election explains as many rows as leaders write in its time. More
+/// rows are unexplained if the signal shows an overlap that is too long for the fault, and otherwise an error.
+pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -> Result<Excuse<'a>, String> {
+    let (reigns, notice) = (state.beliefs.reigns(), notice_time(state));
+    let mut excuse = Excuse::default();
+    for time in reigns.iter().skip(1).map(|reign| reign.first_evidence.time) {
+        let fault = of_period(state, fact.guarantee.nearest(), Reach::Rows, &fact.hosts, time, time);
+        fault.into_iter().for_each(|fault| excuse.add(fault));
+    }
+    let duration = fact.to - state.phases.get(&RunPhase::Faults).map_or(Nanos::ZERO, |at| at.time);
+    let explained = (excuse.faults.iter()).fold(Nanos::ZERO, |sum, it| sum + longest_overlap(state, it).min(duration));
+    let rate = all as f64 / duration.as_secs_f64();
+    if excuse.is_complete() && wrong as f64 > 1.0 + rate * explained.as_secs_f64() {
+        let own = Vec::from_iter(reigns.iter().filter(|reign| fact.hosts.contains(&reign.host)));
+        let mut pairs = (own.iter().enumerate()).flat_map(|(n, new)| own[..n].iter().map(move |old| (old, new)));
+        let too_long = pairs.find(|(old, new)| {
+            let end = old.definitely_led_until().min(new.definitely_led_until()).time;
+            state.time_at_once(&[old.host, new.host], new.first_evidence.time, end) > explained.max(notice)
+        });
+        let Some((_, new)) = too_long else {
+            return Err(format!(
+                "{}, which is more than {} is likely to explain, but rows have no times: add the key work to the \
+                 table observe",
+                fact.title,
+                excuse.names()
+            ));
+        };
+        excuse.unexplained = Some(new.first_evidence.time + explained);
+    }
+    Ok(excuse)
 }
 
 /// Returns the time that a running leader may need to notice the loss of its leadership.
@@ -119,14 +262,8 @@ fn candidates(state: &State, guarantee: Guarantee) -> impl Iterator<Item = &Logg
     faults.filter(move |fault| holds.is_some_and(|holds| is_excluded(holds, fault)))
 }
 
-/// Explains an overlap piece by piece. `next` must return the first moment at or after a time at which the overlap is
-/// proven, as the earliest and the latest time of this moment.
-pub(crate) fn of_overlap<'a>(
-    state: &'a State,
-    guarantee: Guarantee,
-    rivals: &Rivals,
-    next: impl Fn(Nanos) -> Option<(Nanos, Nanos)>,
-) -> Excuse<'a> {
+/// Explains an overlap piece by piece.
+fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next: NextProof) -> Excuse<'a> {
     let mut unused = Vec::from_iter(candidates(state, guarantee));
     let (mut excuse, mut explained) = (Excuse::default(), Nanos::ZERO);
     while let Some((earliest, latest)) = next(explained) {
@@ -207,7 +344,7 @@ pub(crate) fn last_end_of_bounded(state: &State, guarantee: Guarantee) -> Nanos 
 }
 
 /// Returns the longest time for which `fault` can make two correct leaders run at once.
-pub(crate) fn longest_overlap(state: &State, fault: &LoggedFault) -> Nanos {
+fn longest_overlap(state: &State, fault: &LoggedFault) -> Nanos {
     let notice = notice_time(state);
     let others = || fault.to - fault.from + aftermath(fault) + notice;
     pause_duration(fault).map_or_else(others, |delay| delay.min(notice)) + TOLERANCE
@@ -232,46 +369,22 @@ fn lost_contact(state: &State, rivals: &Rivals) -> Nanos {
     rivals.stale.iter().map(since).max().unwrap_or(Nanos::MAX)
 }
 
-/// Sets the severity of an anomaly that is no overlap, from the promises, its hosts and its times.
-pub(crate) fn assess(anomaly: Anomaly, state: &State) -> Anomaly {
-    use Guarantee::*;
-    let from = match anomaly.guarantee {
-        // The evidence of these anomalies does not show when the harm was done.
-        AppliedAgreement | ReplicaAgreement | Linearizable | LinearizableWrites | Restart | Standbys => Nanos::ZERO,
-        Progress | Recovery => {
-            let ends = state.beliefs.reigns().iter().map(|reign| reign.definitely_led_until());
-            let last_led = ends.map(|at| at.time).filter(|time| *time <= anomaly.to).max();
-            last_led.unwrap_or_default().min(anomaly.from)
-        }
-        _ => anomaly.from,
-    };
-    let fault = of_period(state, anomaly.guarantee, &anomaly.hosts, from, anomaly.to);
-    let excuse = Excuse {
-        faults: Vec::from_iter(fault),
-        unexplained: None,
-    };
-    excuse.apply(anomaly, state)
-}
-
 /// Returns the latest fault that explains harm which `hosts` suffered or did at some time from `from` to `to`.
-pub(crate) fn of_period<'a>(
+fn of_period<'a>(
     state: &'a State,
     guarantee: Guarantee,
+    reach: Reach,
     hosts: &[Name],
     from: Nanos,
     to: Nanos,
 ) -> Option<&'a LoggedFault> {
-    use Guarantee::*;
-    let is_liveness = matches!(
-        guarantee,
-        Progress | Recovery | FinalAgreement | HighestLeads | Stability
-    );
+    let is_liveness = matches!(reach, Reach::AnyHost | Reach::Vacancy);
     let notice = notice_time(state);
     let explains = |fault: &&LoggedFault| {
-        let is_involved = match guarantee {
+        let is_involved = match reach {
             // Each host can hold the lock, or a copy of the data.
-            _ if is_liveness || guarantee == DurableWrites => true,
-            Restart if fault.kind != FaultKind::Corrupt => {
+            Reach::AnyHost | Reach::Vacancy | Reach::Data => true,
+            Reach::OwnHost if fault.kind != FaultKind::Corrupt => {
                 let is_own = fault.action.hosts().iter().any(|host| hosts.contains(host));
                 is_own && (fault.kind != FaultKind::Disk || damages_files(fault))
             }
@@ -288,8 +401,7 @@ pub(crate) fn of_period<'a>(
             }
             None => aftermath(fault) + notice,
         };
-        let destroys_rows =
-            guarantee == DurableWrites && (damages_files(fault) || fault.kind.counts_as(FaultKind::Kill));
+        let destroys_rows = reach == Reach::Data && (damages_files(fault) || fault.kind.counts_as(FaultKind::Kill));
         is_involved && (fault.from <= to || destroys_rows) && from <= fault.to + lingers + TOLERANCE
     };
     candidates(state, guarantee).filter(explains).last()

@@ -5,8 +5,8 @@
 //! Without this promise, a signature that occurs before the first fault is only a note in the summary, because the
 //! program writes it anyway. In a run without faults, this holds for the lines of the setup phase.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses;
-use crate::findings::{anomaly, count};
+use crate::facts::fact;
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
@@ -77,7 +77,7 @@ impl Checker for FatalLines {
                 story.push(format!("{} lines of {hosts} have the same signature.", group.lines));
             }
             let title = format!("{host} logged a fatal line: {line:.120}");
-            excuses::assess(anomaly(Guarantee::FatalLines, title, story, &[*at], &hosts), state)
+            fact(Guarantee::FatalLines, title, story, &[*at], &hosts).judge(state)
         };
         let first_fault = state.fault_log.faults().iter().find(|fault| fault.id.is_some());
         let setup_end = state.phases.get(&RunPhase::Faults).map(|at| at.time);

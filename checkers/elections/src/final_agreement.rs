@@ -7,7 +7,8 @@
 //! new election may have changed the leader between the final answers. The verdict is unknown if a host did not answer,
 //! or if a fault was not healed.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::Belief;
@@ -102,7 +103,7 @@ fn disagreed(state: &State, why: &str, began: Position) -> Verdict {
     let evidence: Vec<Position> = state.final_answers.iter().map(|belief| belief.recorded_at).collect();
     let hosts: Vec<Name> = state.final_answers.iter().map(|belief| belief.host).collect();
     let mut findings = Findings::default();
-    findings.add_anomaly(anomaly(Guarantee::FinalAgreement, title, story, &evidence, &hosts));
+    findings.add(fact(Guarantee::FinalAgreement, title, story, &evidence, &hosts));
     findings.verdict(CHECKER.name, state, format!("in the final phase {why}"))
 }
 

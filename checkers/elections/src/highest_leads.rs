@@ -5,7 +5,8 @@
 //!
 //! Violation: at the end of the run, the hosts agree on a leader, but one of them has a higher id than that leader.
 use crate::checker::{Checker, CheckerInfo};
-use crate::findings::{Findings, anomaly};
+use crate::facts::fact;
+use crate::findings::Findings;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::model::TypedEvent;
@@ -52,7 +53,7 @@ impl Checker for HighestLeads {
         ];
         let title = format!("{low} leads, although {high} has a higher id");
         let mut findings = Findings::default();
-        findings.add_anomaly(anomaly(
+        findings.add(fact(
             Guarantee::HighestLeads,
             title.clone(),
             story,

@@ -5,10 +5,11 @@
 //! count. A schedule has gaps by design, so the module skips plans with jobs, and keys that the plan does not list. It
 //! also skips a program whose only signal is its work.
 use crate::excuses::notice_time;
-use crate::findings::{anomaly, count};
+use crate::facts::{Fact, fact};
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
+use splitbrain_core::{Guarantee, Name, Nanos};
 
 /// Shortest gap that counts. Waiting replicas often ask the server only this often.
 const MIN_GAP: Nanos = Nanos::millis(500);
@@ -57,7 +58,7 @@ fn calm_gaps(state: &State) -> Vec<Gap> {
 }
 
 /// `calm` is the time of the run in which no fault was active.
-pub(crate) fn find(state: &State, calm: Nanos) -> Option<Anomaly> {
+pub(crate) fn find(state: &State, calm: Nanos) -> Option<Fact> {
     let gaps = applies(state).then(|| calm_gaps(state))?;
     let idle = gaps
         .iter()
@@ -77,5 +78,5 @@ pub(crate) fn find(state: &State, calm: Nanos) -> Option<Anomaly> {
     let title = format!("the leader gave up {times} without a fault, and nobody led for {idle} of {calm}");
     let evidence = Vec::from_iter(quoted.iter().flat_map(|gap| [gap.from, gap.to]));
     let hosts = Vec::from_iter(quoted.iter().map(|gap| gap.host));
-    Some(anomaly(Guarantee::Stability, title, story, &evidence, &hosts))
+    Some(fact(Guarantee::Stability, title, story, &evidence, &hosts))
 }

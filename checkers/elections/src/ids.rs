@@ -6,13 +6,14 @@
 //! Gaps between ids are allowed, because a leader may allocate an id that never reaches a client. A request must return
 //! a higher id than all requests that completed before its invocation. Concurrent requests may return ids in any order.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const UNIQUE: CheckerInfo = CheckerInfo {
@@ -49,9 +50,9 @@ impl Issued {
     }
 }
 
-fn pair(guarantee: Guarantee, title: String, a: &Issued, b: &Issued) -> Anomaly {
+fn pair(guarantee: Guarantee, title: String, a: &Issued, b: &Issued) -> Fact {
     let evidence = [a.invoked, a.answered, b.invoked, b.answered];
-    anomaly(
+    fact(
         guarantee,
         title,
         vec![a.describe(), b.describe()],
@@ -120,8 +121,7 @@ impl Checker for UniqueIds {
                     id = first.id
                 ),
             };
-            self.findings
-                .add_anomaly(pair(Guarantee::UniqueIds, title, &first, &new));
+            self.findings.add(pair(Guarantee::UniqueIds, title, &first, &new));
         }
     }
 
@@ -173,8 +173,7 @@ impl Checker for IncreasingIds {
                 id = new.id,
                 higher_id = before.id
             );
-            self.findings
-                .add_anomaly(pair(Guarantee::RisingIds, title, &before, &new));
+            self.findings.add(pair(Guarantee::RisingIds, title, &before, &new));
         }
     }
 

@@ -11,12 +11,13 @@
 //!
 //! Caveat: a minority of several servers is not checked, because the history does not show which of them can vote.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Body, Guarantee, Kind, Name, Nanos, Process, SmallMap, Verdict};
+use splitbrain_core::{Body, Guarantee, Kind, Name, Nanos, Process, SmallMap, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -100,7 +101,7 @@ impl IsolatedWrites {
         }
         if duration > bound + TOLERANCE && !std::mem::replace(&mut isolation.is_reported, true) {
             let found = describe(host, [isolation.since, invoked, acknowledged], bound);
-            self.findings.add_anomaly(found);
+            self.findings.add(found);
         }
     }
 }
@@ -166,7 +167,7 @@ impl Checker for IsolatedWrites {
     }
 }
 
-fn describe(host: Name, evidence: [Position; 3], bound: Nanos) -> Anomaly {
+fn describe(host: Name, evidence: [Position; 3], bound: Nanos) -> Fact {
     let [since, invoked, acknowledged] = evidence;
     let story = vec![
         format!(
@@ -181,5 +182,5 @@ fn describe(host: Name, evidence: [Position; 3], bound: Nanos) -> Anomaly {
         ),
     ];
     let title = format!("{host} accepted inserts for more than {bound} after its isolation");
-    anomaly(Guarantee::IsolatedWrites, title, story, &evidence, &[host])
+    fact(Guarantee::IsolatedWrites, title, story, &evidence, &[host])
 }

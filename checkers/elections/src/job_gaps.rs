@@ -4,15 +4,16 @@
 //! is empty looks like workers that are stuck. The verdict is therefore unknown if the jobs stopped far from any fault,
 //! or if they are too rare for the bound.
 use crate::checker::CheckerInfo;
-use crate::excuses;
+use crate::excuses::Part;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::job_log::JobLog;
 use crate::jobs::AtTheEnd;
 use crate::state::State;
 use splitbrain_analysis::keys::jobs::{gaps_by_fault, usual_gap};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
+use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
@@ -48,7 +49,7 @@ fn has_fault_after(last: Nanos, log: &JobLog, state: &State) -> bool {
 }
 
 /// Returns the verdict of `progress` for a pool of workers. `found` are the periods in which no worker was busy.
-pub(crate) fn judge_progress(mut found: Vec<Anomaly>, log: &JobLog, state: &State) -> Verdict {
+pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) -> Verdict {
     let starts = log.start_times();
     found.retain_mut(|found| {
         let next = starts.partition_point(|start| *start <= found.from);
@@ -63,10 +64,6 @@ pub(crate) fn judge_progress(mut found: Vec<Anomaly>, log: &JobLog, state: &Stat
             && usual * 3 < found.to - found.from
             && has_fault_after(*last, log, state)
     });
-    let assess = |found: Anomaly| match found.severity {
-        Severity::Violation => excuses::assess(found, state),
-        Severity::Hazard => found,
-    };
     let summary = format!(
         "{} without a job during a fault",
         count(found.len() as u64, "long period", "long periods")
@@ -74,7 +71,7 @@ pub(crate) fn judge_progress(mut found: Vec<Anomaly>, log: &JobLog, state: &Stat
     Verdict::new(
         Guarantee::Progress.name(),
         summary,
-        found.into_iter().map(assess).collect(),
+        found.into_iter().map(|it| it.judge(state)).collect(),
     )
 }
 
@@ -96,18 +93,9 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
     if log.starts.last() == Some(&last) {
         title += ", and none until the end of the run";
     }
-    let found = anomaly(
-        Guarantee::Recovery,
-        title,
-        story,
-        &[last],
-        &Vec::from_iter(state.observed_hosts()),
-    );
-    let excuse = excuses::Excuse {
-        faults: Vec::from_iter(excuses::of_period(state, found.guarantee, &found.hosts, last.time, to)),
-        unexplained: None,
-    };
-    Ok(excuse.apply(Anomaly { to, ..found }, state))
+    let (hosts, from) = (Vec::from_iter(state.observed_hosts()), last.time);
+    let found = fact(Guarantee::Recovery, title, story, &[last], &hosts).lasting(from, to);
+    Ok(found.judge_parts([Part::Period { hosts, from, to }], state))
 }
 
 fn judge(log: &JobLog, state: &State) -> Verdict {

@@ -14,16 +14,18 @@
 //! The verdict is unknown if one process repeats most of its jobs without a fault. The pattern then probably matches
 //! two lines of each job, or captures a name that all runs of a schedule share.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{self, Excuse};
+use crate::excuses::{self, Part};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::job_log::{JobLog, JobRun, Runs};
 use crate::keys::name_others;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_analysis::keys::jobs::{missed_ticks, usual_gap};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict, name};
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeSet;
 
 pub(crate) const ONCE: CheckerInfo = CheckerInfo {
@@ -84,17 +86,13 @@ fn quote(run: &JobRun) -> String {
     }
 }
 
-/// Returns the faults that explain each repetition in `runs`.
-fn excuse<'a>(runs: &[JobRun], guarantee: Guarantee, state: &'a State) -> Excuse<'a> {
-    let mut excuse = Excuse::default();
-    for pair in runs.windows(2) {
-        let (from, to) = (pair[0].started.earliest, pair[1].started.at.time);
-        match excuses::of_period(state, guarantee, &[pair[0].host, pair[1].host], from, to) {
-            Some(fault) => excuse.add(fault),
-            None => drop(excuse.unexplained.get_or_insert(to)),
-        }
-    }
-    excuse
+/// Returns each repetition in `runs`.
+fn repetitions(runs: &[JobRun]) -> impl Iterator<Item = Part<'static>> {
+    runs.windows(2).map(|pair| Part::Period {
+        hosts: vec![pair[0].host, pair[1].host],
+        from: pair[0].started.earliest,
+        to: pair[1].started.at.time,
+    })
 }
 
 fn adds_each_time(kind: &str) -> bool {
@@ -127,7 +125,7 @@ fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
             Vec::from_iter(runs.iter().map(|run| run.host)),
             quoted.iter().map(quote),
         );
-        let mut found = anomaly(
+        let mut found = fact(
             Guarantee::ExactlyOnce,
             String::new(),
             story.collect(),
@@ -135,16 +133,16 @@ fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
             &hosts,
         );
         found.title = title(key, &found.hosts, runs.len() as u64);
-        found = excuse(runs, found.guarantee, state).apply(found, state);
         if runs[0].is_write {
             let note = "This does no harm if the write is idempotent: see `splitbrain man writes`.";
             found.explanation.push(note.into());
         }
-        let has_stronger = state.shape.has_job_rows || (state.shape.has_job_writes && !runs[0].is_write);
-        if has_stronger || may_be_harmless(runs, state) {
-            found.severity = Severity::Hazard;
+        if state.shape.has_job_rows || (state.shape.has_job_writes && !runs[0].is_write) {
+            found.kind = Kind::SecondStart;
+        } else if may_be_harmless(runs, state) {
+            found.kind = Kind::Retry;
         }
-        (key.as_str(), found)
+        (key.as_str(), found.judge_parts(repetitions(runs), state))
     };
     all.iter().filter(|(_, runs)| runs.len() > 1).map(describe).collect()
 }
@@ -172,7 +170,7 @@ fn repeated_rows<'a>(log: &'a JobLog, state: &State) -> Vec<(&'a str, Anomaly)> 
                     .into(),
             );
         }
-        let found = anomaly(
+        let found = fact(
             Guarantee::ExactlyOnce,
             title(key, &writers, rows),
             story,
@@ -180,20 +178,12 @@ fn repeated_rows<'a>(log: &'a JobLog, state: &State) -> Vec<(&'a str, Anomaly)> 
             &hosts,
         );
         // Rows have no times, so without lines any fault before their reading can be the cause.
-        let excuse = match log.runs.get(key).filter(|runs| runs.len() as u64 >= rows) {
-            Some(runs) => excuse(runs, found.guarantee, state),
-            None => Excuse {
-                faults: Vec::from_iter(excuses::of_period(
-                    state,
-                    found.guarantee,
-                    &hosts,
-                    Nanos::ZERO,
-                    found.to,
-                )),
-                unexplained: None,
-            },
+        let (from, to) = (Nanos::ZERO, found.to);
+        let found = match log.runs.get(key).filter(|runs| runs.len() as u64 >= rows) {
+            Some(runs) => found.judge_parts(repetitions(runs), state),
+            None => found.judge_parts([Part::Period { hosts, from, to }], state),
         };
-        repeated.push((key.as_str(), excuse.apply(found, state)));
+        repeated.push((key.as_str(), found));
     }
     repeated
 }
@@ -353,7 +343,8 @@ fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<
     if first.host == second.host || end.earliest <= began.time || lasted.earliest <= first.started.at.time {
         return None;
     }
-    if may_be_stretched(&[first.clone(), second.clone()], state.jobs.as_ref()?, state) {
+    let runs = [first.clone(), second.clone()];
+    if may_be_stretched(&runs, state.jobs.as_ref()?, state) {
         return None;
     }
     let hosts = [first.host, second.host];
@@ -361,22 +352,9 @@ fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<
     let finish = format!("{} finished the job only now (#{}).", first.host, end.at.index);
     let story = vec![quote(first), quote(second), finish];
     let evidence = [first.started.at, began, end.at, lasted.at];
-    let found = Anomaly {
-        from: began.time,
-        to: end.at.time.min(second.finished.map_or(Nanos::MAX, |end| end.at.time)),
-        ..anomaly(Guarantee::ExclusiveWork, title, story, &evidence, &hosts)
-    };
-    let excuse = Excuse {
-        faults: Vec::from_iter(excuses::of_period(
-            state,
-            found.guarantee,
-            &hosts,
-            first.started.earliest,
-            began.time,
-        )),
-        unexplained: None,
-    };
-    Some(excuse.apply(found, state))
+    let ended = end.at.time.min(second.finished.map_or(Nanos::MAX, |end| end.at.time));
+    let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(began.time, ended);
+    Some((found.of_kind(Kind::JobOverlap)).judge_parts(repetitions(&runs), state))
 }
 
 fn alone(log: &JobLog, state: &State) -> Verdict {

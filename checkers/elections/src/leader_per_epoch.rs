@@ -7,7 +7,8 @@
 //! leader may still claim to lead in an older epoch. The checker `reign-per-epoch` checks whether a restarted host
 //! leads in the same epoch again.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -57,8 +58,8 @@ impl Checker for LeaderPerEpoch {
             ),
         ];
         let title = format!("{other} and {host} both led in epoch {epoch}");
-        let found = anomaly(Guarantee::LeaderPerEpoch, title, story, &[since, at], &[other, host]);
-        self.findings.add_anomaly(found);
+        let found = fact(Guarantee::LeaderPerEpoch, title, story, &[since, at], &[other, host]);
+        self.findings.add(found);
     }
 
     fn findings(&mut self) -> Option<&mut Findings> {

@@ -7,7 +7,8 @@
 //!
 //! A second checker reports candidates that were elected after their election key was deleted.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -67,7 +68,7 @@ impl Checker for LeaseDuration {
                     ];
                     let title = format!("the lease of {host} ended within {age}, but its time to live was {ttl}");
                     self.findings
-                        .add_anomaly(anomaly(Guarantee::LeaseDuration, title, story, &[renewed, at], &[host]));
+                        .add(fact(Guarantee::LeaseDuration, title, story, &[renewed, at], &[host]));
                 }
             }
             _ => {}
@@ -120,7 +121,7 @@ impl Checker for ElectionKey {
             ];
             let title = format!("{host} was elected without its key");
             self.findings
-                .add_anomaly(anomaly(Guarantee::ElectionKey, title, story, &evidence, &[host]));
+                .add(fact(Guarantee::ElectionKey, title, story, &evidence, &[host]));
         }
     }
 

@@ -14,6 +14,8 @@
 //! - The storage numbers its writes in the order in which they took effect.
 //! - An event with a higher index was recorded later.
 //!
+//! A checker states facts, and the module `table` gives them their severity.
+//!
 //! To add a checker, write a module with a [`CheckerInfo`] constant and add this constant to [`CHECKERS`].
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![deny(missing_docs)]
@@ -35,6 +37,7 @@ mod estimates;
 mod exactly_once;
 mod exclusion;
 mod excuses;
+mod facts;
 mod fatal_lines;
 mod figures;
 mod final_agreement;
@@ -75,6 +78,7 @@ mod step_down;
 mod step_down_evidence;
 mod stonith;
 mod storage_order;
+mod table;
 mod takeovers;
 mod ticks;
 mod tokens;
@@ -97,6 +101,8 @@ pub use released::judge;
 use splitbrain_core::model::TypedHeader;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
+#[doc(hidden)]
+pub use table::rules;
 #[doc(hidden)]
 pub use takeovers::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 pub use unjudged::check_promises;

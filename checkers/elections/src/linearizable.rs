@@ -12,13 +12,14 @@
 //!
 //! If the check reaches its time or memory limit, the verdict is unknown.
 use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict, name};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict, name};
 use splitbrain_linear::models::register::{NIL, Register, RegisterOp, merge_unobserved_values};
 use splitbrain_linear::{
     Call, Counterexample, Limits, Model, NEVER_COMPLETED, OnlineChecker, Outcome, find_counterexample, find_valid_order,
@@ -134,7 +135,7 @@ impl Linearizable {
         if matches!(outcome, Some(Outcome::NotLinearizable { .. })) && self.early.is_empty() {
             let operations = self.operations();
             let found = self.counterexample(&operations, &calls(&operations));
-            self.early.add_anomaly(found);
+            self.early.add(found);
         }
     }
 
@@ -142,9 +143,9 @@ impl Linearizable {
         self.guarantee == Guarantee::Linearizable
     }
 
-    fn counterexample(&self, operations: &[Operation], calls: &[Call<RegisterOp>]) -> Anomaly {
-        Anomaly {
-            guarantee: self.guarantee,
+    fn counterexample(&self, operations: &[Operation], calls: &[Call<RegisterOp>]) -> Fact {
+        Fact {
+            guarantee: self.guarantee.into(),
             ..counterexample(operations, calls, &self.values)
         }
     }
@@ -170,7 +171,7 @@ fn calls(operations: &[Operation]) -> Vec<Call<RegisterOp>> {
     calls
 }
 
-fn counterexample(operations: &[Operation], calls: &[Call<RegisterOp>], values: &Values) -> Anomaly {
+fn counterexample(operations: &[Operation], calls: &[Call<RegisterOp>], values: &Values) -> Fact {
     match find_counterexample(&Register, calls, &Limits::DEFAULT) {
         Some(found) => explain(&found, operations, values),
         None => without_explanation(operations),
@@ -178,7 +179,7 @@ fn counterexample(operations: &[Operation], calls: &[Call<RegisterOp>], values: 
 }
 
 /// Explains why no valid order of the operations exists.
-fn explain(found: &Counterexample, operations: &[Operation], values: &Values) -> Anomaly {
+fn explain(found: &Counterexample, operations: &[Operation], values: &Values) -> Fact {
     let at = &operations[found.violating_call as usize];
     let end = at.completion.unwrap_or(at.invocation).index;
     let mut related = vec![*at];
@@ -225,12 +226,12 @@ fn explain(found: &Counterexample, operations: &[Operation], values: &Values) ->
     let marks: Vec<Position> = marks.flatten().collect();
     let hosts: Vec<Name> = related.iter().map(|o| o.host).collect();
     let title = format!("not linearizable: {operation}", operation = at.describe(values));
-    anomaly(Guarantee::Linearizable, title, story, &marks, &hosts)
+    fact(Guarantee::Linearizable, title, story, &marks, &hosts)
 }
 
 /// Creates a generic "not linearizable" anomaly. This is the fallback if the search for a counterexample reached a
 /// limit.
-fn without_explanation(operations: &[Operation]) -> Anomaly {
+fn without_explanation(operations: &[Operation]) -> Fact {
     let marks = operations.iter().filter_map(|o| o.completion);
     let marks: Vec<Position> = marks
         .min()
@@ -239,7 +240,7 @@ fn without_explanation(operations: &[Operation]) -> Anomaly {
         .collect();
     let story = vec!["The operations between these events have no valid order.".to_string()];
     let title = "the register is not linearizable".to_string();
-    anomaly(Guarantee::Linearizable, title, story, &marks, &[])
+    fact(Guarantee::Linearizable, title, story, &marks, &[])
 }
 
 impl Operation {
@@ -345,7 +346,7 @@ impl Checker for Linearizable {
             Outcome::Unknown(reason) => Verdict::unknown(checker, format!("{summary}: {reason}")),
             Outcome::NotLinearizable { .. } => {
                 let mut findings = Findings::default();
-                findings.add_anomaly(self.counterexample(&operations, &calls));
+                findings.add(self.counterexample(&operations, &calls));
                 findings.verdict(checker, state, format!("not linearizable: {summary}"))
             }
         };

@@ -7,9 +7,11 @@
 //! Each grant of the lock starts a numbered period of leadership. Once a host has reported the end of a period, it must
 //! not use that period's number to answer new lock requests. Such an answer is a protocol violation.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::fact;
 use crate::figures::{figure, percentiles};
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::table;
 use splitbrain_core::event::Position;
 use splitbrain_core::failover::Percentiles;
 use splitbrain_core::model::TypedEvent;
@@ -71,8 +73,8 @@ impl Lock {
             ),
         ];
         let title = format!("{host} held the lock in a reign that had ended");
-        let found = anomaly(Guarantee::Exclusion, title, story, &evidence, &[host]);
-        self.findings.push_protocol_violation(found);
+        let found = fact(Guarantee::Exclusion, title, story, &evidence, &[host]);
+        self.findings.add(found.of_kind(table::Kind::Contradiction));
     }
 
     fn released(&mut self, host: Name) {

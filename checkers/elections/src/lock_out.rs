@@ -8,7 +8,8 @@
 //! After the storage has rejected a token, it rejects all later writes with this token. If the hosts do not agree on a
 //! leader in the final phase, the checker reports no violation.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
@@ -109,7 +110,7 @@ impl Checker for LockOut {
             format!("the storage rejects writes of leader {host}, because it has received the higher token {highest}");
         let evidence = [*first, *last, leader.recorded_at];
         let mut findings = Findings::default();
-        findings.add_anomaly(anomaly(Guarantee::FinalAgreement, title, story, &evidence, &[host]));
+        findings.add(fact(Guarantee::FinalAgreement, title, story, &evidence, &[host]));
         let summary = format!("the storage rejects writes of the final leader {host}");
         findings.verdict(CHECKER.name, state, summary)
     }

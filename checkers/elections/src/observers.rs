@@ -6,7 +6,8 @@
 //! does not compare an `elected` event with earlier answers, because the event may have been delayed. After a restart,
 //! a process is allowed to report a lower epoch than before.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::{Fact, fact};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -47,8 +48,7 @@ impl Checker for EpochsPerObserver {
             if let Some((known, high)) = before.checked_sub(1).map(|i| reported[i])
                 && epoch < high
             {
-                self.findings
-                    .add_anomaly(decrease(host, (known, high), (invoked, at, epoch)));
+                self.findings.add(decrease(host, (known, high), (invoked, at, epoch)));
                 // Later answers are compared with the lower epoch, so that each decrease is reported only once.
                 if newest != Some(epoch) {
                     reported.push((at, epoch));
@@ -93,7 +93,7 @@ fn decrease(
     host: Name,
     (known, high): (Position, Epoch),
     (invoked, answered, epoch): (Position, Position, Epoch),
-) -> splitbrain_core::Anomaly {
+) -> Fact {
     let story = vec![
         format!("{host} reported epoch {high} (#{event}).", event = known.index),
         format!(
@@ -104,5 +104,5 @@ fn decrease(
     ];
     let title = format!("the epoch of {host} decreased from {high} to {epoch}");
     let evidence = [known, invoked, answered];
-    anomaly(Guarantee::EpochsPerObserver, title, story, &evidence, &[host])
+    fact(Guarantee::EpochsPerObserver, title, story, &evidence, &[host])
 }

@@ -20,19 +20,18 @@
 //! checker looks for a connected majority with a greedy algorithm, which may overlook one. The checker does not apply
 //! to the workload `lock`, in which no host leads while the lock is free.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses;
+use crate::facts::{Fact, fact};
 use crate::figures::{figure, percentiles};
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::job_gaps;
 use crate::state::State;
+use crate::table;
 use crate::work_gaps::Hangs;
 use splitbrain_core::event::Position;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{
-    Anomaly, Body, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Severity, SmallMap, Verdict, name,
-};
+use splitbrain_core::{Body, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, SmallMap, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Progress.name(),
@@ -64,7 +63,7 @@ struct Progress {
     /// Event at which `majority` was found.
     majority_since: Option<Position>,
     hangs: Hangs,
-    anomalies: Vec<Anomaly>,
+    anomalies: Vec<Fact>,
 }
 
 #[derive(PartialEq)]
@@ -132,7 +131,7 @@ fn find_majority(state: &State) -> Option<Majority> {
 }
 
 impl Majority {
-    fn describe(&self, since: Position, answers: &SmallMap<Name, Position>, bound: Nanos) -> Anomaly {
+    fn describe(&self, since: Position, answers: &SmallMap<Name, Position>, bound: Nanos) -> Fact {
         let list = |hosts: &[Name]| name::format_list(hosts.iter().copied());
         let last = answers.values().max().unwrap_or(&since);
         let story = vec![
@@ -151,13 +150,13 @@ impl Majority {
         ];
         let evidence: Vec<Position> = answers.values().copied().chain([since]).collect();
         let title = format!("a connected majority had no leader for more than {bound}");
-        let mut found = anomaly(Guarantee::Progress, title, story, &evidence, &self.candidates);
+        let mut found = fact(Guarantee::Progress, title, story, &evidence, &self.candidates);
         if let Some(host) = self
             .reachable
             .iter()
             .find(|host| !self.servers.contains(host) && !self.candidates.contains(host))
         {
-            found.severity = Severity::Hazard;
+            found.kind = table::Kind::DisturbedVacancy;
             found
                 .explanation
                 .push(format!("{host} had a fault, and may have disturbed the elections."));
@@ -231,7 +230,7 @@ impl Checker for Progress {
             let found = majority.describe(since, &self.late_answers, bound);
             // One period without a leader is one anomaly, even if the faults change during this period.
             match self.anomalies.last_mut().filter(|_| self.is_reported) {
-                Some(known) if known.severity < found.severity => *known = found,
+                Some(known) if known.kind != found.kind && found.kind == table::Kind::Vacancy => *known = found,
                 Some(_) => {}
                 None => self.anomalies.push(found),
             }
@@ -242,17 +241,6 @@ impl Checker for Progress {
     fn finish(&mut self, state: &State) -> Verdict {
         if let Some(jobs) = state.jobs.as_ref().filter(|_| !state.shape.has_leaders) {
             return job_gaps::judge_progress(std::mem::take(&mut self.anomalies), jobs, state);
-        }
-        for found in self
-            .anomalies
-            .iter_mut()
-            .filter(|found| found.severity == Severity::Violation)
-        {
-            *found = excuses::assess(found.clone(), state);
-            // Writes cannot tell a missing leader from one that does no work.
-            if state.shape.follows_writes {
-                found.severity = Severity::Hazard;
-            }
         }
         let bound = state
             .header
@@ -271,8 +259,8 @@ impl Checker for Progress {
                 count(n, "period", "periods")
             ),
         };
-        self.anomalies.append(&mut self.hangs.found);
-        let mut verdict = Verdict::new(CHECKER.name, summary, std::mem::take(&mut self.anomalies));
+        let found = self.anomalies.drain(..).chain(self.hangs.found.drain(..));
+        let mut verdict = Verdict::new(CHECKER.name, summary, found.map(|it| it.judge(state)).collect());
         let outages = state.outages();
         let times = outages.times(|fault| fault.is_some());
         verdict.measurements = percentiles("fault to election", times);

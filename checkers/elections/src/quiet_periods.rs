@@ -9,12 +9,12 @@
 //!
 //! The module does not apply to the workload `lock`, in which no host leads while the lock is free. It also does not
 //! apply to a run with a faulty fencing device, which is a fault that lasts for the whole faults phase.
-use crate::excuses;
-use crate::findings::anomaly;
+use crate::facts::fact;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::plan::{FencingDevice, Workload};
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Nanos, Role, Severity, SmallMap, name};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Name, Nanos, Role, SmallMap, name};
 
 #[derive(Default)]
 pub(crate) struct QuietPeriods {
@@ -105,18 +105,8 @@ impl QuietPeriods {
                 evidence.push(at);
             }
             let title = format!("no leader was elected within {bound}, although no fault was active");
-            let found = Anomaly {
-                to: last.time,
-                ..anomaly(Guarantee::Recovery, title, story, &evidence, &hosts)
-            };
-            match state.header.harness {
-                Some(_) => excuses::assess(found, state),
-                // Runs that do not name their harness were recorded when the promise covered only the end of a run.
-                None => Anomaly {
-                    severity: Severity::Hazard,
-                    ..found
-                },
-            }
+            let found = fact(Guarantee::Recovery, title, story, &evidence, &hosts).of_kind(Kind::QuietVacancy);
+            found.lasting(since.time, last.time).judge(state)
         };
         self.found.iter().map(describe).collect()
     }

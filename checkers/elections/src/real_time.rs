@@ -13,7 +13,8 @@
 //! Another host may have won a higher term in the meantime, so Raft does not promise that epochs increase in real time.
 //! If a process becomes the leader before it has answered any request, the checker skips that period of leadership.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::belief::{Belief, Claim};
 use splitbrain_core::event::Position;
@@ -181,8 +182,8 @@ impl RealTime {
             "{host} began to lead with {epoch_or_token} {number} after {epoch_or_token} {high} was already used"
         );
         let evidence = [known, began, belief.recorded_at];
-        let found = anomaly(self.number.guarantee(), title, story, &evidence, &[host, holder]);
-        self.findings.add_anomaly(found);
+        let found = fact(self.number.guarantee(), title, story, &evidence, &[host, holder]);
+        self.findings.add(found);
     }
 }
 

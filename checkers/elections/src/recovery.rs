@@ -16,9 +16,10 @@
 //! leader gives the verdict `unknown`. There is no violation if any host, even an old leader, claimed to lead within
 //! the promised time. The reported times and percentages are estimates and do not affect the verdict.
 use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::facts::fact;
 use crate::figures::{figure, percentiles};
 use crate::final_agreement::in_epoch;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::quiet_periods::QuietPeriods;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
@@ -82,7 +83,7 @@ impl Recovery {
         evidence.push(began);
         let title = format!("no leader was elected {deadline}");
         let mut findings = Findings::default();
-        findings.add_anomaly(anomaly(Guarantee::Recovery, title, story, &evidence, &hosts));
+        findings.add(fact(Guarantee::Recovery, title, story, &evidence, &hosts));
         findings.verdict(CHECKER.name, state, format!("no leader was elected {deadline}"))
     }
 

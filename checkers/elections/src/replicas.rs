@@ -3,7 +3,8 @@
 //! Violation: two servers reported different hashes for the same revision. Only the first mismatch is reported, because
 //! all later hashes will differ too. The verdict is unknown if the servers reported no common revision.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -52,14 +53,14 @@ impl Checker for ReplicaAgreement {
             let story = [first, report]
                 .map(|(server, digest, at)| format!("The state of {server} had the hash {digest:x} (#{}).", at.index));
             let title = format!("{other} and {server} have different states at revision {revision}");
-            let found = anomaly(
+            let found = fact(
                 Guarantee::ReplicaAgreement,
                 title,
                 story.into(),
                 &[before, event.position()],
                 &[other, server],
             );
-            self.findings.add_anomaly(found);
+            self.findings.add(found);
         }
     }
 

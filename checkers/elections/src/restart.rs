@@ -10,12 +10,14 @@
 //! causes on other hosts count only if the host then fails to restart.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses;
-use crate::findings::{anomaly, count};
+use crate::facts::fact;
+use crate::findings::count;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Action, Anomaly, Body, FaultKind, Guarantee, Name, Nanos, Severity, Verdict};
+use splitbrain_core::{Action, Anomaly, Body, FaultKind, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -110,7 +112,7 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
     let mut story = vec![format!("A process on {host} crashed (#{}): {first_log}", first.index)];
     let mut evidence = vec![*first, *last];
     let mut title = format!("{host} crashed {}", count(crashes.len() as u64, "time", "times"));
-    let mut is_permanent = false;
+    let mut kind = Kind::Crash;
     if let (Some(abandoned), Some(healed)) = (state.abandoned.get(&host), state.phases.get(&RunPhase::Recovery))
         && abandoned > healed
     {
@@ -120,18 +122,11 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         ));
         evidence.push(*abandoned);
         title = format!("{host} crashed and failed to restart");
-        is_permanent = true;
+        kind = Kind::FailedRestart;
     }
     title += &format!(": {:.160}", last_error(last_log));
     if last_log != first_log {
         story.push(format!("The last crash was different (#{}): {last_log}", last.index));
     }
-    let found = anomaly(Guarantee::Restart, title, story, &evidence, &[host]);
-    match is_permanent {
-        true => excuses::assess(found, state),
-        false => Anomaly {
-            severity: Severity::Hazard,
-            ..found
-        },
-    }
+    (fact(Guarantee::Restart, title, story, &evidence, &[host]).of_kind(kind)).judge(state)
 }

@@ -7,8 +7,9 @@
 //!
 //! The checker skips the `lock` workload, which changes the leader on purpose.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::idle_lock;
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
@@ -107,14 +108,14 @@ impl Checker for Stability {
             list.len()
         });
         if let Some(found) = idle_lock {
-            findings.add_anomaly(found);
+            findings.add(found);
         } else if changes.len() >= MIN_CHANGES && self.fault_free.per_minute(changes.len()) >= MIN_CHANGES as f64 {
             let first = &changes[..MIN_CHANGES];
             let story = first
                 .iter()
                 .map(|(host, at)| format!("{host} reported a new leadership or epoch (#{}).", at.index));
             let (hosts, evidence): (Vec<Name>, Vec<Position>) = first.iter().copied().unzip();
-            findings.add_anomaly(anomaly(
+            findings.add(fact(
                 Guarantee::Stability,
                 summary.clone(),
                 story.collect(),

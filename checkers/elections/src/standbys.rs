@@ -3,8 +3,8 @@
 //! Such a candidate looks healthy, and the cluster works until its last good candidate fails. The result is a hazard,
 //! unless the plan promises `standbys`.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses;
-use crate::findings::{anomaly, count};
+use crate::facts::fact;
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Anomaly, Body, Guarantee, Verdict};
@@ -37,8 +37,8 @@ impl Checker for Standbys {
                      within {duration} (#{}).",
                     event.index
                 )];
-                let found = anomaly(Guarantee::Standbys, title, story, &[event.position()], &[host]);
-                self.stuck.push(excuses::assess(found, state));
+                let found = fact(Guarantee::Standbys, title, story, &[event.position()], &[host]);
+                self.stuck.push(found.judge(state));
             }
             _ => {}
         }

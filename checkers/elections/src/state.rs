@@ -15,9 +15,9 @@ use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
 use splitbrain_core::fault::FaultKind;
-use splitbrain_core::model::{LeaderShape, OwnGuarantee, TypedEvent, TypedHeader};
+use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
 use splitbrain_core::promise::{self, Holds};
-use splitbrain_core::{Anomaly, Body, Guarantee, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict};
+use splitbrain_core::{Body, Guarantee, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict};
 use splitbrain_core::{deploy, name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -303,14 +303,6 @@ impl State {
         promises.find(|p| p.guarantee == guarantee && p.holds != Holds::Never)
     }
 
-    /// Returns the severity of an anomaly of an added guarantee. Only the plan can withdraw such a promise.
-    pub fn severity_of_added(&self, guarantee: OwnGuarantee) -> Severity {
-        match self.header.plan.deploy.promises.get(&guarantee) {
-            Some(holds) if holds.0 == Holds::Never => Severity::Hazard,
-            _ => Severity::Violation,
-        }
-    }
-
     pub fn has_steady_work(&self) -> bool {
         self.rhythm.is_steady(&self.fault_log, self.max_recovery_time())
     }
@@ -362,25 +354,6 @@ impl State {
     pub fn time_at_once(&self, hosts: &[Name], from: Nanos, to: Nanos) -> Nanos {
         let parts = self.running_at_once(hosts, from, to).into_iter();
         parts.fold(Nanos::ZERO, |sum, (from, to)| sum + (to - from))
-    }
-
-    /// Returns `true` if `anomaly` is a violation unless a fault excuses it. It is none if a wrong pattern can explain
-    /// it.
-    pub fn is_binding(&self, anomaly: &Anomaly) -> bool {
-        let proven = anomaly
-            .hosts
-            .iter()
-            .filter(|host| self.strong_evidence.active_rivals.contains(host));
-        promise::severity(&self.header.promises, anomaly.guarantee, |_| false) == Severity::Violation
-            && (!self.step_downs.is_in_doubt(anomaly.guarantee) || proven.count() > 1)
-            && !self.may_lack_writes(anomaly.guarantee)
-    }
-
-    /// Returns `true` if an anomaly of `guarantee` rests on the absence of writes that the run may have missed.
-    fn may_lack_writes(&self, guarantee: Guarantee) -> bool {
-        matches!(guarantee, Guarantee::Progress | Guarantee::Recovery)
-            && (self.shape.follows_writes || self.shape.starting_write.is_some())
-            && self.writes.problem(&self.header, &self.fault_log).is_some()
     }
 
     /// Returns whether the system must uphold `guarantee` under all faults that can occur in this run.

@@ -17,9 +17,10 @@
 use crate::blame::{self, Blame};
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::contact::Contact;
-use crate::excuses::{self, Rivals};
+use crate::excuses::{self, Part, Rivals};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
@@ -156,7 +157,7 @@ impl Stretch {
         self.reason == Reason::Surplus || self.blame(state).is_none_or(|blame| blame.host == host)
     }
 
-    fn describe(&self, state: &State) -> Anomaly {
+    fn describe(&self, state: &State) -> Fact {
         let (reigns, bound, blame) = (state.beliefs.reigns(), bound(state), self.blame(state));
         let host = reigns[self.reign].host;
         let mut title = format!("{host} did not step down within {bound}");
@@ -207,7 +208,7 @@ impl Stretch {
             None => Some("The history does not show which of the hosts is the old leader.".into()),
         });
         hosts.push(other);
-        anomaly(Guarantee::StepDown, title, story, &[began, first, last], &hosts)
+        fact(Guarantee::StepDown, title, story, &[began, first, last], &hosts)
     }
 
     /// Describes the stretch, with the severity that the faults leave.
@@ -229,7 +230,7 @@ impl Stretch {
                 .filter(|time| *time <= end)
                 .map(|time| (time, time))
         };
-        excuses::of_overlap(state, Guarantee::StepDown, &rivals, next).apply(found, state)
+        found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
     }
 }
 
@@ -344,7 +345,7 @@ impl StepDown {
         };
         let reign = self.open[n].reign;
         if !self.stretches().any(|other| other.reign == reign && other.is_reported) {
-            self.early.add_anomaly(self.open[n].describe(state));
+            self.early.add(self.open[n].describe(state));
         }
         self.open[n].is_reported = true;
     }

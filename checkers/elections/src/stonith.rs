@@ -8,8 +8,9 @@
 //! The verdict is unknown if the final leader was never allowed to write. The verdict is also unknown if the run was
 //! meant to test a faulty fencing device, but never used the device during the `faults` phase.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, StonithStep};
@@ -136,7 +137,7 @@ impl Stonith {
             true => format!("stale write of {host} after a false confirmation of the fencing device"),
             false => format!("a delayed write of {host} arrived after STONITH had stopped this host"),
         };
-        self.findings.add_anomaly(anomaly(
+        self.findings.add(fact(
             Guarantee::NoDamage,
             title,
             story,

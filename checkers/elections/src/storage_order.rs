@@ -15,9 +15,11 @@
 //! An acknowledged write counts as missing only if the storage reported later writes. The verdict is unknown if the
 //! storage lost its state, or if storage events are missing from the history.
 use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::table;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Storage;
@@ -68,13 +70,13 @@ impl StorageOrder {
     fn broken(&mut self, title: String, story: Vec<String>, writes: &[Write]) {
         let evidence: Vec<Position> = writes.iter().map(|write| write.at).collect();
         let hosts: Vec<Name> = writes.iter().map(|write| write.by).collect();
-        let found = anomaly(Guarantee::StorageOrder, title, story, &evidence, &hosts);
-        self.findings.add_anomaly(found);
+        let found = fact(Guarantee::StorageOrder, title, story, &evidence, &hosts);
+        self.findings.add(found);
     }
 
     fn breach(&mut self, title: String, story: Vec<String>, evidence: &[Position], hosts: &[Name]) {
-        let found = anomaly(Guarantee::StorageOrder, title, story, evidence, hosts);
-        self.findings.push_protocol_violation(found);
+        let found = fact(Guarantee::StorageOrder, title, story, evidence, hosts);
+        self.findings.add(found.of_kind(table::Kind::Contradiction));
     }
 
     fn stored(&mut self, seq: u64, write: Write, fenced: bool) {

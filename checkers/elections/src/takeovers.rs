@@ -6,9 +6,11 @@
 //! A missing takeover is a hazard of `recovery`. As proof, a standby that has reached a majority for the whole bound
 //! must answer a later request. Without such a standby, no system has to fail over.
 use crate::checker::{Checker, CheckerInfo};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::state::State;
+use crate::table;
 use splitbrain_analysis::election_locks::lock_servers;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::action::ProcessSignal;
@@ -18,9 +20,7 @@ use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::failover::servers;
 use splitbrain_core::model::{Subject, TypedEvent};
-use splitbrain_core::{
-    Action, Anomaly, Body, Event, FaultKind, Guarantee, Kind, Name, Nanos, Proof, Severity, Verdict,
-};
+use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, Kind, Name, Nanos, Proof, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -43,7 +43,7 @@ pub(crate) struct Takeovers {
     open: Vec<Removal>,
     /// A late successor needs time beside the old leader, or their overlap would not show.
     held_until: BTreeMap<Name, Nanos>,
-    missed: Vec<(BTreeSet<String>, Anomaly)>,
+    missed: Vec<(BTreeSet<String>, Fact)>,
     without_majority: u64,
     /// A victim that the time limit has brought back before the bound.
     undecided: Option<Name>,
@@ -189,7 +189,7 @@ impl Removal {
         }
     }
 
-    fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Anomaly {
+    fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Fact {
         let Removal { victim, began, .. } = *self;
         // A standby can have the role, and get no work.
         let sees_only_work = state.shape.has_leaders && crate::has_only_work(&state.header);
@@ -206,10 +206,7 @@ impl Removal {
         let key = self.keys.first().filter(|_| state.shape.is_keyed);
         story.extend(key.map(|key| format!("The key {key} had no successor.")));
         story.push("If the system must not fail over here, set await-takeover = false.".into());
-        Anomaly {
-            severity: Severity::Hazard,
-            ..anomaly(Guarantee::Recovery, title, story, &[began, answer], &[victim])
-        }
+        fact(Guarantee::Recovery, title, story, &[began, answer], &[victim]).of_kind(table::Kind::NoTakeover)
     }
 }
 
@@ -335,7 +332,7 @@ impl Checker for Takeovers {
         let required = BTreeSet::from_iter(self.holders.iter().flat_map(Holders::required_keys));
         let counts = |key: &String| !state.shape.is_keyed || required.contains(key.as_str());
         let missed = self.missed.drain(..).filter(|(keys, _)| keys.iter().any(counts));
-        let found = Vec::from_iter(missed.map(|(_, found)| found));
+        let found = Vec::from_iter(missed.map(|(_, found)| found.judge(state)));
         let counts = [
             (WITHOUT_TAKEOVER, found.len() as u64),
             (WITHOUT_MAJORITY, self.without_majority),

@@ -1,18 +1,19 @@
 //! Checks that each tick of a schedule gets a job.
 //!
-//! A missed tick is a hazard, because most schedulers do not promise to catch up. It is a violation of `recovery` if
-//! the last two ticks after the faults have no job. One alone could be a holiday, or a delay of a busy machine.
-//! A job that starts and never ends is a hazard too.
+//! Most schedulers do not promise to catch up a missed tick. The jobs have stopped if the last two ticks after the
+//! faults have none. One alone could be a holiday, or a delay of a busy machine. The checker also reports a job that
+//! starts and never ends.
 use crate::checker::CheckerInfo;
-use crate::excuses;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::job_log::JobLog;
 use crate::jobs::AtTheEnd;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_analysis::ticks::LoggedTick;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::{Anomaly, FaultKind, Guarantee, Severity, Verdict};
+use splitbrain_core::{FaultKind, Guarantee, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
@@ -24,21 +25,18 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 /// A tick that is over, with the events at which it was due and was closed.
 type Past<'a> = (&'a LoggedTick, [Position; 2]);
 
-fn missed(&(tick, [due, closed]): &Past, state: &State) -> Anomaly {
+fn missed(&(tick, [due, closed]): &Past, state: &State) -> Fact {
     let story = vec![
         format!("The job was due (#{}).", due.index),
         format!("No replica started it, then or later (#{}).", closed.index),
     ];
     let title = format!("the job of {} was missed", tick.opening.tick);
     let hosts = Vec::from_iter(state.observed_hosts());
-    Anomaly {
-        severity: Severity::Hazard,
-        ..anomaly(Guarantee::Recovery, title, story, &[due, closed], &hosts)
-    }
+    fact(Guarantee::Recovery, title, story, &[due, closed], &hosts).of_kind(Kind::MissedTick)
 }
 
 /// Describes the ticks whose jobs have only started. The end of a later job shows that they had enough time.
-fn unfinished<'a>(past: &'a [Past]) -> impl Iterator<Item = Anomaly> + 'a {
+fn unfinished<'a>(past: &'a [Past]) -> impl Iterator<Item = Fact> + 'a {
     let judged = &past[..past.iter().rposition(|(tick, _)| tick.is_finished).unwrap_or(0)];
     judged.iter().filter_map(|&(tick, [_, closed])| {
         let &(host, start) = tick.jobs.last().filter(|it| !tick.is_finished && it.1 < closed)?;
@@ -50,15 +48,12 @@ fn unfinished<'a>(past: &'a [Past]) -> impl Iterator<Item = Anomaly> + 'a {
             ),
         ];
         let title = format!("the job of {} started on {host}, and never finished", tick.opening.tick);
-        Some(Anomaly {
-            severity: Severity::Hazard,
-            ..anomaly(Guarantee::Recovery, title, story, &[start, closed], &[host])
-        })
+        Some(fact(Guarantee::Recovery, title, story, &[start, closed], &[host]).of_kind(Kind::MissedTick))
     })
 }
 
 /// Describes the end of all jobs, if the last two of the `past` ticks show it.
-fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Anomaly> {
+fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Fact> {
     let (last, healed, both) = (
         log.starts.last()?,
         state.phases.get(&RunPhase::Recovery)?,
@@ -80,8 +75,8 @@ fn stall(past: &[Past], log: &JobLog, state: &State) -> Option<Anomaly> {
         "no job ran again after all faults were healed",
         Vec::from_iter(state.observed_hosts()),
     );
-    let found = anomaly(Guarantee::Recovery, title.into(), story, &[*last], &hosts);
-    Some(excuses::assess(Anomaly { to: end.time, ..found }, state))
+    let found = fact(Guarantee::Recovery, title.into(), story, &[*last], &hosts);
+    Some(found.lasting(last.time, end.time))
 }
 
 fn judge(log: &JobLog, state: &State) -> Verdict {
@@ -108,7 +103,11 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         without_job.len(),
         count(past.len() as u64, "tick", "ticks")
     );
-    let mut verdict = Verdict::new(CHECKER.name, summary, found);
+    let mut verdict = Verdict::new(
+        CHECKER.name,
+        summary,
+        found.into_iter().map(|it| it.judge(state)).collect(),
+    );
     verdict.measurements = vec![figure("missed ticks", without_job.len() as f64, "")];
     verdict
 }

@@ -8,7 +8,8 @@
 //! only with a token that was issued to it. It may still use that token after losing its leadership. The checker
 //! ignores [`Token::NONE`].
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -74,8 +75,8 @@ impl TokenPerReign {
             false => format!("{other} and {host} both had token {token}", other = owner.host),
         };
         let (evidence, hosts) = ([owner.at, at], [owner.host, host]);
-        let found = anomaly(Guarantee::TokenPerReign, title, story, &evidence, &hosts);
-        self.findings.add_anomaly(found);
+        let found = fact(Guarantee::TokenPerReign, title, story, &evidence, &hosts);
+        self.findings.add(found);
     }
 }
 

@@ -16,9 +16,10 @@
 //! Caveat: an overlap that is shorter than `delay` plus two work lines and two requests is not found.
 use crate::blame;
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{self, Rivals};
+use crate::excuses::{self, Part, Rivals};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{anomaly, count, describe_duration};
+use crate::findings::{count, describe_duration};
 use crate::state::{State, StrongEvidence};
 use crate::work_lines::{Line, Shift, WorkLines};
 use splitbrain_core::belief::ReignInterval;
@@ -209,15 +210,9 @@ impl<'a> Overlap<'a> {
             title += &format!(", although only {} may", state.shape.holders);
         }
         let (from, to) = self.interval();
-        let found = Anomaly {
-            from,
-            to,
-            ..anomaly(Guarantee::ExclusiveWork, title, story, &evidence, &hosts)
-        };
-        let excuse = excuses::of_overlap(state, found.guarantee, &self.rivals(state), |time| {
-            self.next_proof(time)
-        });
-        excuse.apply(found, state)
+        let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(from, to);
+        let overlap = Part::Overlap(self.rivals(state), Box::new(|time| self.next_proof(time)));
+        found.judge_parts([overlap], state)
     }
 }
 

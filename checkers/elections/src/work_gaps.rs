@@ -3,12 +3,13 @@
 //! A program can hold its lock while the thread that works hangs or has ended. A program can also run out of work, so
 //! the result is only a hazard, and needs work that was steady until a fault.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::anomaly;
+use crate::facts::{Fact, fact};
 use crate::rhythm::STEADY_LINES;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Guarantee, HostSpec, Name, Nanos, Severity, Verdict};
+use splitbrain_core::{Guarantee, HostSpec, Name, Nanos, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
@@ -22,7 +23,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 pub(crate) struct Hangs {
     /// The last line before an interruption that has exceeded its bound, the leader, and the proof.
     open: Option<(Position, Name, Position)>,
-    pub found: Vec<Anomaly>,
+    pub found: Vec<Fact>,
 }
 
 impl Hangs {
@@ -61,16 +62,14 @@ impl Hangs {
             ),
             format!("The work resumed (#{}).", next.index),
         ];
-        self.found.push(Anomaly {
-            severity: Severity::Hazard,
-            ..anomaly(Guarantee::Progress, title, story, &[last, proof, next], &[leader])
-        });
+        let found = fact(Guarantee::Progress, title, story, &[last, proof, next], &[leader]);
+        self.found.push(found.of_kind(Kind::Hang));
     }
 }
 
 struct WorkGaps;
 
-fn stall(state: &State) -> Option<Anomaly> {
+fn stall(state: &State) -> Option<Fact> {
     let (last, host) = state.rhythm.last.filter(|_| state.has_steady_work())?;
     let (healed, end) = (
         state.phases.get(&RunPhase::Recovery)?,
@@ -93,16 +92,8 @@ fn stall(state: &State) -> Option<Anomaly> {
                 end.index
             ),
         ];
-        Anomaly {
-            severity: Severity::Hazard,
-            ..anomaly(
-                Guarantee::Recovery,
-                title,
-                story,
-                &[last, *healed, *end],
-                &[host, *leader],
-            )
-        }
+        let evidence = [last, *healed, *end];
+        fact(Guarantee::Recovery, title, story, &evidence, &[host, *leader]).of_kind(Kind::Hang)
     })
 }
 
@@ -115,7 +106,7 @@ impl Checker for WorkGaps {
 
     fn finish(&mut self, state: &State) -> Verdict {
         match stall(state) {
-            Some(found) => Verdict::new(CHECKER.name, "the work did not resume".into(), vec![found]),
+            Some(found) => Verdict::new(CHECKER.name, "the work did not resume".into(), vec![found.judge(state)]),
             None => Verdict::new(CHECKER.name, String::new(), Vec::new()),
         }
     }

@@ -8,13 +8,14 @@
 //!
 //! Caveat: an idempotent write is accepted twice without harm, so an accepted retry is only a hazard.
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::anomaly;
+use crate::facts::{Fact, fact};
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_analysis::caught_writes::{Catch, CaughtWrites, SeenWrite};
 use splitbrain_core::added::{AddedEvent, WriteFault, WriteOutcome};
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Guarantee, Name, Severity, Verdict};
+use splitbrain_core::{Anomaly, Guarantee, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const LATE_WRITE: CheckerInfo = CheckerInfo {
@@ -92,13 +93,13 @@ impl WriteFaults {
         }
     }
 
-    fn judge_retry(&self, catch: &Catch) -> Outcome {
+    fn judge_retry(&self, catch: &Catch, state: &State) -> Outcome {
         let Some(SeenWrite { host, write, .. }) = catch.writes.first() else {
             return Outcome::NotTested(format!("{} sent no write of a job that was accepted", catch.host));
         };
         let retry = |outcome| with_rivals(catch).find(|(_, retry)| retry.write.outcome == outcome);
         if let Some((lost, retry)) = retry(WriteOutcome::Ok) {
-            Outcome::Harm(Box::new(accepted_again(lost, retry)))
+            Outcome::Harm(Box::new(accepted_again(lost, retry).judge(state)))
         } else if retry(WriteOutcome::Info).is_some() {
             Outcome::NotTested("no answer shows what became of the retry".into())
         } else if self.has_lost_traffic {
@@ -139,14 +140,11 @@ fn accepted_late(own: &SeenWrite, rival: &SeenWrite, [held, released]: [Position
     ];
     let title = format!("the resource accepted a late {kind} of {host} {order}");
     let evidence = [held, rival.at, released, own.at];
-    let mut found = anomaly(Guarantee::OrderedEffects, title, story, &evidence, &[host, successor]);
-    if tokens.is_none() || !state.is_binding(&found) {
-        found.severity = Severity::Hazard;
-    }
-    found
+    let found = fact(Guarantee::OrderedEffects, title, story, &evidence, &[host, successor]);
+    (found.of_kind(tokens.map_or(Kind::HeldWrite, |_| Kind::HeldToken))).judge(state)
 }
 
-fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Anomaly {
+fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
     let (job, kind) = (lost.write.job.as_deref().unwrap_or_default(), &lost.write.kind);
     let story = vec![
         format!(
@@ -160,16 +158,8 @@ fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Anomaly {
         "The job was done twice, unless this write is idempotent.".to_string(),
     ];
     let title = format!("after a lost answer, the resource accepted {kind} twice for the job '{job}'");
-    Anomaly {
-        severity: Severity::Hazard,
-        ..anomaly(
-            Guarantee::ExactlyOnce,
-            title,
-            story,
-            &[lost.at, retry.at],
-            &[lost.host, retry.host],
-        )
-    }
+    let (evidence, hosts) = ([lost.at, retry.at], [lost.host, retry.host]);
+    fact(Guarantee::ExactlyOnce, title, story, &evidence, &hosts).of_kind(Kind::UnansweredRetry)
 }
 
 impl Checker for WriteFaults {
@@ -200,7 +190,7 @@ impl Checker for WriteFaults {
         for (fault, catch) in self.log.0.iter().filter(|(_, catch)| catch.kind == self.kind) {
             let outcome = match self.kind {
                 WriteFault::Late => self.judge_held(*fault, catch, state),
-                WriteFault::LostAnswer => self.judge_retry(catch),
+                WriteFault::LostAnswer => self.judge_retry(catch, state),
             };
             match outcome {
                 Outcome::Harm(found) => anomalies.push(*found),

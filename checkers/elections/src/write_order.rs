@@ -8,13 +8,15 @@
 //!   successor. No election can prevent this, so it is a hazard. [`crate::work`] judges an old leader that goes on.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::notice_time;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_core::added::WriteOutcome;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Body, Guarantee, Name, Nanos, Severity, Token, Verdict};
+use splitbrain_core::{Body, Guarantee, Name, Nanos, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -61,15 +63,15 @@ impl Write {
     }
 }
 
-fn describe(title: String, writes: &[&Write]) -> Anomaly {
+fn describe(title: String, writes: &[&Write]) -> Fact {
     let tell = |it: &&Write| format!("{} {}, and it was accepted (#{}).", it.host, it.action(), it.at.index);
     let (evidence, hosts): (Vec<_>, Vec<_>) = writes.iter().map(|it| (it.at, it.host)).unzip();
     let story = writes.iter().map(tell).collect();
-    anomaly(Guarantee::OrderedEffects, title, story, &evidence, &hosts)
+    fact(Guarantee::OrderedEffects, title, story, &evidence, &hosts)
 }
 
 /// Returns one anomaly for the first write with each pair of a lower and a higher token, and for each shared token.
-fn wrong_tokens(writes: &[Write]) -> Vec<Anomaly> {
+fn wrong_tokens(writes: &[Write]) -> Vec<Fact> {
     // For each write, the last one with the highest token up to it.
     let mut highest = Vec::<&Write>::with_capacity(writes.len());
     let (mut owners, mut seen, mut found) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
@@ -100,8 +102,8 @@ fn wrong_tokens(writes: &[Write]) -> Vec<Anomaly> {
     found
 }
 
-/// Returns one hazard for the first late write of each pair of hosts.
-fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> Vec<Anomaly> {
+/// Returns one fact for the first late write of each pair of hosts.
+fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> Vec<Fact> {
     let elected = |host: Name, until: Nanos| {
         let own = elections.iter().rfind(|(own, at)| *own == host && *at <= until);
         own.map(|(_, at)| *at)
@@ -132,10 +134,7 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
         if old.is_some() && old < new && seen.insert(pair(before)) && !soon.any(goes_on) {
             let (host, action, other) = (write.host, write.action(), before.host);
             let title = format!("{host} {action} after {other} had taken over, and no fence refused it");
-            found.push(Anomaly {
-                severity: Severity::Hazard,
-                ..describe(title, &[before, write, after])
-            });
+            found.push(describe(title, &[before, write, after]).of_kind(Kind::LateWrite));
         }
     }
     found
@@ -183,7 +182,7 @@ impl Checker for WriteOrder {
                 if let Some(key) = key {
                     found.title = format!("key {key}: {}", found.title);
                 }
-                findings.add_anomaly(found);
+                findings.add(found);
             }
         }
         let [accepted, refused, unanswered] = [WriteOutcome::Ok, WriteOutcome::Fail, WriteOutcome::Info]

@@ -3,13 +3,13 @@
 //! A time without a success counts against the system only as far as a client has tried to write in it.
 use super::evidence::{AtEnd, frequent_errors};
 use crate::checker::CheckerInfo;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly};
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientFigures, FaultFigures, Gap, Operation};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
+use splitbrain_core::{Guarantee, Nanos, Verdict};
 
 pub(crate) const OUTAGE: CheckerInfo = CheckerInfo {
     name: OwnGuarantee::Outage.name(),
@@ -40,7 +40,7 @@ fn attempted_time(state: &State, gap: Gap) -> Nanos {
     state.clients.attempted_time(gap, RETRY_DELAY, timeout * 3)
 }
 
-fn describe(state: &State, gap: Gap, title: String) -> Anomaly {
+fn describe(state: &State, gap: Gap, guarantee: OwnGuarantee, title: String) -> Fact {
     let (log, to) = (&state.clients, gap.from + gap.duration);
     let attempts = log
         .operations
@@ -53,11 +53,7 @@ fn describe(state: &State, gap: Gap, title: String) -> Anomaly {
             .chain(event(attempts.clone().next_back())),
     );
     let story = vec![format!("In this time, {}.", frequent_errors(log, attempts))];
-    Anomaly {
-        from: gap.from,
-        to,
-        ..anomaly(Guarantee::Recovery, title, story, &evidence, &[])
-    }
+    fact(guarantee, title, story, &evidence, &[]).lasting(gap.from, to)
 }
 
 fn judge_outage(state: &State) -> Verdict {
@@ -90,10 +86,7 @@ fn judge_outage(state: &State) -> Verdict {
             "no write was acknowledged for {} ({}), and max-outage is {bound}",
             gap.duration, it.description
         );
-        Anomaly {
-            severity: state.severity_of_added(OwnGuarantee::Outage),
-            ..describe(state, gap, title)
-        }
+        describe(state, gap, OwnGuarantee::Outage, title).judge(state)
     }));
     let summary = format!("the longest time without an acknowledged write was {writes}");
     let mut verdict = match anomalies.is_empty() && !faults.is_empty() {
@@ -138,9 +131,8 @@ fn recovery(state: &State) -> Verdict {
     let has_tried = || attempted_time(state, gap) * 10 > gap.duration * 9 && state.recovery_obstacle().is_none();
     if let Some(bound) = bound.filter(|_| first.is_none() && has_tried()) {
         let title = format!("no write was acknowledged within {bound} after all faults were healed");
-        let mut findings = Findings::default();
-        findings.add_anomaly(describe(state, gap, title.clone()));
-        return findings.verdict(RECOVERY.name, state, title);
+        let found = describe(state, gap, Guarantee::Recovery.into(), title.clone());
+        return Verdict::new(RECOVERY.name, title, vec![found.judge(state)]);
     }
     let Some(time) = first.or(probes.min()).map(|time| time - began.time) else {
         return unknown(

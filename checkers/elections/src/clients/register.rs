@@ -4,12 +4,13 @@
 //! uncertain times cannot cause a violation. A write of the setup phase counts as one with an unknown outcome.
 use super::evidence::{AtEnd, frequent_errors};
 use crate::checker::CheckerInfo;
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{Findings, anomaly, count};
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Operation, Origin, StaleRead};
 use splitbrain_core::clients::OperationKind;
-use splitbrain_core::{Anomaly, Guarantee, Kind, Nanos, Verdict};
+use splitbrain_core::{Guarantee, Kind, Nanos, Verdict};
 use splitbrain_linear::Limits;
 use splitbrain_linear::formats::{EventKind, OpEvent, Process, Value};
 use splitbrain_linear::models::{History, HistoryBuilder, ModelKind, Options, Validity};
@@ -88,7 +89,7 @@ fn history(log: &ClientLog, completed: &[&Operation]) -> Result<History, String>
     Ok(builder.finish())
 }
 
-fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Anomaly {
+fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Fact {
     let tell = |it: &&Operation| {
         let source = log.source(it);
         let value = if it.value == 0 {
@@ -105,7 +106,7 @@ fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Anomal
     };
     let evidence = Vec::from_iter(operations.iter().map(|it| log.source(it).event));
     let hosts = Vec::from_iter(operations.iter().filter_map(|it| log.source(it).server));
-    anomaly(
+    fact(
         Guarantee::Linearizable,
         title,
         operations.iter().map(tell).collect(),
@@ -115,7 +116,7 @@ fn describe(log: &ClientLog, title: String, operations: &[&Operation]) -> Anomal
 }
 
 /// Returns one anomaly for each period in which a server returned stale values.
-fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Anomaly> {
+fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Fact> {
     let log = &state.clients;
     let server = |it: &StaleRead| log.source(it.read).server;
     stale.sort_by_key(|it| (server(it), it.read.begin));
@@ -129,7 +130,7 @@ fn stale_periods(state: &State, mut stale: Vec<StaleRead>) -> Vec<Anomaly> {
             oldest.age()
         );
         let (from, to) = (period[0].read.begin, period[period.len() - 1].read.end);
-        Some(Anomaly {
+        Some(Fact {
             from,
             to,
             ..describe(log, title, &[oldest.replaced_by, oldest.read])
@@ -179,7 +180,7 @@ fn judge(state: &State) -> Verdict {
     let mut verdict = match result.validity {
         _ if !anomalies.is_empty() => {
             let mut findings = Findings::default();
-            anomalies.into_iter().for_each(|found| findings.add_anomaly(found));
+            anomalies.into_iter().for_each(|found| findings.add(found));
             findings.verdict(name, state, format!("not linearizable: {summary}"))
         }
         Validity::Unknown => Verdict::unknown(name, format!("{summary}: {}", result.reason)),

@@ -2,13 +2,14 @@
 use super::evidence::AtEnd;
 use crate::checker::CheckerInfo;
 use crate::excuses;
-use crate::findings::{Findings, anomaly, count};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Contents, Origin};
 use splitbrain_core::clients::OperationKind;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, FaultKind, Guarantee, Kind, Name, Severity, Verdict};
+use splitbrain_core::{Anomaly, Guarantee, Kind, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 const GUARANTEE: OwnGuarantee = OwnGuarantee::WrittenValues;
@@ -83,18 +84,7 @@ fn describe(state: &State, sightings: &Sightings, what: &str) -> Option<Anomaly>
         "reads returned {} {what}",
         count(sightings.len() as u64, "value", "values")
     );
-    let mut found = anomaly(GUARANTEE.nearest(), title, story, &evidence, server.as_slice());
-    found.severity = state.severity_of_added(GUARANTEE);
-    // A system that may lose writes must still not invent them. Only a damaged file excuses this.
-    if state
-        .fault_log
-        .faults()
-        .iter()
-        .any(|fault| fault.kind == FaultKind::Corrupt && fault.from < event.time)
-    {
-        found.severity = Severity::Hazard;
-    }
-    Some(found)
+    Some(fact(GUARANTEE, title, story, &evidence, server.as_slice()).judge(state))
 }
 
 fn judge_values(state: &State) -> Verdict {
@@ -155,7 +145,7 @@ fn judge_replicas(state: &State) -> Verdict {
                 read.event.index, reference.event.index
             );
             let hosts = Vec::from_iter(read.server.into_iter().chain(reference.server));
-            let mut found = anomaly(
+            let mut found = fact(
                 Guarantee::ReplicaAgreement,
                 title,
                 vec![story],
@@ -164,7 +154,7 @@ fn judge_replicas(state: &State) -> Verdict {
             );
             // The difference began before the reads, so the faults of the last recovery can explain it.
             found.from = found.from - read.unchanged_for() - excuses::notice_time(state);
-            findings.add_anomaly(found);
+            findings.add(found);
         }
     }
     if !findings.is_empty() {

@@ -3,11 +3,13 @@
 //! A write is *lost* if a server that accepts writes lacks it at the end, and the contents of this server have stopped
 //! changing. A replica that only lags therefore proves no loss.
 use super::evidence::{Evidence, Lost};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::state::State;
+use crate::table;
 use splitbrain_analysis::clients::{ClientFigures, Loss, Operation};
-use splitbrain_core::{Anomaly, Guarantee, Name, Verdict};
+use splitbrain_core::{Guarantee, Name, Verdict};
 use std::collections::BTreeSet;
 
 const EXCLUSION: &str = Guarantee::Exclusion.name();
@@ -81,15 +83,10 @@ fn describe(state: &State, loss: &Loss, guarantee: Guarantee, title: String) -> 
         loss.read.event.index
     ));
     Lost {
-        anomaly: Anomaly {
-            from,
-            to,
-            ..anomaly(guarantee, title, story, &evidence, &hosts)
-        },
+        fact: fact(guarantee, title, story, &evidence, &hosts).lasting(from, to),
         server: loss.server,
         suspects: hosts,
         acknowledged: loss.writes.iter().map(|write| write.end).collect(),
-        allowed_by: None,
     }
 }
 
@@ -108,10 +105,12 @@ pub(super) fn evidence(state: &State) -> Result<Evidence, String> {
         let title = format!("{writes} that {server} acknowledged within {} got lost", to - from);
         let fault = loss.fault(&state.fault_log);
         let of_fault = figures.iter().find(|it| it.fault == fault && fault.is_some());
-        Lost {
-            allowed_by: bound.filter(|bound| of_fault.is_some_and(|it| it.lost_span <= *bound)),
-            ..describe(state, loss, Guarantee::DurableWrites, title)
+        let mut lost = describe(state, loss, Guarantee::DurableWrites, title);
+        if let Some(bound) = bound.filter(|bound| of_fault.is_some_and(|it| it.lost_span <= *bound)) {
+            lost.fact.kind = table::Kind::AllowedLoss;
+            lost.fact.title += &format!("; max-loss allows {bound}");
         }
+        lost
     };
     let acknowledged = Vec::from_iter(log.additions().map(|it| it.end));
     let lost_count = losses.iter().flat_map(|it| &it.writes).count();
@@ -152,7 +151,9 @@ pub(crate) fn judge_exclusion(state: &State) -> Verdict {
             "{loser} and {winner} both acknowledged writes, and {} lacks those of {loser}",
             loss.read.name()
         );
-        Some(describe(state, loss, Guarantee::Exclusion, title).judge(state))
+        let mut lost = describe(state, loss, Guarantee::Exclusion, title);
+        lost.fact.kind = table::Kind::RivalWrites;
+        Some(lost.judge(state))
     }));
     let summary = match anomalies.len() {
         0 => "no server lost writes while another one acknowledged writes".to_string(),

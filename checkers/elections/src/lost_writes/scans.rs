@@ -7,12 +7,13 @@
 //!
 //! The verdict is unknown if no host led at the end, or if a leader did not report its rows.
 use super::evidence::{Evidence, Lost};
+use crate::facts::{Fact, fact};
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::Position;
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, SmallMap, name};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, SmallMap, name};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -138,11 +139,10 @@ impl Scans {
             for writer in BTreeSet::from_iter(rows.iter().map(|row| row.host)) {
                 let own = Vec::from_iter(rows.iter().copied().filter(|row| row.host == writer));
                 groups.push(Lost {
-                    anomaly: describe(&own, *leader, leaders.len() > 1, self.scans[leader].invoked),
+                    fact: describe(&own, *leader, leaders.len() > 1, self.scans[leader].invoked),
                     server: Some(writer),
                     suspects: vec![writer],
                     acknowledged: own.iter().map(|row| row.acknowledged.time).collect(),
-                    allowed_by: None,
                 });
             }
         }
@@ -162,7 +162,7 @@ impl Scans {
     }
 }
 
-fn describe(rows: &[Row], leader: Name, has_rivals: bool, scan: Position) -> Anomaly {
+fn describe(rows: &[Row], leader: Name, has_rivals: bool, scan: Position) -> Fact {
     let (first, last) = (rows[0], rows[rows.len() - 1]);
     let title = format!(
         "{} acknowledged {} that the final leader {}does not have",
@@ -185,8 +185,8 @@ fn describe(rows: &[Row], leader: Name, has_rivals: bool, scan: Position) -> Ano
         ),
     ];
     let evidence = [first.acknowledged, last.acknowledged, scan];
-    Anomaly {
+    Fact {
         to: last.acknowledged.time,
-        ..anomaly(Guarantee::DurableWrites, title, story, &evidence, &[first.host, leader])
+        ..fact(Guarantee::DurableWrites, title, story, &evidence, &[first.host, leader])
     }
 }

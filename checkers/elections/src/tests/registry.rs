@@ -1,7 +1,8 @@
 //! Tests of the list of checkers.
 use super::*;
 use crate::checker::Checker;
-use crate::findings::{Findings, anomaly};
+use crate::facts::fact;
+use crate::findings::Findings;
 use crate::state::State;
 use crate::{CheckerInfo, Judge, coverage};
 use splitbrain_core::model::{TypedEvent, TypedHeader};
@@ -51,8 +52,8 @@ impl Checker for OneElection {
         if let (Some(belief), 2..) = (&state.belief_from_event, state.beliefs.reigns().len()) {
             let story = vec![format!("{} was elected too.", belief.host)];
             let (title, evidence) = ("two elections".to_string(), [event.position()]);
-            let found = anomaly(Guarantee::LeaderPerEpoch, title, story, &evidence, &[belief.host]);
-            self.0.add_anomaly(found);
+            let found = fact(Guarantee::LeaderPerEpoch, title, story, &evidence, &[belief.host]);
+            self.0.add(found);
         }
     }
 

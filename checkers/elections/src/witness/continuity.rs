@@ -12,14 +12,15 @@
 use super::{ElectionLock, Hold, NEAR, began, election_locks, is_promised, quorum, without_lock};
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::excuses::notice_time;
-use crate::findings::{anomaly, count};
+use crate::facts::fact;
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::added::{LockChange, LockEvent, LockServer};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{Observe, OwnGuarantee, TypedEvent};
-use splitbrain_core::{Anomaly, FaultKind, Nanos, Severity, Verdict};
+use splitbrain_core::{Anomaly, FaultKind, Nanos, Verdict};
 use std::collections::BTreeMap;
 
 const GUARANTEE: OwnGuarantee = OwnGuarantee::LockContinuity;
@@ -140,15 +141,8 @@ impl Gap<'_> {
             },
             format!("{host} logged no step-down. Another replica could have led between the two grants."),
         ];
-        Anomaly {
-            from: ended.time,
-            severity: if is_promised(state, GUARANTEE) {
-                Severity::Violation
-            } else {
-                Severity::Hazard
-            },
-            ..anomaly(GUARANTEE.nearest(), title, story, &[elected, *ended, granted], &[host])
-        }
+        let found = fact(GUARANTEE, title, story, &[elected, *ended, granted], &[host]);
+        found.lasting(ended.time, granted.time).judge(state)
     }
 }
 

@@ -1,22 +1,23 @@
-//! Checks how a program uses its election locks. Each finding is a hazard, unless the plan promises its absence.
+//! Checks how a program uses its election locks.
 use super::{ElectionLock, election_locks, is_promised, without_lock};
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::findings::{anomaly, count};
+use crate::facts::{Fact, fact};
+use crate::findings::count;
 use crate::state::State;
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::added::{LockChange, is_lock_name};
-use splitbrain_core::event::Position;
+use splitbrain_core::model::OwnGuarantee::{BoundedExpiry, LockExpiry, LockOwner};
 use splitbrain_core::model::{OwnGuarantee, TypedEvent};
-use splitbrain_core::{Anomaly, Name, Severity, Verdict};
+use splitbrain_core::{Name, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const LOCK_OWNER: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::LockOwner.name(),
+    name: LockOwner.name(),
     about: "only the holder renews or releases a lock",
     applies: |header| header.plan.has_witnesses(),
     new: || {
         Box::new(LockUse(
-            OwnGuarantee::LockOwner,
+            LockOwner,
             foreign_request,
             "only holders renewed or released a lock",
         ))
@@ -24,50 +25,31 @@ pub(crate) const LOCK_OWNER: CheckerInfo = CheckerInfo {
 };
 
 pub(crate) const LOCK_EXPIRY: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::LockExpiry.name(),
+    name: LockExpiry.name(),
     about: "a time or a session ends each lock",
     applies: |header| header.plan.has_witnesses(),
-    new: || {
-        Box::new(LockUse(
-            OwnGuarantee::LockExpiry,
-            missing_expiry,
-            "no lock was without an expiry",
-        ))
-    },
+    new: || Box::new(LockUse(LockExpiry, missing_expiry, "no lock was without an expiry")),
 };
 
 pub(crate) const BOUNDED_EXPIRY: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::BoundedExpiry.name(),
+    name: BoundedExpiry.name(),
     about: "the time to live of a lock does not grow with each renewal",
     applies: |header| header.plan.has_witnesses(),
-    new: || {
-        Box::new(LockUse(
-            OwnGuarantee::BoundedExpiry,
-            growing_expiry,
-            "no time to live kept growing",
-        ))
-    },
+    new: || Box::new(LockUse(BoundedExpiry, growing_expiry, "no time to live kept growing")),
 };
 
 /// Number of consecutive renewals that must each raise the time to live.
 const RISES: usize = 3;
 
-struct Finding {
-    title: String,
-    story: Vec<String>,
-    evidence: Vec<Position>,
-    hosts: Vec<Name>,
-}
-
 /// The guarantee, the function that finds a breach in one grant, and the summary without a breach.
 #[derive(Clone, Copy)]
 struct LockUse(
     OwnGuarantee,
-    fn(&ElectionLock, &Grant, Name) -> Option<Finding>,
+    fn(&ElectionLock, &Grant, Name) -> Option<Fact>,
     &'static str,
 );
 
-fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Finding> {
+fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> {
     let (holder, key, server) = (grant.holder?, lock.key, grant.server);
     grant.events.iter().find_map(|(at, event)| {
         let sender = event.sender.filter(|sender| *sender != holder)?;
@@ -77,19 +59,16 @@ fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Findin
             LockChange::Released => "released",
             _ => return None,
         };
-        Some(Finding {
-            title: format!("{sender} {verb} the lock '{key}' of {holder}"),
-            story: vec![
-                format!("{server} showed {holder} as the holder (#{}).", grant.from().index),
-                format!("A request of {sender} {verb} this lock (#{}).", at.index),
-            ],
-            evidence: vec![grant.from(), *at],
-            hosts: vec![holder, sender],
-        })
+        let title = format!("{sender} {verb} the lock '{key}' of {holder}");
+        let story = vec![
+            format!("{server} showed {holder} as the holder (#{}).", grant.from().index),
+            format!("A request of {sender} {verb} this lock (#{}).", at.index),
+        ];
+        Some(fact(LockOwner, title, story, &[grant.from(), *at], &[holder, sender]))
     })
 }
 
-fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Finding> {
+fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
     // The first leader may also create keys that are no locks.
     let is_lock = is_lock_name(lock.key) || lock.holds.iter().any(|hold| hold.holder.is_some_and(|it| it != holder));
     let first = (grant.events.iter()).position(|(_, event)| event.permanent && is_lock)?;
@@ -106,35 +85,27 @@ fn missing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fi
         ),
         None => format!("A crash of {holder} keeps it forever."),
     });
-    Some(Finding {
-        title: match later {
-            Some(_) => format!("{holder} set the expiry of the lock '{key}' with a second request"),
-            None => format!("{holder} held the lock '{key}' without an expiry"),
-        },
-        story,
-        evidence: [at].into_iter().chain(later.map(|(at, _)| *at)).collect(),
-        hosts: vec![holder],
-    })
+    let title = match later {
+        Some(_) => format!("{holder} set the expiry of the lock '{key}' with a second request"),
+        None => format!("{holder} held the lock '{key}' without an expiry"),
+    };
+    let evidence = [at, later.map_or(at, |(at, _)| *at)];
+    Some(fact(LockExpiry, title, story, &evidence, &[holder]))
 }
 
-fn growing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Finding> {
+fn growing_expiry(lock: &ElectionLock, grant: &Grant, holder: Name) -> Option<Fact> {
     let times = Vec::from_iter(grant.events.iter().filter_map(|(at, event)| Some((*at, event.ttl?))));
     // A single longer renewal is no growth, so the first step does not count.
     let rises = times.chunk_by(|a, b| a.1 < b.1).filter(|rise| rise.len() > RISES);
     let mut ends = rises.map(|rise| (rise[1], rise[rise.len() - 1]));
     let ((from, least), (to, most)) = ends.find(|(first, last)| last.1 * 2 >= first.1 * 3)?;
-    Some(Finding {
-        title: format!(
-            "the time to live of the lock '{}' grew from {least} to {most}",
-            lock.key
-        ),
-        story: vec![
-            format!("Each renewal of {holder} raised it (#{} to #{}).", from.index, to.index),
-            "The longer a leader has led, the longer its crash blocks the others.".into(),
-        ],
-        evidence: vec![from, to],
-        hosts: vec![holder],
-    })
+    let key = lock.key;
+    let title = format!("the time to live of the lock '{key}' grew from {least} to {most}");
+    let story = vec![
+        format!("Each renewal of {holder} raised it (#{} to #{}).", from.index, to.index),
+        "The longer a leader has led, the longer its crash blocks the others.".into(),
+    ];
+    Some(fact(BoundedExpiry, title, story, &[from, to], &[holder]))
 }
 
 impl Checker for LockUse {
@@ -149,7 +120,7 @@ impl Checker for LockUse {
         let mut events = (locks.iter().flat_map(|lock| &lock.holds)).flat_map(|hold| &hold.grant.events);
         if locks.is_empty() {
             return without_lock(state, guarantee);
-        } else if guarantee == OwnGuarantee::LockOwner && events.all(|(_, event)| event.sender.is_none()) {
+        } else if guarantee == LockOwner && events.all(|(_, event)| event.sender.is_none()) {
             let why = "the server does not tell who sends a request";
             return match is_promised(state, guarantee) {
                 true => Verdict::unknown(guarantee.name(), why.into()),
@@ -158,28 +129,13 @@ impl Checker for LockUse {
         }
         let (mut anomalies, mut known, mut total) = (Vec::new(), BTreeSet::new(), 0);
         for lock in &locks {
-            for found in lock
-                .holds
-                .iter()
-                .filter_map(|hold| find(lock, hold.grant, hold.holder?))
+            for (holder, found) in
+                (lock.holds.iter()).filter_map(|it| Some((it.holder, find(lock, it.grant, it.holder?)?)))
             {
                 total += 1;
                 // The same program makes the same mistake in each reign, and on each server.
-                if known.insert((lock.key, found.hosts.clone())) {
-                    anomalies.push(Anomaly {
-                        severity: if is_promised(state, guarantee) {
-                            Severity::Violation
-                        } else {
-                            Severity::Hazard
-                        },
-                        ..anomaly(
-                            guarantee.nearest(),
-                            found.title,
-                            found.story,
-                            &found.evidence,
-                            &found.hosts,
-                        )
-                    });
+                if known.insert((lock.key, holder, found.hosts.clone())) {
+                    anomalies.push(found.judge(state));
                 }
             }
         }

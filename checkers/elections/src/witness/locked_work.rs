@@ -8,23 +8,24 @@
 //! - This holds on a majority of the servers, unless they replicate their locks.
 //! - No server showed an election lock in this time whose holder was A, or was unknown.
 //!
-//! **Severity.** The promise `exclusive-work` and its excuses apply. A leader knows when its lease expires, but not
-//! when a server loses or revokes it. In this case, its work is a violation only after the notice time. A single late
-//! write is a hazard.
-use super::{ElectionLock, Hold, began, election_locks, is_promised, margin, quorum, without_lock};
+//! A leader knows when its lease expires, but not when a server loses or revokes it. In this case, its work counts
+//! only after the notice time.
+use super::{ElectionLock, Hold, began, election_locks, margin, quorum, without_lock};
 use crate::checker::{Checker, CheckerInfo, Topic};
-use crate::excuses::{self, Rivals};
+use crate::excuses::{self, Part, Rivals};
+use crate::facts::fact;
 use crate::figures::figure;
-use crate::findings::{anomaly, count};
+use crate::findings::count;
 use crate::lock_promises::MARGIN;
 use crate::state::State;
+use crate::table::Kind;
 use crate::work_lines::{Line, WorkLines};
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::added::{LockChange, LockEvent};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{OwnGuarantee, TypedEvent};
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict};
+use splitbrain_core::{Anomaly, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 const GUARANTEE: OwnGuarantee = OwnGuarantee::LockedWork;
@@ -154,11 +155,7 @@ impl Trespass<'_> {
             "{host} worked until {} after {rival} got the lock '{key}'",
             last - granted
         );
-        let mut found = Anomaly {
-            from: lines[0].at.time,
-            to: last,
-            ..anomaly(Guarantee::ExclusiveWork, title, story, &evidence, &[*host, *rival])
-        };
+        let mut found = fact(GUARANTEE, title, story, &evidence, &[*host, *rival]).lasting(lines[0].at.time, last);
         let notice = excuses::notice_time(state);
         let noticed = if self.was_foreseeable() {
             Nanos::ZERO
@@ -169,16 +166,10 @@ impl Trespass<'_> {
             let line = lines.iter().find(|line| line.earliest >= time.max(noticed))?;
             Some((line.earliest, line.at.time))
         };
-        if is_promised(state, GUARANTEE) {
-            return found;
-        } else if lines.iter().all(|it| it.is_write && it.earliest <= lines[0].at.time) {
-            found.title += ", with one late write";
-            found.severity = Severity::Hazard;
-            return found;
+        if lines.iter().all(|it| it.is_write && it.earliest <= lines[0].at.time) {
+            (found.kind, found.title) = (Kind::BriefTrespass, found.title + ", with one late write");
         } else if next(Nanos::ZERO).is_none() {
-            found.title += ", before it had to notice the loss";
-            found.severity = Severity::Hazard;
-            return found;
+            (found.kind, found.title) = (Kind::BriefTrespass, found.title + ", before it had to notice the loss");
         }
         let rivals = Rivals {
             hosts: vec![*host, *rival],
@@ -186,9 +177,7 @@ impl Trespass<'_> {
             began: granted,
             noticed: None,
         };
-        let mut found = excuses::of_overlap(state, found.guarantee, &rivals, next).apply(found, state);
-        found.severity = found.severity.min(state.severity_of_added(GUARANTEE));
-        found
+        found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
     }
 }
 

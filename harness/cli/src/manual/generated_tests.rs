@@ -20,7 +20,7 @@ fn generated_pages_are_current() {
         ("commands", commands()),
         ("faults", faults()),
         ("models", listed("model", ListTopic::Models)),
-        ("promises", listed("checker", ListTopic::Checkers)),
+        ("promises", promises()),
         ("scenarios", scenarios()),
         ("systems", overview_of_systems()),
         ("system-details", details_of_systems()),
@@ -84,6 +84,11 @@ fn code_list<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
 fn listed(noun: &str, topic: ListTopic) -> String {
     let row = |(name, text): (String, &str)| vec![format!("`{name}`"), text.to_string()];
     table(&[noun, "description"], list::entries(topic).into_iter().map(row))
+}
+
+fn promises() -> String {
+    let checkers = listed("checker", ListTopic::Checkers);
+    format!("{}\n## Checkers\n\n{checkers}", splitbrain_elections::rules())
 }
 
 fn scenarios() -> String {

@@ -1,0 +1,70 @@
+//! What a checker states. A fact has its events, and knows no promise and no severity ([`crate::table`]).
+use crate::table::Kind;
+use splitbrain_core::event::Position;
+use splitbrain_core::model::OwnGuarantee;
+use splitbrain_core::verdict::OverlapActivity;
+use splitbrain_core::{Anomaly, Name, Nanos, Severity};
+use std::collections::BTreeSet;
+
+/// An [`Anomaly`] that is not judged yet.
+#[derive(Clone)]
+pub(crate) struct Fact {
+    pub kind: Kind,
+    pub guarantee: OwnGuarantee,
+    pub title: String,
+    pub explanation: Vec<String>,
+    pub evidence: Vec<u64>,
+    pub hosts: Vec<Name>,
+    pub from: Nanos,
+    pub to: Nanos,
+    pub overlap: Option<OverlapActivity>,
+}
+
+/// States a fact of the default kind of `guarantee`, which lasts from its first event to its last one.
+pub(crate) fn fact(
+    guarantee: impl Into<OwnGuarantee>,
+    title: String,
+    story: Vec<String>,
+    evidence: &[Position],
+    hosts: &[Name],
+) -> Fact {
+    let guarantee = guarantee.into();
+    let hosts: BTreeSet<Name> = hosts.iter().copied().collect();
+    let evidence: BTreeSet<Position> = evidence.iter().copied().collect();
+    Fact {
+        kind: Kind::of(guarantee),
+        guarantee,
+        title,
+        explanation: story,
+        evidence: evidence.iter().map(|at| at.index).collect(),
+        hosts: hosts.into_iter().collect(),
+        from: evidence.first().map_or(Nanos::ZERO, |at| at.time),
+        to: evidence.last().map_or(Nanos::ZERO, |at| at.time),
+        overlap: None,
+    }
+}
+
+impl Fact {
+    pub fn of_kind(self, kind: Kind) -> Fact {
+        Fact { kind, ..self }
+    }
+
+    pub fn lasting(self, from: Nanos, to: Nanos) -> Fact {
+        Fact { from, to, ..self }
+    }
+
+    /// Only [`crate::table`] calls this.
+    pub fn into_anomaly(self, severity: Severity) -> Anomaly {
+        Anomaly {
+            severity,
+            guarantee: self.guarantee.nearest(),
+            title: self.title,
+            explanation: self.explanation,
+            evidence: self.evidence,
+            hosts: self.hosts,
+            from: self.from,
+            to: self.to,
+            overlap: self.overlap,
+        }
+    }
+}
