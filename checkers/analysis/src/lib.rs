@@ -4,6 +4,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 #![doc(hidden)]
 
+pub mod activity;
 pub mod caught_writes;
 pub mod clients;
 pub mod election_locks;

@@ -74,6 +74,21 @@ pub(crate) trait Checker {
     }
 }
 
+/// A checker that reads only the [`State`] at the end of the history.
+pub(crate) struct AtEnd(pub fn(&State) -> Verdict);
+
+impl Checker for AtEnd {
+    fn topics(&self) -> &'static [Topic] {
+        &[]
+    }
+
+    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+
+    fn finish(&mut self, state: &State) -> Verdict {
+        self.0(state)
+    }
+}
+
 /// Describes one checker in the list of checkers.
 #[derive(Clone, Copy)]
 pub struct CheckerInfo {

@@ -60,7 +60,7 @@ impl CleanTakeover {
             return false;
         };
         let timeout = state.header.failure_timeout();
-        let beside = Nanos(timeout.0 / 2).max(state.rhythm.longest_gap() * 2);
+        let beside = Nanos(timeout.0 / 2).max(state.activity.work.rhythm.longest_gap() * 2);
         self.is_possible = now
             < (stepped_down + timeout)
                 .max(elected + beside)

@@ -3,15 +3,13 @@
 //! The time counts from the end of a fault, or from the first answer of a host that has restarted since. A queue that
 //! is empty looks like workers that are stuck. The verdict is therefore unknown if the jobs stopped far from any fault,
 //! or if they are too rare for the bound.
-use crate::checker::CheckerInfo;
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::Part;
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
-use crate::job_log::JobLog;
-use crate::jobs::AtTheEnd;
 use crate::state::State;
-use splitbrain_analysis::keys::jobs::{gaps_by_fault, usual_gap};
+use splitbrain_analysis::activity::JobLog;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
 
@@ -19,7 +17,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "jobs resume within the promised time whenever all faults are healed",
     applies: |header| header.plan.shape.has_steady_jobs(),
-    new: || Box::new(AtTheEnd(judge)),
+    new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 
 /// Returns the periods in which no fault was active, from the first fault to `end`.
@@ -34,35 +32,19 @@ fn calm_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
     periods
 }
 
-/// Returns `true` if a fault was active before the next job after `last` was overdue.
-fn has_fault_after(last: Nanos, log: &JobLog, state: &State) -> bool {
-    let starts = log.start_times();
-    let first_fault = state.fault_log.faults().first().map_or(Nanos::MAX, |fault| fault.from);
-    // Jobs that come in bursts have a short usual gap.
-    let calm = starts.windows(2).take_while(|pair| pair[1] < first_fault);
-    let longest = calm.map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
-    let overdue = (usual_gap(&starts).unwrap_or_default() * 3)
-        .max(longest * 2)
-        .max(Nanos::secs(1));
-    let mut faults = state.fault_log.faults().iter();
-    faults.any(|fault| fault.is_active_in(last, last + overdue))
-}
-
 /// Returns the verdict of `progress` for a pool of workers. `found` are the periods in which no worker was busy.
 pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) -> Verdict {
-    let starts = log.start_times();
     found.retain_mut(|found| {
-        let next = starts.partition_point(|start| *start <= found.from);
-        let (Some(last), Some(usual)) = (starts[..next].last(), usual_gap(&starts)) else {
+        let (Some(last), next) = log.starts_around(found.from) else {
             return false;
         };
-        found.title = match starts.get(next) {
-            Some(next) => format!("no job ran for {}", *next - *last),
-            None => format!("no job ran from {last:#} until the end of the run"),
+        found.title = match next {
+            Some(next) => format!("no job ran for {}", next.time - last.time),
+            None => format!("no job ran from {:#} until the end of the run", last.time),
         } + ", although workers reached a majority of the servers";
-        starts.get(next).is_none_or(|next| *next > found.to)
-            && usual * 3 < found.to - found.from
-            && has_fault_after(*last, log, state)
+        next.is_none_or(|next| next.time > found.to)
+            && (log.rhythm.usual_gap()).is_some_and(|usual| usual * 3 < found.to - found.from)
+            && log.rhythm.meets_fault(last.time, &state.fault_log)
     });
     let summary = format!(
         "{} without a job during a fault",
@@ -78,8 +60,8 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
 fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
     let bound = state.max_recovery_time().unwrap_or_default();
-    let last = log.starts[log.starts.partition_point(|start| start.time < from).saturating_sub(1)];
-    if !has_fault_after(last.time, log, state) {
+    let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
+    if !log.rhythm.meets_fault(last.time, &state.fault_log) {
         let time = last.time;
         return Err(format!(
             "the jobs stopped at {time:#} without a fault: give the program jobs for the whole run"
@@ -100,18 +82,17 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
 
 fn judge(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
-    let starts = log.start_times();
     let (Some(healed), Some(end)) = (
         state.phases.get(&RunPhase::Recovery),
         state.phases.get(&RunPhase::Final),
     ) else {
         return unknown("the run ended before the end of the recovery phase");
     };
-    let Some(usual) = usual_gap(&starts) else {
+    let Some(usual) = log.rhythm.usual_gap() else {
         return unknown("fewer than two jobs ran: increase --time-limit");
     };
     let bound = state.max_recovery_time().unwrap_or(Nanos::MAX);
-    let first_after = |time: Nanos| starts.get(starts.partition_point(|start| *start < time)).copied();
+    let first_after = |time: Nanos| log.starts_around(time).1.map(|start| start.time);
     let restart = state
         .last_finished_restart(state.observed_hosts())
         .map(|(at, _)| at.time);
@@ -123,7 +104,8 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         if deadline > to || first_after(from).is_some_and(|start| start <= deadline) {
             continue;
         }
-        let too_rare = (usual * 2 > bound).then(|| format!("jobs start only every {usual}: increase -o recovery"));
+        let too_rare =
+            (log.rhythm.is_too_rare_for(bound)).then(|| format!("jobs start only every {usual}: increase -o recovery"));
         match too_rare.or_else(|| state.recovery_obstacle()) {
             Some(why) => doubt = Some(format!("no job ran within {bound} after a fault, but {why}")),
             None => match stall(log, (from, first_after(from).map_or(to, |next| next.min(to))), state) {
@@ -132,7 +114,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
             },
         }
     }
-    let gaps = gaps_by_fault(&starts, &state.fault_log, end.time);
+    let gaps = log.gaps_by_fault(&state.fault_log, end.time);
     let longest = gaps.iter().map(|(_, gap)| gap.duration).max();
     let mut verdict = match (doubt, first_after(healed.time)) {
         _ if !found.is_empty() => {

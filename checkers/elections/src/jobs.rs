@@ -9,22 +9,20 @@
 //! unless the plan itself has the promise.
 //!
 //! **At the same time.** Two runs overlap if each certainly started before the other one finished
-//! ([`crate::job_log`]). A job cannot be taken back, so a fault that excuses the second start excuses the overlap.
+//! ([`JobLog`]). A job cannot be taken back, so a fault that excuses the second start excuses the overlap.
 //!
 //! The verdict is unknown if one process repeats most of its jobs without a fault. The pattern then probably matches
 //! two lines of each job, or captures a name that all runs of a schedule share.
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{self, Part};
 use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::count;
-use crate::job_log::{JobLog, JobRun, Runs};
 use crate::keys::name_others;
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_analysis::keys::jobs::{missed_ticks, usual_gap};
+use splitbrain_analysis::activity::{JobLog, JobRun, Runs, missed_ticks};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeSet;
 
@@ -32,14 +30,14 @@ pub(crate) const ONCE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExactlyOnce.name(),
     about: "no job runs twice",
     applies: |header| header.plan.shape.has_jobs(),
-    new: || Box::new(AtTheEnd(once)),
+    new: || Box::new(AtEnd(|state| once(state.jobs(), state))),
 };
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no job runs on two hosts at the same time",
     applies: |header| header.plan.shape.has_job_ends,
-    new: || Box::new(AtTheEnd(alone)),
+    new: || Box::new(AtEnd(|state| alone(state.jobs(), state))),
 };
 
 /// Number of runs that an anomaly quotes.
@@ -49,21 +47,6 @@ const QUOTED_RUNS: usize = 4;
 const ADDING: &str = "INSERT COPY POST MAIL LPUSH RPUSH XADD APPEND PUBLISH INCR INCRBY DECR DECRBY HINCRBY ZINCRBY";
 /// Ends of the kinds that may be idempotent despite their first word.
 const REPEATABLE: [&str; 2] = [" (upsert)", " (idempotency key)"];
-
-/// A checker that reads only the [`JobLog`].
-pub(crate) struct AtTheEnd(pub fn(&JobLog, &State) -> Verdict);
-
-impl Checker for AtTheEnd {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
-    }
-
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        self.0(state.jobs.as_ref().expect("the run has jobs"), state)
-    }
-}
 
 fn title(key: &str, hosts: &[Name], runs: u64) -> String {
     let times = if runs == 2 {
@@ -254,25 +237,22 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
     Verdict::new(checker, summary, found.into_iter().map(|(_, found)| found).collect())
 }
 
-/// Returns the time of the first run of each job, in order.
-fn first_runs(log: &JobLog) -> Vec<Nanos> {
-    let mut times = Vec::from_iter(log.runs.values().map(|runs| runs[0].started.at.time));
-    times.sort_unstable();
-    times
-}
-
 /// Returns the number of ticks that were overdue when the run ended. No later key shows that they are missing.
 fn ticks_after_last_job(log: &JobLog, state: &State) -> u64 {
-    let (times, end) = (first_runs(log), state.phases.get(&RunPhase::Final));
-    let ticks = || (end?.time - *times.last()?).0.checked_div(usual_gap(&times)?.0);
+    let end = state.phases.get(&RunPhase::Final);
+    let ticks = || {
+        (end?.time - log.starts.last()?.time)
+            .0
+            .checked_div(log.rhythm.usual_gap()?.0)
+    };
     ticks().filter(|ticks| *ticks > 2).map_or(0, |ticks| ticks - 1)
 }
 
 /// The keys can be consecutive although no job ran for long: they are a counter, or the scheduler has caught up.
 fn describe_missed(missed: u64, log: &JobLog) -> String {
-    let (times, ticks) = (first_runs(log), count(missed, "tick was", "ticks were"));
-    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max();
-    match longest.zip(usual_gap(&times)) {
+    let ticks = count(missed, "tick was", "ticks were");
+    let longest = log.starts.windows(2).map(|pair| pair[1].time - pair[0].time).max();
+    match longest.zip(log.rhythm.usual_gap()) {
         Some((longest, usual)) if missed == 0 && longest > usual * 3 => format!("; no job ran for up to {longest}"),
         Some(_) => format!("; {ticks} missed"),
         None => format!("; {ticks} missed between the first and the last row"),
@@ -301,12 +281,13 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     // A confirmation ends at its proof, before the last reading.
     let is_confirmation = state.header.plan.speed_after.is_some() && !state.phases.contains_key(&RunPhase::Final);
     let has_proof = is_confirmation && of_rows.len() + of_runs.len() > 0;
+    let period = log.rhythm.usual_gap().unwrap_or_default();
     let (jobs, repeated, missed) = match (state.shape.has_job_rows, &log.scan) {
         (true, None) if !has_proof => return unknown("the run ended before the effects were read"),
         (true, Some(Err(error))) => return unknown(&format!("failed to read the effects: {error}")),
         (true, _) if log.rows.is_empty() => return unknown("the command in [deploy.effects] printed no row"),
         (true, _) => {
-            let missed = missed_ticks(log.rows.keys().map(|key| (key.as_str(), None)));
+            let missed = missed_ticks(log.rows.keys().map(|key| (key.as_str(), None)), period);
             (log.rows.len(), of_rows.len(), missed)
         }
         (false, _) if log.runs.is_empty() => return unknown("no job ran"),
@@ -320,7 +301,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
                 .map(|(key, runs)| (key.as_str(), Some(runs[0].started.at.time)));
             let jobs = BTreeSet::from_iter(sources.flat_map(|runs| runs.keys()));
             let repeated = BTreeSet::from_iter(of_runs.iter().map(|(key, _)| *key));
-            (jobs.len(), repeated.len(), missed_ticks(first_runs))
+            (jobs.len(), repeated.len(), missed_ticks(first_runs, period))
         }
     };
     let mut summary = format!("{repeated} of {} ran more than once", count(jobs as u64, "job", "jobs"));
@@ -344,7 +325,7 @@ fn overlap(key: &str, first: &JobRun, second: &JobRun, state: &State) -> Option<
         return None;
     }
     let runs = [first.clone(), second.clone()];
-    if may_be_stretched(&runs, state.jobs.as_ref()?, state) {
+    if may_be_stretched(&runs, state.jobs(), state) {
         return None;
     }
     let hosts = [first.host, second.host];

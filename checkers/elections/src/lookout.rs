@@ -19,17 +19,15 @@
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::excuses::{self, notice_time};
-use crate::rhythm::STEADY_LINES;
 use crate::state::State;
 use crate::takeovers::Takeovers;
+use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::model::{Subject, TypedEvent, TypedHeader};
 use splitbrain_core::{Body, Guarantee, Name, Nanos};
 
-/// Number of jobs that show a rhythm.
-const FIRST_JOBS: usize = 3;
 /// Number of lines of a host that should not work, with which a proof of double work has some to spare.
 const PROOF_LINES: u32 = 5;
 /// Rounds of work that contain four lines in a certain order. A buffer could have held each line for one round.
@@ -82,6 +80,10 @@ struct OpenAnomalies {
 }
 
 impl OpenAnomalies {
+    fn rhythm(&self) -> &Rhythm {
+        &self.state.activity.work.rhythm
+    }
+
     fn note_work(&mut self, event: &TypedEvent) {
         let (Some(host), time) = (event.worker(), event.time) else {
             return;
@@ -111,21 +113,21 @@ impl OpenAnomalies {
 
     /// Returns the time without a line after which work has stopped.
     fn silence(&self) -> Nanos {
-        MIN_SILENCE.max(self.state.rhythm.longest_gap() * 2) + self.line_delay
+        MIN_SILENCE.max(self.rhythm().longest_gap() * 2) + self.line_delay
     }
 
     fn lacks_rhythm(&self, since: Nanos, now: Nanos) -> bool {
         let State { header, shape, .. } = &self.state;
         let is_early = now < since + header.failure_timeout();
         let lacks_leader = |key| self.holders.of(key).next().is_none();
-        let jobs = self.state.jobs.as_ref().filter(|_| shape.has_steady_jobs());
+        let jobs = self.state.activity.jobs.as_ref().filter(|_| shape.has_steady_jobs());
         let lacks_jobs = jobs.is_some_and(|jobs| {
             // The checker cannot judge jobs that are rarer than this.
             let patience = Nanos(self.state.max_recovery_time().unwrap_or_default().0 / 2);
             let last = jobs.starts.last().map_or(since, |start| start.time);
-            jobs.starts.len() < FIRST_JOBS && now < last + patience
+            (jobs.starts.len() as u64) < Rhythm::BEATS && now < last + patience
         });
-        let lacks_work = self.state.has_work && self.lines_since_change < STEADY_LINES;
+        let lacks_work = self.state.has_work && self.lines_since_change < Rhythm::BEATS;
         let expects_work = is_early || Some((now - since) * 3) < self.state.max_recovery_time();
         lacks_jobs || (expects_work && lacks_work) || (is_early && self.holders.declared_keys().any(lacks_leader))
     }
@@ -136,7 +138,7 @@ impl OpenAnomalies {
         // A single line is a proof only after two reports of a witness.
         let reports = self.state.header.plan.witness_heartbeat().unwrap_or_default() * 3;
         let (time_of_proof, silence) = (time_of_proof.max(reports), self.silence().max(reports));
-        let time_of_proof = time_of_proof.max(self.state.rhythm.longest_gap() * PROOF_ROUNDS);
+        let time_of_proof = time_of_proof.max(self.rhythm().longest_gap() * PROOF_ROUNDS);
         let is_proven = |(first, lines)| lines >= PROOF_LINES && now >= first + time_of_proof;
         self.last_stray.is_some_and(|last| now < last + silence) && !self.unexcused.is_some_and(is_proven)
     }
@@ -145,15 +147,14 @@ impl OpenAnomalies {
     fn awaits_work(&self, since: Nanos, now: Nanos) -> bool {
         let patience = match self.state.has_steady_work() {
             true => self.state.max_recovery_time().unwrap_or_default(),
-            false => self.state.rhythm.longest_gap() * STEADY_LINES,
+            false => self.rhythm().longest_gap() * Rhythm::BEATS,
         };
-        self.state.has_work && self.lines_since_change < STEADY_LINES && now < since + patience + self.line_delay
+        self.state.has_work && self.lines_since_change < Rhythm::BEATS && now < since + patience + self.line_delay
     }
 
     fn awaits_rare_work(&self, now: Nanos) -> bool {
         let goes_on = self
-            .state
-            .rhythm
+            .rhythm()
             .last
             .is_some_and(|(last, _)| now < last.time + self.silence());
         goes_on && self.lines < PROOF_ROUNDS
@@ -175,7 +176,13 @@ impl OpenAnomalies {
     }
 
     fn has_open_job(&mut self, now: Nanos) -> bool {
-        let Some(jobs) = self.state.jobs.as_ref().filter(|_| self.state.shape.has_job_ends) else {
+        let Some(jobs) = self
+            .state
+            .activity
+            .jobs
+            .as_ref()
+            .filter(|_| self.state.shape.has_job_ends)
+        else {
             return false;
         };
         if now >= self.next_job_check && jobs.has_unfinished_repetition() {

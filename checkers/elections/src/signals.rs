@@ -64,7 +64,7 @@ impl Signals {
             let pattern = pattern.as_ref().filter(|_| !self.matched.contains(&key))?;
             Some(self.unmatched_line(key, key.name(), pattern, observe))
         };
-        if state.jobs.as_ref().is_some_and(|jobs| jobs.starts.is_empty())
+        if state.activity.jobs.as_ref().is_some_and(|jobs| jobs.starts.is_empty())
             && let Some(job) = &observe.job
         {
             // Without the key `work`, the observer reports the lines that resemble `job` in its place.

@@ -1,9 +1,8 @@
 //! State that all checkers share, for example the current leaders, the phases and the faults.
 use crate::active_faults::ActiveFaults;
-use crate::job_log::JobLog;
-use crate::rhythm::Rhythm;
 use crate::step_down_evidence::StepDownEvidence;
 use crate::write_log::WriteLog;
+use splitbrain_analysis::activity::{Activity, JobLog, Shift};
 use splitbrain_analysis::clients::ClientLog;
 use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
@@ -21,6 +20,9 @@ use splitbrain_core::{Body, Guarantee, HostRole, Name, Nanos, Promise, Severity,
 use splitbrain_core::{deploy, name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+
+/// Shortest silence that can hide an election.
+const MIN_SILENCE: Nanos = Nanos::secs(1);
 
 /// What work and data have proven. It is known only at the end of the history.
 #[derive(Default)]
@@ -41,9 +43,7 @@ pub(crate) struct State {
     holders: Holders,
     /// Number of the elections of all keys. It is known at the end of a history with keys.
     pub key_elections: Option<u64>,
-    pub jobs: Option<JobLog>,
-    /// Empty unless the plan observes work.
-    pub rhythm: Rhythm,
+    pub activity: Activity,
     pub has_work: bool,
     /// Status that a host reported in the newest event, including whether the host believes that it leads. `None` if
     /// the newest event does not show what a host believes.
@@ -112,8 +112,7 @@ impl State {
                 false => Holders::default(),
             },
             key_elections: None,
-            jobs: shape.has_jobs().then(|| JobLog::new(header)),
-            rhythm: Rhythm::default(),
+            activity: Activity::new(header, shape),
             has_work: header.plan.deploy.has_work(),
             belief_from_event: None,
             final_answers: LatestStatuses::default(),
@@ -167,9 +166,7 @@ impl State {
 
     pub fn apply_event(&mut self, event: &TypedEvent) {
         self.last_position = Some(event.position());
-        if let Some(jobs) = &mut self.jobs {
-            jobs.apply_event(event);
-        }
+        self.activity.apply_event(event, &self.fault_log);
         if self.has_clients {
             self.clients.apply_event(event);
         }
@@ -209,9 +206,6 @@ impl State {
         self.belief_from_event = self.beliefs.apply_event(event);
         self.holders.apply_event(event);
         self.pauses.apply_event(event);
-        if self.has_work {
-            self.rhythm.apply_event(event, self.fault_log.faults().is_empty());
-        }
         self.fault_log.apply_event(event, &self.faults.periods);
         self.fault_effects.apply_event(event);
         Rc::make_mut(&mut self.grants).apply_event(event);
@@ -303,8 +297,24 @@ impl State {
         promises.find(|p| p.guarantee == guarantee && p.holds != Holds::Never)
     }
 
+    /// Only the checkers of jobs may call this.
+    pub fn jobs(&self) -> &JobLog {
+        self.activity.jobs.as_ref().expect("the run has jobs")
+    }
+
     pub fn has_steady_work(&self) -> bool {
-        self.rhythm.is_steady(&self.fault_log, self.max_recovery_time())
+        let rhythm = &self.activity.work.rhythm;
+        rhythm.is_steady(&self.fault_log) && self.max_recovery_time().is_some_and(|it| !rhythm.is_too_rare_for(it))
+    }
+
+    /// Returns the shifts of all workers. If no replica has ever shown a step-down, a long silence ends a shift too.
+    pub fn shifts(&self) -> Vec<Shift<'_>> {
+        let work = &self.activity.work;
+        let silence = match self.step_downs.is_missing {
+            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3),
+            false => Nanos::MAX,
+        };
+        work.shifts(|host, from, to| to - from > silence && self.time_at_once(&[host], from, to) > silence)
     }
 
     /// Returns the promised maximum time until all hosts agree on a new leader. Returns `None` if the system does not

@@ -3,14 +3,13 @@
 //! Most schedulers do not promise to catch up a missed tick. The jobs have stopped if the last two ticks after the
 //! faults have none. One alone could be a holiday, or a delay of a busy machine. The checker also reports a job that
 //! starts and never ends.
-use crate::checker::CheckerInfo;
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
-use crate::job_log::JobLog;
-use crate::jobs::AtTheEnd;
 use crate::state::State;
 use crate::table::Kind;
+use splitbrain_analysis::activity::JobLog;
 use splitbrain_analysis::ticks::LoggedTick;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::{FaultKind, Guarantee, Verdict};
@@ -19,7 +18,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "each tick of the schedule gets a job",
     applies: |header| header.plan.shape.has_schedule,
-    new: || Box::new(AtTheEnd(judge)),
+    new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 
 /// A tick that is over, with the events at which it was due and was closed.

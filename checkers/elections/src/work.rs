@@ -1,7 +1,7 @@
 //! Checks that two replicas never do the work of a leader at the same time, whatever they believe.
 //!
 //! **Proof.** Four lines of the hosts A, B, A and B prove an overlap if each work certainly happened after the previous
-//! one ([`crate::work_lines`]), and if neither host was elected or restarted between its two lines. Three lines are not
+//! one ([`splitbrain_analysis::activity`]), and if neither host was elected or restarted between its two lines. Three lines are not
 //! enough, because a new leader may work before it shows its election.
 //!
 //! Writes need a fifth one. A single late write is a matter of fencing ([`crate::write_order`]).
@@ -21,7 +21,7 @@ use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{count, describe_duration};
 use crate::state::{State, StrongEvidence};
-use crate::work_lines::{Line, Shift, WorkLines};
+use splitbrain_analysis::activity::{Line, Shift};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
@@ -40,7 +40,6 @@ const PROOF: usize = 4;
 
 #[derive(Default)]
 struct Work {
-    lines: WorkLines,
     /// Hosts that worked beside another host for longer than any fault explains.
     lasting_rivals: Vec<Name>,
     confirmed_overlaps: Vec<[Position; 2]>,
@@ -230,16 +229,14 @@ fn overlaps<'a>(shifts: &[Shift<'a>], holders: usize) -> Vec<Overlap<'a>> {
 
 impl Checker for Work {
     fn topics(&self) -> &'static [Topic] {
-        &[Topic::Query, Topic::Follower, Topic::Leader]
+        &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
-        self.lines.apply_event(event, state);
-    }
+    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let (written, logged): (Vec<_>, Vec<_>) =
-            (self.lines.shifts(state).into_iter()).partition(|shift| shift.lines[0].is_write);
+            (state.shifts().into_iter()).partition(|shift| shift.lines[0].is_write);
         let has_lines = state
             .header
             .plan
@@ -247,7 +244,7 @@ impl Checker for Work {
             .judged_signal()
             .is_some_and(|it| it.work.is_some());
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::ExclusiveWork, why);
-        match self.lines.longest_ordered_sequence() {
+        match state.activity.work.longest_ordered_sequence() {
             n if n <= PROOF && !has_lines => {
                 let (writes, needed) = (count(n as u64, "accepted write", "accepted writes"), PROOF + 1);
                 return unknown(&format!(

@@ -2,20 +2,19 @@
 //!
 //! A program can hold its lock while the thread that works hangs or has ended. A program can also run out of work, so
 //! the result is only a hazard, and needs work that was steady until a fault.
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::{Fact, fact};
-use crate::rhythm::STEADY_LINES;
 use crate::state::State;
 use crate::table::Kind;
+use splitbrain_analysis::activity::Rhythm;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Guarantee, HostSpec, Name, Nanos, Verdict};
+use splitbrain_core::{Guarantee, HostSpec, Name, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "the work resumes within the promised time after all faults are healed",
     applies: |header| header.plan.deploy.has_work(),
-    new: || Box::new(WorkGaps),
+    new: || Box::new(AtEnd(judge)),
 };
 
 /// Finds long interruptions of steady work under a leader, for the checker `progress`.
@@ -29,16 +28,19 @@ pub(crate) struct Hangs {
 impl Hangs {
     /// Notes that `leader` has answered at `at` that it leads, and that the servers are available since `since`.
     pub fn note_claim(&mut self, leader: Name, at: Position, since: Position, state: &State) {
-        let Some((last, _)) = state.rhythm.last.filter(|_| self.open.is_none()) else {
+        let Some((last, _)) = state.activity.work.rhythm.last.filter(|_| self.open.is_none()) else {
             return;
         };
         let has_new_server = |host: &HostSpec| {
             let restart = state.fault_log.next_restart(host.name, last.time);
             host.is_replica() && restart.is_some()
         };
-        let is_overdue =
-            |bound: Nanos| at.time > last.max(since).time + bound.max(state.rhythm.longest_gap() * STEADY_LINES);
-        if state.lease_bound.or(state.failover_bound()).is_some_and(is_overdue)
+        let silence = at.time - last.max(since).time;
+        if state
+            .lease_bound
+            .or(state.failover_bound())
+            .is_some_and(|bound| silence > bound)
+            && silence > state.activity.work.rhythm.longest_gap() * Rhythm::BEATS
             && state.has_steady_work()
             && !state.header.hosts.iter().any(has_new_server)
         {
@@ -48,7 +50,9 @@ impl Hangs {
 
     /// Reports an interruption when the work has resumed, which shows that the program had not run out of work.
     pub fn update(&mut self, state: &State) {
-        let Some((next, _)) = state.rhythm.last else { return };
+        let Some((next, _)) = state.activity.work.rhythm.last else {
+            return;
+        };
         let Some((last, leader, proof)) = self.open.take_if(|(last, ..)| *last < next) else {
             return;
         };
@@ -67,10 +71,8 @@ impl Hangs {
     }
 }
 
-struct WorkGaps;
-
 fn stall(state: &State) -> Option<Fact> {
-    let (last, host) = state.rhythm.last.filter(|_| state.has_steady_work())?;
+    let (last, host) = state.activity.work.rhythm.last.filter(|_| state.has_steady_work())?;
     let (healed, end) = (
         state.phases.get(&RunPhase::Recovery)?,
         state.phases.get(&RunPhase::Final)?,
@@ -97,17 +99,9 @@ fn stall(state: &State) -> Option<Fact> {
     })
 }
 
-impl Checker for WorkGaps {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
-    }
-
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        match stall(state) {
-            Some(found) => Verdict::new(CHECKER.name, "the work did not resume".into(), vec![found.judge(state)]),
-            None => Verdict::new(CHECKER.name, String::new(), Vec::new()),
-        }
+fn judge(state: &State) -> Verdict {
+    match stall(state) {
+        Some(found) => Verdict::new(CHECKER.name, "the work did not resume".into(), vec![found.judge(state)]),
+        None => Verdict::new(CHECKER.name, String::new(), Vec::new()),
     }
 }

@@ -1,8 +1,8 @@
 //! The jobs of a run, and the table of the gaps between them, for the terminal, Markdown and HTML.
 use crate::TypedRun;
 use crate::text::{format_duration, truncate_text};
+use splitbrain_analysis::activity::Activity;
 use splitbrain_analysis::fault_log::FaultLog;
-use splitbrain_analysis::keys::jobs::gaps_by_fault;
 use splitbrain_core::model::{LeaderShape, TypedEvent};
 use splitbrain_core::{Guarantee, Name, Nanos};
 use std::cmp::Reverse;
@@ -33,12 +33,12 @@ pub(crate) fn gaps(run: &TypedRun) -> Vec<[String; 2]> {
     if !run.header.plan.shape.has_steady_jobs() {
         return Vec::new();
     }
-    let starts = Vec::from_iter(starts(run.events, run.header.plan.shape).map(|(time, ..)| time));
     let log = FaultLog::from_events(run.events);
     let end = run.events.last().map_or(Nanos::ZERO, |event| event.time);
-    let mut gaps = gaps_by_fault(&starts, &log, end);
+    let jobs = (Activity::of(run.header, run.events, &log).jobs).filter(|jobs| !jobs.starts.is_empty());
+    let mut gaps = jobs.map(|jobs| jobs.gaps_by_fault(&log, end)).unwrap_or_default();
     gaps.sort_by_key(|(_, gap)| Reverse(gap.duration));
-    gaps.truncate(if starts.is_empty() { 0 } else { MAX_FAULTS });
+    gaps.truncate(MAX_FAULTS);
     gaps.sort_by_key(|(fault, _)| fault.id);
     Vec::from_iter(gaps.iter().map(|(fault, gap)| {
         let label = format!("{}: {}", fault.id.unwrap_or_default(), fault.description);

@@ -6,10 +6,8 @@
 //! - [`LeaderShape`](splitbrain_core::model::LeaderShape) says which of these cases a plan describes.
 //! - [`Holders`] follows who leads each key, and decides when the system has recovered.
 //! - [`KeyedHistory`] turns the events of one key into an ordinary history.
-//! - [`jobs`] measures the gaps between jobs.
 mod history;
 mod holders;
-pub mod jobs;
 
 pub use history::KeyedHistory;
 pub use holders::Holders;

@@ -1,8 +1,8 @@
 //! Checks how long the clients could not write: after each fault, and after the last one was healed.
 //!
 //! A time without a success counts against the system only as far as a client has tried to write in it.
-use super::evidence::{AtEnd, frequent_errors};
-use crate::checker::CheckerInfo;
+use super::evidence::frequent_errors;
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::state::State;

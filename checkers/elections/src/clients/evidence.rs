@@ -1,9 +1,8 @@
 //! Checks that the clients have reached the database, so that the other verdicts rest on real operations.
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::figures::figure;
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Operation};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Kind, Verdict, name};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,21 +15,6 @@ pub(crate) const CLIENTS: CheckerInfo = CheckerInfo {
 };
 
 const QUOTED_ERRORS: usize = 3;
-
-/// A checker that needs only the shared state at the end of the history.
-pub(super) struct AtEnd(pub fn(&State) -> Verdict);
-
-impl Checker for AtEnd {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
-    }
-
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        self.0(state)
-    }
-}
 
 /// Quotes the most frequent errors of `operations`.
 pub(super) fn frequent_errors<'a>(log: &'a ClientLog, operations: impl Iterator<Item = &'a Operation>) -> String {

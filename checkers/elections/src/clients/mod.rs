@@ -11,7 +11,7 @@ pub(crate) use availability::OUTAGE;
 pub(crate) use evidence::CLIENTS;
 pub(crate) use values::WRITTEN_VALUES;
 
-use crate::checker::CheckerInfo;
+use crate::checker::{AtEnd, CheckerInfo};
 use splitbrain_core::Guarantee;
 use splitbrain_core::model::Subject;
 use splitbrain_core::model::TypedHeader;
@@ -20,7 +20,7 @@ const EXCLUSION: CheckerInfo = CheckerInfo {
     name: Guarantee::Exclusion.name(),
     about: "no two servers acknowledge writes at the same time of which only one side survives",
     applies: |header| header.plan.clients_use_set(),
-    new: || Box::new(evidence::AtEnd(crate::lost_writes::judge_exclusion)),
+    new: || Box::new(AtEnd(crate::lost_writes::judge_exclusion)),
 };
 
 /// Checkers that read no beliefs.

@@ -2,8 +2,8 @@
 //!
 //! An operation counts from the earliest time at which it can have begun to the latest at which it can have ended, so
 //! uncertain times cannot cause a violation. A write of the setup phase counts as one with an unknown outcome.
-use super::evidence::{AtEnd, frequent_errors};
-use crate::checker::CheckerInfo;
+use super::evidence::frequent_errors;
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::{Findings, count};

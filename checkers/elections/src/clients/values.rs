@@ -1,6 +1,5 @@
 //! Checks the values that reads return: each one must stem from a write, and all replicas must have the same ones.
-use super::evidence::AtEnd;
-use crate::checker::CheckerInfo;
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses;
 use crate::facts::fact;
 use crate::findings::{Findings, count};

@@ -10,7 +10,7 @@
 //!
 //! Only a log with a pattern for the step-down can show this. A sampled signal misses a short step-down.
 use super::{ElectionLock, Hold, NEAR, began, election_locks, is_promised, quorum, without_lock};
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::notice_time;
 use crate::facts::fact;
 use crate::findings::count;
@@ -19,7 +19,7 @@ use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::added::{LockChange, LockEvent, LockServer};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Observe, OwnGuarantee, TypedEvent};
+use splitbrain_core::model::{Observe, OwnGuarantee};
 use splitbrain_core::{Anomaly, FaultKind, Nanos, Verdict};
 use std::collections::BTreeMap;
 
@@ -33,10 +33,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
         let plan = &header.plan;
         plan.has_witnesses() && plan.shape.holders == 1 && plan.deploy.judged_signal().is_some_and(logs_both)
     },
-    new: || Box::new(Continuity),
+    new: || Box::new(AtEnd(judge)),
 };
-
-struct Continuity;
 
 struct Gap<'a> {
     reign: &'a ReignInterval,
@@ -164,46 +162,38 @@ fn findings<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
     gaps
 }
 
-impl Checker for Continuity {
-    fn topics(&self) -> &'static [Topic] {
-        &[]
-    }
-
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        let locks = election_locks(state);
-        if locks.is_empty() {
-            return without_lock(state, GUARANTEE);
-        } else if state.step_downs.contradiction.is_some() {
-            let why = "the log has contradicted the guessed patterns";
-            return match is_promised(state, GUARANTEE) {
-                true => Verdict::unknown(CHECKER.name, why.into()),
-                false => Verdict::not_applicable(CHECKER.name, why),
-            };
-        }
-        let mut by_reign = BTreeMap::new();
-        for gap in locks.iter().flat_map(|lock| findings(lock, state)) {
-            let (at, event) = gap.end;
-            let covers = |hold: &Hold| {
-                hold.grant.key() != event.key
-                    && hold.holder.is_none_or(|it| it == gap.reign.host)
-                    && hold.grant.from() < *at
-                    && hold.grant.closed.is_none_or(|closed| closed > *at)
-            };
-            if !locks.iter().flat_map(|lock| &lock.holds).any(covers) {
-                by_reign
-                    .entry(gap.reign.first_evidence)
-                    .or_insert_with(|| gap.describe(state));
-            }
-        }
-        let summary = match by_reign.len() as u64 {
-            0 => "no leader took a lost lock again without a step-down".into(),
-            n => format!(
-                "{} went on with a new grant after the loss of the lock",
-                count(n, "reign", "reigns")
-            ),
+fn judge(state: &State) -> Verdict {
+    let locks = election_locks(state);
+    if locks.is_empty() {
+        return without_lock(state, GUARANTEE);
+    } else if state.step_downs.contradiction.is_some() {
+        let why = "the log has contradicted the guessed patterns";
+        return match is_promised(state, GUARANTEE) {
+            true => Verdict::unknown(CHECKER.name, why.into()),
+            false => Verdict::not_applicable(CHECKER.name, why),
         };
-        Verdict::new(CHECKER.name, summary, by_reign.into_values().collect())
     }
+    let mut by_reign = BTreeMap::new();
+    for gap in locks.iter().flat_map(|lock| findings(lock, state)) {
+        let (at, event) = gap.end;
+        let covers = |hold: &Hold| {
+            hold.grant.key() != event.key
+                && hold.holder.is_none_or(|it| it == gap.reign.host)
+                && hold.grant.from() < *at
+                && hold.grant.closed.is_none_or(|closed| closed > *at)
+        };
+        if !locks.iter().flat_map(|lock| &lock.holds).any(covers) {
+            by_reign
+                .entry(gap.reign.first_evidence)
+                .or_insert_with(|| gap.describe(state));
+        }
+    }
+    let summary = match by_reign.len() as u64 {
+        0 => "no leader took a lost lock again without a step-down".into(),
+        n => format!(
+            "{} went on with a new grant after the loss of the lock",
+            count(n, "reign", "reigns")
+        ),
+    };
+    Verdict::new(CHECKER.name, summary, by_reign.into_values().collect())
 }

@@ -2,7 +2,7 @@
 //!
 //! **Proof.** One work line of A is enough if all of this holds:
 //!
-//! - The grant to B was recorded before the earliest time of the work ([`crate::work_lines`]), and B led in this grant.
+//! - The grant to B was recorded before the earliest time of the work ([`Line::earliest`]), and B led in this grant.
 //! - After the line, the witness confirmed the grant twice, at least [`CONFIRMATION`] apart. A single report could be
 //!   older than the line.
 //! - This holds on a majority of the servers, unless they replicate their locks.
@@ -11,7 +11,7 @@
 //! A leader knows when its lease expires, but not when a server loses or revokes it. In this case, its work counts
 //! only after the notice time.
 use super::{ElectionLock, Hold, began, election_locks, margin, quorum, without_lock};
-use crate::checker::{Checker, CheckerInfo, Topic};
+use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{self, Part, Rivals};
 use crate::facts::fact;
 use crate::figures::figure;
@@ -19,12 +19,12 @@ use crate::findings::count;
 use crate::lock_promises::MARGIN;
 use crate::state::State;
 use crate::table::Kind;
-use crate::work_lines::{Line, WorkLines};
+use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::added::{LockChange, LockEvent};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{OwnGuarantee, TypedEvent};
+use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,11 +35,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "no replica works while the lock server names another holder",
     applies: |header| header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape.holders == 1,
-    new: || Box::<LockedWork>::default(),
+    new: || Box::new(AtEnd(judge)),
 };
-
-#[derive(Default)]
-struct LockedWork(WorkLines);
 
 /// The work of one host during one grant to another host.
 struct Trespass<'a> {
@@ -181,54 +178,44 @@ impl Trespass<'_> {
     }
 }
 
-impl Checker for LockedWork {
-    fn topics(&self) -> &'static [Topic] {
-        &[Topic::Query, Topic::Follower, Topic::Leader]
+fn judge(state: &State) -> Verdict {
+    let locks = election_locks(state);
+    if locks.is_empty() {
+        return without_lock(state, GUARANTEE);
     }
-
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
-        self.0.apply_event(event, state);
+    let mut lines = BTreeMap::<Name, Vec<&Line>>::new();
+    for shift in state.shifts() {
+        lines.entry(shift.host).or_default().extend(shift.lines);
     }
-
-    fn finish(&mut self, state: &State) -> Verdict {
-        let locks = election_locks(state);
-        if locks.is_empty() {
-            return without_lock(state, GUARANTEE);
-        }
-        let mut lines = BTreeMap::<Name, Vec<&Line>>::new();
-        for shift in self.0.shifts(state) {
-            lines.entry(shift.host).or_default().extend(shift.lines);
-        }
-        lines.values_mut().for_each(|lines| lines.sort_by_key(|line| line.at));
-        let mut found = Vec::<Trespass>::new();
-        for (host, lines) in &lines {
-            for new in lines.iter().filter_map(|line| trespass(*host, line, &locks, state)) {
-                let is_same = |old: &&mut Trespass| {
-                    old.host == new.host && old.grants.iter().any(|it| it.from() == new.grants[0].from())
-                };
-                match found.last_mut().filter(is_same) {
-                    Some(old) => old.lines.extend(new.lines),
-                    None => found.push(new),
-                }
+    lines.values_mut().for_each(|lines| lines.sort_by_key(|line| line.at));
+    let mut found = Vec::<Trespass>::new();
+    for (host, lines) in &lines {
+        for new in lines.iter().filter_map(|line| trespass(*host, line, &locks, state)) {
+            let is_same = |old: &&mut Trespass| {
+                old.host == new.host && old.grants.iter().any(|it| it.from() == new.grants[0].from())
+            };
+            match found.last_mut().filter(is_same) {
+                Some(old) => old.lines.extend(new.lines),
+                None => found.push(new),
             }
         }
-        let keys = BTreeSet::from_iter(locks.iter().take(3).map(|lock| format!("'{}'", lock.key)));
-        let keys = Vec::from_iter(keys).join(" or ");
-        let mut summary = match found.len() as u64 {
-            0 => format!("no replica worked while another one held {keys}"),
-            n => format!(
-                "{} of work while another replica held {keys}",
-                count(n, "period", "periods")
-            ),
-        };
-        let margin = margin::smallest(&locks, &lines, state);
-        summary.extend(margin.map(|margin| format!("; {}", margin::describe(margin))));
-        let mut verdict = Verdict::new(
-            CHECKER.name,
-            summary,
-            found.iter().map(|it| it.describe(state)).collect(),
-        );
-        (verdict.measurements).extend(margin.map(|margin| figure(MARGIN, margin, "s")));
-        verdict
     }
+    let keys = BTreeSet::from_iter(locks.iter().take(3).map(|lock| format!("'{}'", lock.key)));
+    let keys = Vec::from_iter(keys).join(" or ");
+    let mut summary = match found.len() as u64 {
+        0 => format!("no replica worked while another one held {keys}"),
+        n => format!(
+            "{} of work while another replica held {keys}",
+            count(n, "period", "periods")
+        ),
+    };
+    let margin = margin::smallest(&locks, &lines, state);
+    summary.extend(margin.map(|margin| format!("; {}", margin::describe(margin))));
+    let mut verdict = Verdict::new(
+        CHECKER.name,
+        summary,
+        found.iter().map(|it| it.describe(state)).collect(),
+    );
+    (verdict.measurements).extend(margin.map(|margin| figure(MARGIN, margin, "s")));
+    verdict
 }

@@ -4,7 +4,7 @@
 //! The lease of a paused leader does not count, because no margin covers a pause.
 use super::{ElectionLock, Hold, NEAR, began};
 use crate::state::State;
-use crate::work_lines::Line;
+use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::added::{LockChange, LockServer};
 use splitbrain_core::{FaultKind, Name, Nanos};

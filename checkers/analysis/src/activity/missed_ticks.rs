@@ -1,6 +1,4 @@
-//! Measures the gaps between jobs: the times without any job, and the ticks of a schedule for which no job ran.
-use crate::clients::Gap;
-use crate::fault_log::{FaultLog, LoggedFault};
+//! Counts the ticks for which no job ran, if the keys of the jobs are the ticks of a schedule.
 use splitbrain_core::Nanos;
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
@@ -8,38 +6,10 @@ use std::time::UNIX_EPOCH;
 /// Fewest jobs that show the step of a schedule.
 const MIN_TICKS: usize = 4;
 
-/// Returns each injected fault with the longest time without the start of a job that is charged to it. `starts` are the
-/// times of all jobs in ascending order, and `end` is the end of the run.
-pub fn gaps_by_fault<'a>(starts: &[Nanos], faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
-    let lead = (usual_gap(starts).unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
-    let ends = starts.iter().skip(1).map(|to| (*to, true)).chain([(end, false)]);
-    let mut longest = BTreeMap::<Option<u32>, Gap>::new();
-    for (&from, (to, ended)) in starts.iter().zip(ends) {
-        let (fault, duration) = (faults.fault_of_gap(from, to, lead), to - from);
-        let known = longest.entry(fault.and_then(|fault| fault.id)).or_default();
-        // A run always ends at some time after its last job.
-        let ended = ended || duration <= lead;
-        *known = std::cmp::max_by_key(*known, Gap { duration, from, ended }, |gap| gap.duration);
-    }
-    let none = Gap {
-        ended: true,
-        ..Gap::default()
-    };
-    let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
-    Vec::from_iter(injected.map(|fault| (fault, longest.get(&fault.id).copied().unwrap_or(none))))
-}
-
-/// Returns the median time between two different elements of `starts`.
-pub fn usual_gap(starts: &[Nanos]) -> Option<Nanos> {
-    let mut gaps = Vec::from_iter(starts.windows(2).map(|pair| pair[1] - pair[0]));
-    gaps.sort_unstable();
-    gaps.get(gaps.len() / 2).copied()
-}
-
 /// Returns the number of ticks between the first and the last job for which no job ran. Each element of `jobs` is a key
 /// and the time of its first run, if that is known. Returns `None` unless the keys are numbers or times with a fixed
 /// step.
-pub fn missed_ticks<'a>(jobs: impl Iterator<Item = (&'a str, Option<Nanos>)>) -> Option<u64> {
+pub fn missed_ticks<'a>(jobs: impl Iterator<Item = (&'a str, Option<Nanos>)>, period: Nanos) -> Option<u64> {
     let ticks = jobs.map(|(key, time)| Some((tick(key)?, time)));
     let ticks = Vec::from_iter(ticks.collect::<Option<BTreeMap<_, _>>>()?);
     let mut steps = Vec::from_iter(ticks.windows(2).map(|pair| pair[1].0 - pair[0].0));
@@ -48,9 +18,6 @@ pub fn missed_ticks<'a>(jobs: impl Iterator<Item = (&'a str, Option<Nanos>)>) ->
     if steps.iter().filter(|other| **other == step).count() * 2 <= steps.len() {
         return None;
     }
-    let mut times = Vec::from_iter(ticks.iter().filter_map(|(_, time)| *time));
-    times.sort_unstable();
-    let period = usual_gap(&times).unwrap_or_default();
     let missed = |pair: &[(u64, Option<Nanos>)]| {
         let missed = ((pair[1].0 - pair[0].0) / step).saturating_sub(1);
         // A replica with a wrong clock runs ticks far outside of the run.
@@ -87,7 +54,10 @@ mod tests {
     use super::*;
 
     fn missed(jobs: &[(&str, u64)]) -> Option<u64> {
-        missed_ticks(jobs.iter().map(|(key, second)| (*key, Some(Nanos::secs(*second)))))
+        missed_ticks(
+            jobs.iter().map(|(key, second)| (*key, Some(Nanos::secs(*second)))),
+            Nanos::secs(1),
+        )
     }
 
     #[test]

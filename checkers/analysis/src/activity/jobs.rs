@@ -1,34 +1,41 @@
 //! Collects the runs of each job: from the lines `job` and `finished`, the writes, and the rows of the effects.
-//!
-//! A line happened before its event. The observer reads the log to its end before each answer, so the line also
-//! happened at most `delay` before the last request that the host has answered.
-use splitbrain_analysis::ticks::TickLog;
+use super::Rhythm;
+use crate::clients::Gap;
+use crate::fault_log::{FaultLog, LoggedFault};
+use crate::ticks::TickLog;
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Kind, Name, Nanos, Process, SmallMap};
+use splitbrain_core::{Body, Kind, Name, Nanos, SmallMap};
 use std::collections::BTreeMap;
 
 /// A line, and the earliest time at which it can have happened.
 #[derive(Clone, Copy)]
-pub(crate) struct Moment {
+pub struct Moment {
+    /// The event.
     pub at: Position,
+    /// At most `delay` before the last request that the host has answered.
     pub earliest: Nanos,
 }
 
 /// The runs of each job, in the order of their events.
-pub(crate) type Runs = BTreeMap<String, Vec<JobRun>>;
+pub type Runs = BTreeMap<String, Vec<JobRun>>;
 
+/// One run of a job.
 #[derive(Clone)]
-pub(crate) struct JobRun {
+pub struct JobRun {
+    /// The worker.
     pub host: Name,
     /// The line, or the kind of the write.
     pub line: String,
+    /// Whether a write shows the run.
     pub is_write: bool,
     /// Whether the fault `lost-answer` has hit this write.
     pub is_unacknowledged: bool,
+    /// The line or the write.
     pub started: Moment,
+    /// The line `finished`.
     pub finished: Option<Moment>,
     /// Number of starts of the host before this run.
     incarnation: u32,
@@ -40,16 +47,20 @@ struct Worker {
     answered: Nanos,
 }
 
+/// The jobs of all replicas.
 #[derive(Default)]
-pub(crate) struct JobLog {
+pub struct JobLog {
     /// The starts, as [`LeaderShape::started_job`] selects them.
     pub runs: Runs,
     /// The accepted writes of each pattern. A job may send one of each.
     pub writes: BTreeMap<usize, Runs>,
+    /// Empty unless the plan has a schedule.
     pub ticks: TickLog,
     shape: LeaderShape,
     /// The start of each run, in order.
     pub starts: Vec<Position>,
+    /// The rhythm of these starts.
+    pub rhythm: Rhythm,
     /// The rows of each job, and the event that first had several of them.
     pub rows: BTreeMap<String, (Position, Vec<WriterRun>)>,
     /// Result of the newest attempt to read the rows at the end of the run.
@@ -61,11 +72,10 @@ pub(crate) struct JobLog {
     has_early_command: bool,
     delay: Nanos,
     workers: SmallMap<Name, Worker>,
-    requests: SmallMap<u32, Nanos>,
 }
 
 impl JobLog {
-    pub fn new(header: &TypedHeader) -> JobLog {
+    pub(super) fn new(header: &TypedHeader) -> JobLog {
         let deploy = &header.plan.deploy;
         JobLog {
             shape: header.plan.shape,
@@ -78,22 +88,19 @@ impl JobLog {
         }
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent) {
-        match (&event.body, event.kind, event.process) {
-            (Body::Observe { .. }, Kind::Invoke, Process::Client(client)) => {
-                _ = self.requests.insert(client, event.time)
-            }
-            (Body::Observe { host, .. }, kind, Process::Client(client)) => {
-                let invoked = self.requests.remove(&client).filter(|_| kind != Kind::Info);
-                let worker = self.workers.or_default(*host);
-                worker.answered = worker.answered.max(invoked.unwrap_or_default());
-            }
-            (Body::Started { host, .. }, ..) => self.workers.or_default(*host).incarnation += 1,
-            (Body::Phase { phase }, ..) => self.is_early = (RunPhase::Faults..RunPhase::Final).contains(phase),
-            (Body::Scan { .. }, kind, _) if self.is_early || self.has_early_command => {
+    pub(super) fn note_answer(&mut self, host: Name, invoked: Nanos) {
+        let worker = self.workers.or_default(host);
+        worker.answered = worker.answered.max(invoked);
+    }
+
+    pub(super) fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
+        match (&event.body, event.kind) {
+            (Body::Started { host, .. }, _) => self.workers.or_default(*host).incarnation += 1,
+            (Body::Phase { phase }, _) => self.is_early = (RunPhase::Faults..RunPhase::Final).contains(phase),
+            (Body::Scan { .. }, kind) if self.is_early || self.has_early_command => {
                 self.has_early_command = matches!(kind, Kind::Invoke | Kind::Info);
             }
-            (Body::Scan { host }, kind, _) if self.reader == Some(*host) && self.scan != Some(Ok(())) => {
+            (Body::Scan { host }, kind) if self.reader == Some(*host) && self.scan != Some(Ok(())) => {
                 self.scan = match kind {
                     Kind::Ok => Some(Ok(())),
                     _ => event.error.clone().map(Err).or(self.scan.take()),
@@ -103,6 +110,10 @@ impl JobLog {
                 if let Some((host, added)) = event.added() {
                     self.ticks.apply_event(event, self.shape);
                     self.add(host, added, event.position());
+                    if self.shape.started_job(added).is_some() {
+                        self.starts.push(event.position());
+                        self.rhythm.add(event.position(), host, faults);
+                    }
                 }
             }
         }
@@ -116,9 +127,32 @@ impl JobLog {
             .any(|runs| runs.len() > 1 && runs.iter().any(is_open))
     }
 
-    /// Returns the time of the start of each run, in order.
-    pub fn start_times(&self) -> Vec<Nanos> {
-        Vec::from_iter(self.starts.iter().map(|start| start.time))
+    /// Returns the last start at or before `time`, and the next one.
+    pub fn starts_around(&self, time: Nanos) -> (Option<Position>, Option<Position>) {
+        let (before, after) = self.starts.split_at(self.starts.partition_point(|at| at.time <= time));
+        (before.last().copied(), after.first().copied())
+    }
+
+    /// Returns each injected fault with the longest time without the start of a job that is charged to it. `end` is the
+    /// end of the run.
+    pub fn gaps_by_fault<'a>(&self, faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
+        let lead = (self.rhythm.usual_gap().unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
+        let starts = self.starts.iter().map(|at| at.time);
+        let ends = starts.clone().skip(1).map(|to| (to, true)).chain([(end, false)]);
+        let mut longest = BTreeMap::<Option<u32>, Gap>::new();
+        for (from, (to, ended)) in starts.zip(ends) {
+            let (fault, duration) = (faults.fault_of_gap(from, to, lead), to - from);
+            let known = longest.entry(fault.and_then(|fault| fault.id)).or_default();
+            // A run always ends at some time after its last job.
+            let ended = ended || duration <= lead;
+            *known = std::cmp::max_by_key(*known, Gap { duration, from, ended }, |gap| gap.duration);
+        }
+        let none = Gap {
+            ended: true,
+            ..Gap::default()
+        };
+        let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
+        Vec::from_iter(injected.map(|fault| (fault, longest.get(&fault.id).copied().unwrap_or(none))))
     }
 
     fn add(&mut self, host: Name, event: &AddedEvent, at: Position) {
@@ -126,7 +160,6 @@ impl JobLog {
         let earliest = answered - self.delay;
         match event {
             AddedEvent::Job { key, line } => {
-                self.starts.push(at);
                 self.runs.entry(key.clone()).or_default().push(JobRun {
                     host,
                     line: line.clone(),
@@ -151,7 +184,6 @@ impl JobLog {
                     incarnation,
                 };
                 if self.shape.started_job(event).is_some() {
-                    self.starts.push(at);
                     self.runs.entry(job.into()).or_default().push(run.clone());
                 }
                 let of_pattern = self.writes.entry(write.pattern).or_default();

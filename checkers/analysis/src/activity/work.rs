@@ -14,33 +14,39 @@
 //! A *shift* contains the lines of one host between two of its elections or starts. The observer sees a new election
 //! only after a step-down. If no replica has ever shown a step-down, an unusually long silence therefore ends a shift
 //! too.
-use crate::state::State;
+use super::Rhythm;
+use crate::fault_log::FaultLog;
 use splitbrain_core::added::WriteEvent;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{Observe, TypedEvent};
-use splitbrain_core::{Body, Event, Kind, Name, Nanos, Process, SmallMap};
+use splitbrain_core::{Body, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
 
 /// Number of lines that keep their text after a change of the working host.
 const QUOTED_LINES: u32 = 64;
-/// Shortest silence that can hide an election.
-const MIN_SILENCE: Nanos = Nanos::secs(1);
 
+/// The work of all replicas.
 #[derive(Default)]
-pub(crate) struct WorkLines {
+pub struct WorkLog {
+    /// In a run with keys, it has the work of all keys.
+    pub rhythm: Rhythm,
+    /// The keys `delay` and `hold` of the signal.
+    delay: Nanos,
+    hold: Nanos,
     workers: SmallMap<Name, Worker>,
-    /// Invocation of the pending `observe` operation of each client.
-    requests: SmallMap<u32, Position>,
     /// Host of the newest line, and the number of its consecutive lines.
     streak: Option<(Name, u32)>,
 }
 
-pub(crate) struct Line {
+/// A line of work, or an accepted write.
+pub struct Line {
+    /// The event.
     pub at: Position,
     /// Earliest time of the work. It never decreases from one line of a host to the next.
     pub earliest: Nanos,
     /// The line, or the kind of the write.
     pub text: Option<Box<str>>,
+    /// Whether it is a write.
     pub is_write: bool,
 }
 
@@ -50,6 +56,7 @@ impl Line {
         if self.is_write { self.earliest } else { self.at.time }
     }
 
+    /// Tells of this work in a story.
     pub fn sentence(&self, host: Name) -> String {
         let index = self.at.index;
         match &self.text {
@@ -60,8 +67,10 @@ impl Line {
     }
 }
 
+/// The lines or the writes of one host in one term.
 #[derive(Clone, Copy)]
-pub(crate) struct Shift<'a> {
+pub struct Shift<'a> {
+    /// The worker.
     pub host: Name,
     /// Election or start before the lines.
     pub since: Position,
@@ -137,12 +146,21 @@ impl Worker {
     }
 }
 
-impl WorkLines {
-    pub fn apply_event(&mut self, event: &TypedEvent, state: &State) {
-        let signal = state.header.plan.deploy.judged_signal().expect("the checker applies");
+impl WorkLog {
+    pub(super) fn new(signal: Option<&Observe>) -> WorkLog {
+        WorkLog {
+            delay: signal.map(Observe::line_delay).unwrap_or_default(),
+            hold: signal.map(Observe::hold).unwrap_or_default(),
+            ..WorkLog::default()
+        }
+    }
+
+    pub(super) fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
         let at = event.position();
+        if let Some(host) = event.worker() {
+            self.rhythm.add(at, host, faults);
+        }
         match &event.body {
-            Body::Observe { host, .. } => self.note_answer(event, *host, signal, state),
             Body::Elected { host, .. } | Body::Started { host, .. } => self.workers.or_default(*host).begin_term(at),
             Body::Deposed { host, why, .. } => {
                 if let Some(term) = self.workers.get_mut(host).and_then(|worker| worker.terms.last_mut()) {
@@ -156,7 +174,7 @@ impl WorkLines {
                     .map_or(0, |(_, n)| n.saturating_add(1));
                 self.streak = Some((*host, streak));
                 let text = (streak < QUOTED_LINES).then(|| line.as_str().into());
-                (self.workers.or_default(*host)).add_line(at, text, signal.line_delay());
+                (self.workers.or_default(*host)).add_line(at, text, self.delay);
             }
             _ => {
                 if let Some((host, write)) = event.write().filter(|(_, write)| write.is_work()) {
@@ -166,19 +184,11 @@ impl WorkLines {
         }
     }
 
-    fn note_answer(&mut self, event: &Event, host: Name, signal: &Observe, state: &State) {
-        let Process::Client(client) = event.process else { return };
-        if event.kind == Kind::Invoke {
-            self.requests.insert(client, event.position());
-            return;
-        }
-        // The runner itself records `info` after a timeout.
-        let invoked = self.requests.remove(&client).filter(|_| event.kind != Kind::Info);
-        if let (Some(invoked), Some(worker)) = (invoked, self.workers.get_mut(&host)) {
-            let leads = (state.belief_from_event).is_some_and(|belief| belief.leadership_claim().is_some());
+    pub(super) fn note_answer(&mut self, host: Name, invoked: Position, answered: Nanos, leads: bool) {
+        if let Some(worker) = self.workers.get_mut(&host) {
             let was_held = leads && worker.terms.last().is_some_and(|term| term.since < invoked);
-            let hold = if was_held { signal.hold() } else { Nanos::ZERO };
-            worker.written_after = worker.written_after.max((invoked.time + hold).min(event.time));
+            let hold = if was_held { self.hold } else { Nanos::ZERO };
+            worker.written_after = worker.written_after.max((invoked.time + hold).min(answered));
         }
     }
 
@@ -200,31 +210,12 @@ impl WorkLines {
         self.lines_in_order().into_iter().filter(follows).count()
     }
 
-    /// Returns the gap between two lines that a random moment of the run most probably lies in: the median of the gaps,
-    /// weighted by their lengths. For work in bursts, this is the gap between two bursts.
-    fn usual_gap(&self) -> Nanos {
-        let lines = self.lines_in_order();
-        let mut gaps = Vec::from_iter(lines.windows(2).map(|pair| pair[1].at.time - pair[0].at.time));
-        gaps.sort_unstable();
-        let mut rest = gaps.iter().map(|gap| gap.0).sum::<u64>() / 2;
-        let passes_middle = |gap: &Nanos| {
-            rest = rest.saturating_sub(gap.0);
-            rest == 0
-        };
-        gaps.into_iter().find(passes_middle).unwrap_or_default()
-    }
-
-    /// Returns all shifts, ordered by their first lines.
-    pub fn shifts(&self, state: &State) -> Vec<Shift<'_>> {
-        let silence = match state.step_downs.is_missing {
-            true => MIN_SILENCE.max(self.usual_gap() * 3),
-            false => Nanos::MAX,
-        };
+    /// Returns all shifts, ordered by their first lines. `may_hide_election` gets a host, and the times of two of its
+    /// consecutive lines.
+    pub fn shifts(&self, may_hide_election: impl Fn(Name, Nanos, Nanos) -> bool) -> Vec<Shift<'_>> {
         let mut shifts = Vec::new();
         for (&host, worker) in self.workers.iter() {
-            let is_steady = |a: &Line, b: &Line| {
-                b.at.time - a.at.time <= silence || state.time_at_once(&[host], a.at.time, b.at.time) <= silence
-            };
+            let is_steady = |a: &Line, b: &Line| !may_hide_election(host, a.at.time, b.at.time);
             for term in &worker.terms {
                 let chunks = term.lines.chunk_by(is_steady).chain(term.writes.chunk_by(is_steady));
                 shifts.extend(chunks.map(|lines| Shift {

@@ -1,0 +1,83 @@
+//! The timeline of what the replicas did: their work and their jobs, each with its normal [`Rhythm`].
+//!
+//! Log lines, accepted writes and rows all feed it. The checkers, the lookout and the report read it, and derive no
+//! time of work on their own. With the reigns (`Beliefs`) and the [grants](crate::grants), it says when each replica
+//! led, held a lock and worked.
+//!
+//! A line happened before its event. An observer reads the log to its end before each answer, so the requests that a
+//! host has answered also give each line an earliest time.
+mod jobs;
+mod missed_ticks;
+mod rhythm;
+mod work;
+
+pub use jobs::{JobLog, JobRun, Runs};
+pub use missed_ticks::missed_ticks;
+pub use rhythm::Rhythm;
+pub use work::{Line, Shift, WorkLog};
+
+use crate::fault_log::FaultLog;
+use splitbrain_core::event::Position;
+use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
+use splitbrain_core::{Body, Kind, Process, Role, SmallMap};
+
+/// The work and the jobs of a run, or of one key.
+pub struct Activity {
+    /// Empty unless the plan observes work.
+    pub work: WorkLog,
+    has_work: bool,
+    /// `None` unless the plan observes jobs.
+    pub jobs: Option<JobLog>,
+    /// Invocation of the pending `observe` operation of each client.
+    requests: SmallMap<u32, Position>,
+}
+
+impl Activity {
+    /// Creates the empty timeline of a history with this shape.
+    pub fn new(header: &TypedHeader, shape: LeaderShape) -> Activity {
+        Activity {
+            work: WorkLog::new(header.plan.deploy.judged_signal()),
+            has_work: header.plan.deploy.has_work(),
+            jobs: shape.has_jobs().then(|| JobLog::new(header)),
+            requests: SmallMap::default(),
+        }
+    }
+
+    /// Reads a whole history, whose faults are `faults`.
+    pub fn of(header: &TypedHeader, events: &[TypedEvent], faults: &FaultLog) -> Activity {
+        let mut activity = Activity::new(header, header.plan.shape);
+        events.iter().for_each(|event| activity.apply_event(event, faults));
+        activity
+    }
+
+    /// Processes the next event of the history. `faults` must have all faults before it.
+    #[inline]
+    pub fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
+        if self.has_work || self.jobs.is_some() {
+            self.add(event, faults);
+        }
+    }
+
+    fn add(&mut self, event: &TypedEvent, faults: &FaultLog) {
+        match (&event.body, event.kind, event.process) {
+            (Body::Observe { .. }, Kind::Invoke, Process::Client(client)) => {
+                self.requests.insert(client, event.position());
+            }
+            (Body::Observe { host, answer }, kind, Process::Client(client)) => {
+                // The runner itself records `info` after a timeout.
+                let Some(invoked) = self.requests.remove(&client).filter(|_| kind != Kind::Info) else {
+                    return;
+                };
+                let leads = answer.is_some_and(|status| status.role == Role::Leader && status.reign.is_some());
+                self.work.note_answer(*host, invoked, event.time, leads);
+                (self.jobs.iter_mut()).for_each(|jobs| jobs.note_answer(*host, invoked.time));
+            }
+            _ => {
+                if self.has_work {
+                    self.work.apply_event(event, faults);
+                }
+                self.jobs.iter_mut().for_each(|jobs| jobs.apply_event(event, faults));
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! The normal rhythm of an activity. A *beat* is a line of work, an accepted write or the start of a job.
+//!
+//! The *usual gap* is the gap between two beats in which a moment before the first fault most probably lies: the
+//! median of these gaps, weighted by their lengths. For work in bursts, this is the gap between two bursts. A fault can
+//! come before the rhythm has shown, so the usual gap is at least the plain median of all gaps of the run.
+use crate::fault_log::FaultLog;
+use splitbrain_core::event::Position;
+use splitbrain_core::{Name, Nanos};
+use std::collections::BTreeMap;
+
+/// Shortest time of a steady activity.
+const MIN_SPAN: Nanos = Nanos::millis(500);
+/// Shortest silence after which a beat is overdue.
+const MIN_SILENCE: Nanos = Nanos::secs(1);
+
+/// The beats of all replicas.
+#[derive(Default)]
+pub struct Rhythm {
+    /// The last beat, and its host.
+    pub last: Option<(Position, Name)>,
+    /// The gaps, in classes of about equal lengths. A run can have millions, and the lookout asks after each event.
+    classes: BTreeMap<u64, Class>,
+    /// The beats before the first fault: their number, the first and the last time, and the longest gap.
+    first_beats: u64,
+    first_span: Option<(Nanos, Nanos)>,
+    first_longest: Nanos,
+}
+
+#[derive(Default)]
+struct Class {
+    gaps: u64,
+    time: Nanos,
+    calm_time: Nanos,
+}
+
+impl Rhythm {
+    /// Fewest beats that show a rhythm.
+    pub const BEATS: u64 = 3;
+
+    pub(super) fn add(&mut self, at: Position, host: Name, faults: &FaultLog) {
+        let first_fault = faults.faults().first().map_or(Nanos::MAX, |fault| fault.from);
+        let last = self.last.replace((at, host)).map(|(last, _)| last.time);
+        if at.time < first_fault {
+            self.first_span.get_or_insert((at.time, at.time)).1 = at.time;
+            self.first_longest = self.first_longest.max(at.time - last.unwrap_or(at.time));
+            self.first_beats += 1;
+        }
+        let Some(last) = last else { return };
+        let (gap, calm) = (at.time - last, at.time.min(first_fault) - last);
+        // The four highest bits select the class, so its gaps differ by at most an eighth.
+        let shift = (gap.0 | 8).ilog2() - 3;
+        let class = self.classes.entry(gap.0 >> shift << shift).or_default();
+        (class.gaps, class.time) = (class.gaps + 1, class.time + gap);
+        // The gap in which the first fault begins is normal only if a burst had ended before.
+        if calm == gap || calm > MIN_SILENCE.max(self.first_longest * 2) {
+            class.calm_time += calm;
+        }
+    }
+
+    /// Returns the mean gap of the class that contains the middle of `weight`.
+    fn median(&self, weight: fn(&Class) -> u64) -> Option<Nanos> {
+        let (total, mut passed) = (self.classes.values().map(weight).sum::<u64>(), 0);
+        let middle = self.classes.values().find(|class| {
+            passed += weight(class);
+            passed > total / 2
+        });
+        middle.map(|class| Nanos(class.time.0 / class.gaps))
+    }
+
+    /// Returns the usual gap, or `None` before the second beat.
+    pub fn usual_gap(&self) -> Option<Nanos> {
+        (self.median(|class| class.calm_time.0)).max(self.median(|class| class.gaps))
+    }
+
+    /// Returns the longest gap that is known to be normal: the usual one, or any gap before the first fault.
+    pub fn longest_gap(&self) -> Nanos {
+        self.first_longest.max(self.usual_gap().unwrap_or_default())
+    }
+
+    /// Returns the silence after which the activity has stopped.
+    pub fn overdue(&self) -> Nanos {
+        (self.usual_gap().unwrap_or_default() * 3)
+            .max(self.first_longest * 2)
+            .max(MIN_SILENCE)
+    }
+
+    /// Returns `true` if a silence of `bound` would prove nothing.
+    pub fn is_too_rare_for(&self, bound: Nanos) -> bool {
+        self.usual_gap().is_none_or(|usual| usual * 2 > bound)
+    }
+
+    /// Returns `true` if the beats before the first fault were more than one burst.
+    pub fn is_shown(&self) -> bool {
+        self.first_beats >= Rhythm::BEATS && self.first_span.is_some_and(|(first, last)| last >= first + MIN_SPAN)
+    }
+
+    /// Returns `true` if a fault was active before the beat after the one at `time` was overdue.
+    pub fn meets_fault(&self, time: Nanos, faults: &FaultLog) -> bool {
+        let overdue = time + self.overdue();
+        faults.faults().iter().any(|fault| fault.is_active_in(time, overdue))
+    }
+
+    /// Returns `true` if the activity went on up to the first fault, and its last beat is not far from a fault.
+    pub fn is_steady(&self, faults: &FaultLog) -> bool {
+        let ends = [self.first_span.map(|(_, last)| last), self.last.map(|(at, _)| at.time)];
+        self.is_shown() && ends.into_iter().flatten().all(|time| self.meets_fault(time, faults))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rhythm(millis: impl IntoIterator<Item = u64>) -> Rhythm {
+        let mut rhythm = Rhythm::default();
+        for time in millis.into_iter().map(Nanos::millis) {
+            rhythm.add(Position { index: 0, time }, "c1".parse().unwrap(), &FaultLog::default());
+        }
+        rhythm
+    }
+
+    #[test]
+    fn the_usual_gap_of_bursts_lies_between_them() {
+        let bursts = rhythm((0..4).flat_map(|n| [0, 10, 20, 30].map(|at| n * 30_030 + at)));
+        assert_eq!(bursts.usual_gap(), Some(Nanos::secs(30)));
+        assert!(bursts.is_shown() && !rhythm([0, 10, 20, 30]).is_shown());
+    }
+
+    #[test]
+    fn one_slow_beat_changes_only_the_longest_gap() {
+        let steady = rhythm((0..100).chain(120..200).map(|n| n * 100));
+        assert_eq!(steady.usual_gap(), Some(Nanos::millis(100)));
+        assert_eq!(steady.longest_gap(), Nanos::millis(2100));
+        assert_eq!(rhythm([5]).usual_gap(), None);
+    }
+}
