@@ -64,7 +64,7 @@ impl LeaderTargeting {
         let mut targets = plan
             .fault_targets()
             .chain(plan.script.iter().filter_map(|fault| fault.of));
-        match targets.find(|target| target.key().is_some() && !holders.shape().is_keyed) {
+        match targets.find(|target| target.key().is_some() && !holders.shape().is_keyed()) {
             Some(target) => Err(format!(
                 "target {target}: the leaders of this run have no keys: use leader, or add a key to the signal, as in \
                  elected = 'acquired (?P<key>\\S+)'"
@@ -102,7 +102,7 @@ impl LeaderTargeting {
         };
         if let Some(key) = key {
             return of_key(key);
-        } else if self.is_pool() && self.holders.shape().has_job_lines {
+        } else if self.is_pool() && self.holders.shape().has_job_lines() {
             return self.last_worker(among);
         }
         let claims = self.claims.iter().filter(|(host, _)| among.contains(host));
@@ -113,13 +113,13 @@ impl LeaderTargeting {
     }
 
     fn is_pool(&self) -> bool {
-        !self.holders.shape().has_leaders
+        !self.holders.shape().has_leaders()
     }
 
     /// Returns the host that has run the last job. If the log shows when steady jobs end, the host must still be busy.
     fn last_worker(&self, among: &[Name]) -> Option<(Name, Claim)> {
         let shape = self.holders.shape();
-        let is_fit = |host: &Name| !shape.has_job_ends || shape.has_schedule || self.claims.get(host).is_some();
+        let is_fit = |host: &Name| !shape.has_job_ends() || shape.has_schedule() || self.claims.get(host).is_some();
         let host = self.holders.last_worker(among.iter().copied().filter(is_fit))?;
         let (epoch, reign) = (Epoch::NONE, Reign(0));
         Some((host, self.claims.get(&host).copied().unwrap_or(Claim { epoch, reign })))
@@ -341,7 +341,7 @@ impl LeaderTargeting {
             (_, Some(_)) if self.holders.shape().skips_waits() => {
                 (TargetMatch::Hit, format!("{host} had the last job or the lease"))
             }
-            (_, Some(_)) if self.is_pool() && self.holders.shape().has_job_lines => {
+            (_, Some(_)) if self.is_pool() && self.holders.shape().has_job_lines() => {
                 (TargetMatch::Hit, format!("{host} had started the last job"))
             }
             (Some(moved), _) => (TargetMatch::Moved, format!("{moved} before the fault took effect")),

@@ -152,7 +152,7 @@ impl Nemesis {
     /// 1 s), and the time within which it recovers (default: 15 s).
     pub fn set_timers_of_episodes(&mut self, failure_timeout: Nanos, recovery_timeout: Nanos) {
         // The checkers can judge jobs that start at least twice in the recovery time.
-        let next_job = Nanos(recovery_timeout.0 / 2 * u64::from(self.leaders.holders.shape().has_job_lines));
+        let next_job = Nanos(recovery_timeout.0 / 2 * u64::from(self.leaders.holders.shape().has_job_lines()));
         self.leader_timeout = LEADER_TIMEOUT
             .max(next_job)
             .max(self.leaders.work_gap.unwrap_or_default());

@@ -124,7 +124,7 @@ impl CaughtWrites {
                         caught: None,
                         released: None,
                         writes: Vec::new(),
-                        needs_job: kind == WriteFault::LostAnswer || shape.holders > 1,
+                        needs_job: kind == WriteFault::LostAnswer || shape.holders() > 1,
                         rivals: BTreeMap::new(),
                     };
                     self.0.insert(step.fault, catch);

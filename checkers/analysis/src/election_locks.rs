@@ -147,7 +147,7 @@ pub fn find<'a>(log: &'a GrantLog, reigns: &[ReignInterval], is_single: bool) ->
 pub fn lock_servers(plan: &Model, log: &GrantLog, reigns: &[ReignInterval]) -> Option<Vec<Name>> {
     let mut kinds = Some(plan.deploy.server_kinds()).filter(|kinds| !kinds.is_empty())?;
     let named = plan.deploy.witness.as_ref().and_then(|keys| keys.server);
-    let grants = match plan.shape.has_leaders {
+    let grants = match plan.shape.has_leaders() {
         true => {
             let locks = find(log, reigns, plan.shape.is_single()).into_iter();
             Vec::from_iter(locks.flat_map(|lock| lock.holds).map(|hold| hold.grant))

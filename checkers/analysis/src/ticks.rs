@@ -47,7 +47,7 @@ impl TickLog {
                     self.ticks[*tick].is_finished = true;
                 }
             }
-            (_, Some(key)) if shape.has_schedule => self.add_job(key, host, at),
+            (_, Some(key)) if shape.has_schedule() => self.add_job(key, host, at),
             _ => {}
         }
     }

@@ -3,7 +3,7 @@ use crate::findings::Findings;
 use crate::state::{State, StrongEvidence};
 use crate::{keys, lock_promises};
 use splitbrain_analysis::keys::KeyedHistory;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Verdict};
 
 /// Category of events to which a checker can subscribe. Only events that occur often belong to a category.
@@ -118,7 +118,7 @@ impl Judge {
         let state = State::new(header);
         let checkers = crate::checkers_of(&state.header);
         Judge {
-            keyed: (state.shape.is_keyed).then(|| Box::new(KeyedHistory::new(&state.header))),
+            keyed: (state.shape.is_keyed()).then(|| Box::new(KeyedHistory::new(&state.header))),
             ..Judge::with(state, &checkers)
         }
     }
@@ -202,7 +202,9 @@ impl Judge {
     pub fn finish(mut self) -> Vec<Verdict> {
         // Without any key, the verdicts about the hosts say what is missing.
         let keyed = self.keyed.take().filter(|keyed| !keyed.keys().is_empty());
-        self.state.shape.is_keyed = keyed.is_some();
+        if let (LeaderShape::Keys(leaders, jobs), None) = (self.state.shape, &keyed) {
+            self.state.shape = LeaderShape::Cluster(leaders, jobs);
+        }
         self.state.key_elections = keyed.as_ref().map(|keyed| keyed.holders().elections());
         let mut verdicts = self.finish_checkers();
         let of_jobs = crate::JOB_CHECKERS
@@ -253,7 +255,7 @@ impl Judge {
 }
 
 fn waits_for_keys(checker: &CheckerInfo, state: &State) -> bool {
-    state.shape.is_keyed && keys::scope(checker.name).is_some()
+    state.shape.is_keyed() && keys::scope(checker.name).is_some()
 }
 
 /// Adds `new` to `verdicts`, and merges it with the verdict of the same name. A verdict without a summary has

@@ -59,7 +59,7 @@ impl Coverage {
     fn summary(&self, state: &State) -> String {
         let effective = state.fault_effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
-        let elections = match &state.activity.jobs {
+        let elections = match &state.jobs {
             Some(jobs) if !state.shape.has_leaders() => {
                 count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs")
             }
@@ -86,7 +86,7 @@ impl Coverage {
             why.push("the history is incomplete: it ends before the end of the run".to_string());
         }
         // Acknowledged writes need not show an election. The checker `clients` asks for the writes themselves.
-        let shows_elections = state.shape.has_leaders && state.header.plan.subject != Subject::Database;
+        let shows_elections = state.shape.has_leaders() && state.header.plan.subject != Subject::Database;
         if shows_elections && elections(state) == 0 {
             why.push("no leader was elected".to_string());
         }
@@ -133,7 +133,7 @@ impl Coverage {
 }
 
 fn elections(state: &State) -> usize {
-    let reigns = state.beliefs.reigns().len() * usize::from(state.shape.has_leaders);
+    let reigns = state.beliefs.reigns().len() * usize::from(state.shape.has_leaders());
     state.key_elections.map_or(reigns, |elections| elections as usize)
 }
 

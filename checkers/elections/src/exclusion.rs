@@ -98,7 +98,7 @@ impl Exclusion {
         let Some(belief) = state
             .belief_from_event
             .as_ref()
-            .filter(|belief| belief.invoked_at.is_some() && state.shape.holders == 1)
+            .filter(|belief| belief.invoked_at.is_some() && state.shape.holders() == 1)
         else {
             return;
         };
@@ -285,7 +285,7 @@ impl OverlapPeriod<'_> {
         let mut story: Vec<String> = shown().map(|p| p.describe()).collect();
         story.push(format!(
             "{} hosts led at the same time for {}. This period involved {} reigns.",
-            match state.shape.holders {
+            match state.shape.holders() {
                 1 => "At least two".to_string(),
                 holders => format!("More than {holders}"),
             },
@@ -317,7 +317,7 @@ impl OverlapPeriod<'_> {
 
     /// Each pair of overlapping reigns needs its own excuse.
     fn judge(&self, found: Fact, state: &State) -> Anomaly {
-        if state.shape.holders > 1 {
+        if state.shape.holders() > 1 {
             let spans = Vec::from_iter(self.reigns.iter().map(|proven| proven.span()));
             let running = overlap_activity::crowded_intervals(&spans, self.from, self.to, state);
             let reigns = Vec::from_iter(self.reigns.iter().map(|proven| proven.reign));
@@ -387,7 +387,7 @@ impl Checker for Exclusion {
                 "no host is proven to have led for any length of time",
             );
         }
-        let periods = overlap_periods(&proven, state.shape.holders);
+        let periods = overlap_periods(&proven, state.shape.holders());
         let found = Vec::from_iter(periods.iter().filter_map(|period| {
             let found = match period.reigns[..] {
                 [a, b] => self.split_brain(a, b, state)?,
@@ -409,10 +409,10 @@ impl Checker for Exclusion {
         let reigns = count(proven.len() as u64, "reign", "reigns");
         let total = found.len() as u64;
         let summary = match total {
-            _ if state.shape.holders > 1 => format!(
+            _ if state.shape.holders() > 1 => format!(
                 "{} with more than {} leaders ({reigns} in total)",
                 count(total, "period", "periods"),
-                state.shape.holders
+                state.shape.holders()
             ),
             0 => format!("no proven overlap between reigns ({reigns} in total)"),
             _ => format!(

@@ -34,7 +34,7 @@ fn applies(state: &State) -> bool {
         .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())
         && deploy.failure_timeout.is_some()
         && !shape.has_jobs()
-        && (!shape.is_keyed || deploy.keys.is_some())
+        && (!shape.is_keyed() || deploy.keys.is_some())
 }
 
 /// Returns the long gaps that no fault can have caused.

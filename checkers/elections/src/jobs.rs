@@ -36,7 +36,7 @@ pub(crate) const ONCE: CheckerInfo = CheckerInfo {
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no job runs on two hosts at the same time",
-    applies: |header| header.plan.shape.has_job_ends,
+    applies: |header| header.plan.shape.has_job_ends(),
     new: || Box::new(AtEnd(|state| alone(state.jobs(), state))),
 };
 
@@ -120,7 +120,7 @@ fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {
             let note = "This does no harm if the write is idempotent: see `splitbrain man writes`.";
             found.explanation.push(note.into());
         }
-        if state.shape.has_job_rows || (state.shape.has_job_writes && !runs[0].is_write) {
+        if state.shape.has_job_rows() || (state.shape.has_job_writes() && !runs[0].is_write) {
             found.kind = Kind::SecondStart;
         } else if may_be_harmless(runs, state) {
             found.kind = Kind::Retry;
@@ -261,7 +261,7 @@ fn describe_missed(missed: u64, log: &JobLog) -> String {
 
 fn once(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(ONCE.name, Guarantee::ExactlyOnce, why);
-    let sources = (log.writes.values()).chain(state.shape.starting_write.is_none().then_some(&log.runs));
+    let sources = (log.writes.values()).chain(state.shape.starting_write().is_none().then_some(&log.runs));
     let of_runs = Vec::from_iter(sources.clone().flat_map(|runs| repeated_runs(runs, state)));
     let of_rows = repeated_rows(log, state);
     let is_stretched = |key: &str| {
@@ -282,7 +282,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     let is_confirmation = state.header.plan.speed_after.is_some() && !state.phases.contains_key(&RunPhase::Final);
     let has_proof = is_confirmation && of_rows.len() + of_runs.len() > 0;
     let period = log.rhythm.usual_gap().unwrap_or_default();
-    let (jobs, repeated, missed) = match (state.shape.has_job_rows, &log.scan) {
+    let (jobs, repeated, missed) = match (state.shape.has_job_rows(), &log.scan) {
         (true, None) if !has_proof => return unknown("the run ended before the effects were read"),
         (true, Some(Err(error))) => return unknown(&format!("failed to read the effects: {error}")),
         (true, _) if log.rows.is_empty() => return unknown("the command in [deploy.effects] printed no row"),
@@ -305,7 +305,7 @@ fn once(log: &JobLog, state: &State) -> Verdict {
         }
     };
     let mut summary = format!("{repeated} of {} ran more than once", count(jobs as u64, "job", "jobs"));
-    let missed = missed.filter(|_| !state.shape.has_schedule);
+    let missed = missed.filter(|_| !state.shape.has_schedule());
     let missed = missed.map(|missed| missed + ticks_after_last_job(log, state));
     summary.extend(missed.map(|missed| describe_missed(missed, log)));
     let mut verdict = verdict(ONCE.name, summary, of_rows.into_iter().chain(of_runs).collect());

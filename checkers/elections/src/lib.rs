@@ -178,15 +178,15 @@ fn checkers_of(header: &TypedHeader) -> Vec<CheckerInfo> {
     use Guarantee::*;
     let shape = header.plan.shape;
     let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
-        Ok(OrderedEffects) if shape.has_job_rows => false,
+        Ok(OrderedEffects) if shape.has_job_rows() => false,
         Ok(Progress) if shape.has_steady_jobs() => true,
         Ok(HighestLeads) => shape.is_single(),
-        Ok(LeaderPerEpoch | EpochsInRealTime) if shape.holders > 1 => false,
+        Ok(LeaderPerEpoch | EpochsInRealTime) if shape.holders() > 1 => false,
         // Such a reign is no claim, and lasts beyond the last write.
-        Ok(Exclusion | StepDown | FinalAgreement | Stability) if shape.follows_writes => false,
+        Ok(Exclusion | StepDown | FinalAgreement | Stability) if shape.follows_writes() => false,
         // An answer waits for the next work line, which can belong to another key.
-        Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed && has_only_work(header) => false,
-        Ok(_) => shape.has_leaders || keys::scope(checker.name).is_none(),
+        Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed() && has_only_work(header) => false,
+        Ok(_) => shape.has_leaders() || keys::scope(checker.name).is_none(),
         Err(_) => true,
     };
     let has_clients = header.plan.deploy.has_clients();

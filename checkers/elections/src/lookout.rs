@@ -96,7 +96,7 @@ impl OpenAnomalies {
         self.lines += 1;
         self.lines_since_change += 1;
         let leads = self.holders.of(key).any(|(holder, _)| holder == host);
-        if leads && self.holders.of(key).count() <= self.state.shape.holders {
+        if leads && self.holders.of(key).count() <= self.state.shape.holders() {
             return;
         }
         if self
@@ -181,7 +181,7 @@ impl OpenAnomalies {
             .activity
             .jobs
             .as_ref()
-            .filter(|_| self.state.shape.has_job_ends)
+            .filter(|_| self.state.shape.has_job_ends())
         else {
             return false;
         };
@@ -193,7 +193,7 @@ impl OpenAnomalies {
 
     fn has_excused_effects(&self, now: Nanos) -> bool {
         let State { header, shape, .. } = &self.state;
-        let is_blind = header.plan.deploy.effects.is_some() && !shape.has_job_rows && !self.state.has_work;
+        let is_blind = header.plan.deploy.effects.is_some() && !shape.has_job_rows() && !self.state.has_work;
         is_blind && now < excuses::last_end_of_bounded(&self.state, Guarantee::OrderedEffects)
     }
 }

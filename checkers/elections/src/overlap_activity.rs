@@ -78,7 +78,7 @@ pub(crate) fn crowded_intervals(
     changes.sort_unstable();
     let (mut leaders, mut since, mut intervals) = (0, from, Vec::new());
     for (time, change) in changes {
-        if leaders > state.shape.holders as isize && since < time {
+        if leaders > state.shape.holders() as isize && since < time {
             intervals.push((since, time));
         }
         (leaders, since) = (leaders + change, time);
@@ -100,7 +100,7 @@ pub(crate) fn describe_writes(activity: OverlapActivity, old: &str, state: &Stat
     let writes = |n| count(n, "write", "writes");
     match (activity.accepted, activity.rejected) {
         // The history does not contain the writes of an observed program.
-        (0, 0) if state.header.plan.deploy.judged_signal().is_some() || state.shape.holders > 1 => String::new(),
+        (0, 0) if state.header.plan.deploy.judged_signal().is_some() || state.shape.holders() > 1 => String::new(),
         (0, 0) => format!("; no write of {old} was seen"),
         (0, n) => format!("; {old} sent {}, all rejected", writes(n)),
         (n, _) => format!("; {} of {old} took effect", writes(n)),

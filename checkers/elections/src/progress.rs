@@ -239,7 +239,7 @@ impl Checker for Progress {
     }
 
     fn finish(&mut self, state: &State) -> Verdict {
-        if let Some(jobs) = state.activity.jobs.as_ref().filter(|_| !state.shape.has_leaders) {
+        if let Some(jobs) = state.activity.jobs.as_ref().filter(|_| !state.shape.has_leaders()) {
             return job_gaps::judge_progress(std::mem::take(&mut self.anomalies), jobs, state);
         }
         let bound = state

@@ -100,11 +100,11 @@ impl Signals {
 
 /// Returns `true` if a host answered as the leader after another host was elected, and no work confirms this.
 fn has_overlap(state: &State) -> bool {
-    if state.shape.holders > 1 {
+    if state.shape.holders() > 1 {
         let reigns = state.beliefs.reigns();
         return (0..reigns.len()).any(|new| {
             let still_leads = |old: &&ReignInterval| old.definitely_led_until() > reigns[new].first_evidence;
-            reigns[..new].iter().filter(still_leads).count() >= state.shape.holders
+            reigns[..new].iter().filter(still_leads).count() >= state.shape.holders()
         });
     }
     (state.beliefs.reigns().windows(2)).any(|pair| {
@@ -163,7 +163,7 @@ impl Checker for Signals {
                 "no leader showed a step-down, and two replicas acted as leaders at once"
             }
             (Some(_), false) => "the program showed its leader; no leader logged a step-down",
-            _ if !state.shape.has_leaders => "the program showed its jobs",
+            _ if !state.shape.has_leaders() => "the program showed its jobs",
             _ => "the program showed every signal of the plan",
         };
         let caveat = state.writes.caveat().map_or(String::new(), |it| format!("; {it}"));

@@ -107,7 +107,7 @@ impl State {
             header: shared.clone(),
             shape,
             beliefs: Beliefs::default(),
-            holders: match shape.has_leaders && !shape.is_keyed {
+            holders: match shape.is_cluster() {
                 true => Holders::of_shape(shape, &header.plan),
                 false => Holders::default(),
             },
@@ -289,7 +289,7 @@ impl State {
     /// Returns `true` if the leadership is a lock that is taken and released all the time, and needs no final holder.
     /// For the hosts of a run with keys, this holds whenever no key needs a leader.
     pub fn is_released_often(&self) -> bool {
-        self.shape.is_keyed || self.holders.is_released_often("")
+        self.shape.is_keyed() || self.holders.is_released_often("")
     }
 
     pub fn promise_for(&self, guarantee: Guarantee) -> Option<&Promise> {

@@ -86,7 +86,7 @@ fn earlier_holders(reign: usize, state: &State) -> Vec<&ReignInterval> {
     let is_open = |old: &&ReignInterval| (old.end.as_ref()).is_none_or(|(end, _)| *end > reigns[reign].first_evidence);
     let mut holders = Vec::from_iter(reigns[..reign].iter().filter(is_open));
     holders.sort_by_key(|old| std::cmp::Reverse(old.definitely_led_until()));
-    holders.truncate(state.shape.holders);
+    holders.truncate(state.shape.holders());
     holders
 }
 
@@ -183,7 +183,7 @@ impl Stretch {
             }
             Reason::Surplus => {
                 hosts.extend(earlier_holders(self.reign, state).iter().map(|old| old.host));
-                let (others, holders) = (name::format_list(hosts[1..].iter().copied()), state.shape.holders);
+                let (others, holders) = (name::format_list(hosts[1..].iter().copied()), state.shape.holders());
                 title = format!("more than {holders} hosts led, and none of them stepped down within {bound}");
                 let cause = format!("{host} took a permit while {others} held all {holders}");
                 (cause, reigns[self.reign].first_evidence, host, "had no free permit")
@@ -241,13 +241,13 @@ impl StepDown {
         if state.header.promises.iter().any(|promise| promise.from_lost_contact) {
             reasons.extend((self.contact.lost_since(old.host, &state.header.hosts)).map(Reason::LostContact));
         }
-        if state.shape.holders > 1 {
+        if state.shape.holders() > 1 {
             let others = state
                 .newest_reigns
                 .values()
                 .map(|index| &state.beliefs.reigns()[*index]);
             let earlier = others.filter(|other| other.end.is_none() && other.first_evidence < old.first_evidence);
-            reasons.extend((earlier.count() >= state.shape.holders).then_some(Reason::Surplus));
+            reasons.extend((earlier.count() >= state.shape.holders()).then_some(Reason::Surplus));
             return reasons;
         }
         let mut successor = None;

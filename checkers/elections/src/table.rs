@@ -141,7 +141,7 @@ const DOUBTS: [(&str, Doubt); 5] = [
         "Only writes show the leaders or the jobs that are missing, and the tap may have missed writes.",
         |fact, state| {
             matches!(fact.kind, Kind::Vacancy | Kind::QuietVacancy)
-                && (state.shape.follows_writes || state.shape.starting_write.is_some())
+                && (state.shape.follows_writes() || state.shape.starting_write().is_some())
                 && state.writes.problem(&state.header, &state.fault_log).is_some()
         },
     ),

@@ -118,7 +118,7 @@ impl Removal {
     /// A program that shuts down may keep its lock until it exits.
     fn has_stepped_down(&self, holders: &Holders, state: &State) -> bool {
         let is_terminated = self.faults.values().any(|it| matches!(it, Action::Terminate { .. }));
-        let leads = match state.shape.is_keyed {
+        let leads = match state.shape.is_keyed() {
             true => self
                 .keys
                 .iter()
@@ -126,7 +126,7 @@ impl Removal {
                 .any(|(host, _)| host == self.victim),
             false => state.beliefs.believes_it_leads(self.victim),
         };
-        state.shape.has_leaders && !is_terminated && !leads
+        state.shape.has_leaders() && !is_terminated && !leads
     }
 
     /// Two members have no majority without each other. Such a pair exists only to replace a member that has stopped.
@@ -152,8 +152,8 @@ impl Removal {
         let claim = state.belief_from_event.filter(|it| it.leadership_claim().is_some());
         let (host, key) = match (event.added(), claim) {
             (Some((host, AddedEvent::KeyElected { key, .. })), _) => (host, key.as_str()),
-            (Some((host, it)), _) if !state.shape.has_leaders && state.shape.started_job(it).is_some() => (host, ""),
-            (_, Some(claim)) if state.shape.has_leaders && !state.shape.is_keyed => (claim.host, ""),
+            (Some((host, it)), _) if !state.shape.has_leaders() && state.shape.started_job(it).is_some() => (host, ""),
+            (_, Some(claim)) if state.shape.is_cluster() => (claim.host, ""),
             _ => return,
         };
         if host != self.victim && !self.fellows.contains(&host) {
@@ -192,7 +192,7 @@ impl Removal {
     fn describe(&self, (standby, answer): (Name, Position), state: &State) -> Fact {
         let Removal { victim, began, .. } = *self;
         // A standby can have the role, and get no work.
-        let sees_only_work = state.shape.has_leaders && crate::has_only_work(&state.header);
+        let sees_only_work = state.shape.has_leaders() && crate::has_only_work(&state.header);
         let what = if sees_only_work { " the work" } else { "" };
         let title = format!("nobody took over{what} from {victim} within {}", bound(state));
         let mut story = vec![
@@ -203,7 +203,7 @@ impl Removal {
                 answer.index
             ),
         ];
-        let key = self.keys.first().filter(|_| state.shape.is_keyed);
+        let key = self.keys.first().filter(|_| state.shape.is_keyed());
         story.extend(key.map(|key| format!("The key {key} had no successor.")));
         story.push("If the system must not fail over here, set await-takeover = false.".into());
         fact(Guarantee::Recovery, title, story, &[began, answer], &[victim]).of_kind(table::Kind::NoTakeover)
@@ -212,17 +212,17 @@ impl Removal {
 
 /// Returns the keys that need a successor if `victim` is removed.
 fn keys_of(victim: Name, holders: &Holders, state: &State) -> BTreeSet<String> {
-    if state.shape.is_keyed {
-        let has_room = state.shape.holders.min(state.observed_hosts().count() - 1);
+    if state.shape.is_keyed() {
+        let has_room = state.shape.holders().min(state.observed_hosts().count() - 1);
         let is_own = |key: &&str| {
             let is_lasting = !holders.is_released_often(key) && holders.of(key).count() <= has_room;
             is_lasting && holders.of(key).any(|(host, _)| host == victim)
         };
         return holders.required_keys().filter(is_own).map(String::from).collect();
     }
-    let leads = match state.shape.has_leaders {
+    let leads = match state.shape.has_leaders() {
         true => state.beliefs.believes_it_leads(victim),
-        false => !state.shape.has_schedule && holders.last_worker(state.observed_hosts()) == Some(victim),
+        false => !state.shape.has_schedule() && holders.last_worker(state.observed_hosts()) == Some(victim),
     };
     BTreeSet::from_iter(leads.then(String::new))
 }
@@ -256,7 +256,7 @@ impl Takeovers {
                 continue;
             }
             let keys = keys_of(victim, holders, state);
-            let is_semaphore = state.shape.holders > 1 && !state.shape.is_keyed;
+            let is_semaphore = state.shape.holders() > 1 && !state.shape.is_keyed();
             let has_data = state.header.plan.deploy.has_clients() && step.action.cut_links().is_none();
             let is_stale = |host: &Name| has_data && state.faults.are_separated(victim, *host);
             let leaders = state.beliefs.leaders().iter().copied();
@@ -311,7 +311,7 @@ impl Checker for Takeovers {
             // One host takes only one permit of a semaphore.
             removal
                 .fellows
-                .extend(successor.filter(|_| state.shape.holders > 1 && !state.shape.is_keyed));
+                .extend(successor.filter(|_| state.shape.holders() > 1 && !state.shape.is_keyed()));
             removal.note_successor(event, state);
             successor = successor.or(event.body.host().filter(|_| removal.keys.is_empty()));
             match (&event.body, event.kind) {
@@ -330,7 +330,7 @@ impl Checker for Takeovers {
     fn finish(&mut self, state: &State) -> Verdict {
         // Only the whole run shows whether its keys are the locks of single jobs.
         let required = BTreeSet::from_iter(self.holders.iter().flat_map(Holders::required_keys));
-        let counts = |key: &String| !state.shape.is_keyed || required.contains(key.as_str());
+        let counts = |key: &String| !state.shape.is_keyed() || required.contains(key.as_str());
         let missed = self.missed.drain(..).filter(|(keys, _)| keys.iter().any(counts));
         let found = Vec::from_iter(missed.map(|(_, found)| found.judge(state)));
         let counts = [

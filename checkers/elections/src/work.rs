@@ -180,7 +180,7 @@ impl<'a> Overlap<'a> {
         };
         let is_of_writes = proof[0].1.is_write;
         let units = if is_of_writes { "writes" } else { "lines" };
-        let mut story = vec![match state.shape.follows_writes {
+        let mut story = vec![match state.shape.follows_writes() {
             true => format!("{names} wrote alternately."),
             false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
         }];
@@ -205,8 +205,8 @@ impl<'a> Overlap<'a> {
             true => format!("{names} {all} ran {} {time}", Vec::from_iter(kinds).join(" or ")),
             false => format!("{names} {all} did the work '{pattern}' {time}"),
         };
-        if state.shape.holders > 1 {
-            title += &format!(", although only {} may", state.shape.holders);
+        if state.shape.holders() > 1 {
+            title += &format!(", although only {} may", state.shape.holders());
         }
         let (from, to) = self.interval();
         let found = fact(Guarantee::ExclusiveWork, title, story, &evidence, &hosts).lasting(from, to);
@@ -265,7 +265,7 @@ impl Checker for Work {
         let (mut longest, mut lasting, mut anomalies) = (Nanos::ZERO, 0.0, Vec::new());
         for overlap in [written, logged]
             .iter()
-            .flat_map(|it| overlaps(it, state.shape.holders))
+            .flat_map(|it| overlaps(it, state.shape.holders()))
         {
             let (found, duration) = (overlap.describe(state), overlap.duration(state));
             if found.severity == Severity::Violation || duration > excuses::notice_time(state) {
@@ -282,7 +282,9 @@ impl Checker for Work {
             anomalies.push(found);
         }
         let summary = match anomalies.len() as u64 {
-            0 if state.shape.holders > 1 => format!("at most {} replicas worked at the same time", state.shape.holders),
+            0 if state.shape.holders() > 1 => {
+                format!("at most {} replicas worked at the same time", state.shape.holders())
+            }
             0 => "no two replicas worked at the same time".to_string(),
             n if lasting > 0.0 => format!(
                 "{} of double work, until the end of the run",

@@ -123,7 +123,7 @@ fn late_writes(writes: &[Write], elections: &[(Name, Nanos)], state: &State) -> 
         };
         let new = elected(before.host, after.at.time + SIGNAL_LAG).filter(|at| *at <= write.at.time);
         // Without another signal, the late write itself begins a reign.
-        let old = match state.shape.follows_writes {
+        let old = match state.shape.follows_writes() {
             true => new.and_then(|new| elected(write.host, new)),
             false => elected(write.host, write.at.time + SIGNAL_LAG),
         };
@@ -173,7 +173,7 @@ impl Checker for WriteOrder {
         let mut findings = Findings::default();
         for ((key, ..), writes) in &mut self.accepted {
             writes.sort_by_key(|write| write.ended);
-            let led = key.as_deref().filter(|_| state.shape.is_keyed).unwrap_or_default();
+            let led = key.as_deref().filter(|_| state.shape.is_keyed()).unwrap_or_default();
             let elections = self.elections.get(led).map(Vec::as_slice).unwrap_or_default();
             for mut found in wrong_tokens(writes)
                 .into_iter()

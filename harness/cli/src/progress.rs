@@ -62,7 +62,7 @@ impl RunProgress {
             printed_at: Nanos::ZERO,
             phase: RunPhase::Setup,
             limit: plan.time_limit,
-            jobs: (!plan.shape.has_leaders).then_some(0),
+            jobs: (!plan.shape.has_leaders()).then_some(0),
             beliefs: Beliefs::default(),
             open_faults: BTreeMap::new(),
             faults: 0,

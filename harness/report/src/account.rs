@@ -100,7 +100,7 @@ impl<'a> Narrator<'a> {
         timeline: &'a Timeline,
         logs: &'a Logs,
     ) -> Narrator<'a> {
-        let has_leaders = run.header.plan.shape.has_leaders;
+        let has_leaders = run.header.plan.shape.has_leaders();
         let is_notable = |event: &&Event| match event.body {
             Body::Fault(_) | Body::Heal(_) => event.kind == Kind::Ok,
             Body::Elected { .. } | Body::Deposed { .. } => has_leaders,
@@ -292,7 +292,7 @@ impl<'a> Narrator<'a> {
         events.sort_by_key(|event| (!is_involved(event), std::cmp::Reverse(event.index)));
         let tell = |event: &&Event| {
             let importance = [Importance::OtherLeadership, Importance::Leadership][usize::from(is_involved(event))];
-            let text = match (&event.body, self.run.header.plan.shape.follows_writes) {
+            let text = match (&event.body, self.run.header.plan.shape.follows_writes()) {
                 (Body::Elected { host, .. }, true) => format!("{host} began to write."),
                 (Body::Deposed { .. }, true) => return None,
                 (body, _) => phrases::change_of_host(body)?,

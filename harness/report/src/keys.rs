@@ -44,14 +44,14 @@ pub(crate) struct Keys {
 pub(crate) fn timeline_and_keys(run: &TypedRun) -> (Timeline, Keys) {
     let shape = run.header.plan.shape;
     let (mut timeline, mut keys) = (Timeline::of(run.header, run.events), Keys::default());
-    if shape.is_keyed {
+    if shape.is_keyed() {
         (keys, timeline.outages) = Keys::of(run);
     }
     // With several holders, the next election need not replace the previous leader.
-    if !shape.has_leaders || shape.holders > 1 {
+    if !shape.has_leaders() || shape.holders() > 1 {
         (timeline.outages.failovers, timeline.outages.unmeasured) = (Vec::new(), 0);
     }
-    if !shape.has_leaders {
+    if !shape.has_leaders() {
         timeline.host_timelines.iter_mut().for_each(|lane| lane.reigns.clear());
     }
     (timeline, keys)
@@ -64,7 +64,7 @@ pub(crate) fn key_of(run: &TypedRun, anomaly: &Anomaly) -> Option<String> {
         .iter()
         .filter_map(|index| run.events.get(*index as usize));
     events.find_map(|event| match event.write() {
-        Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape.is_keyed),
+        Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape.is_keyed()),
         None => Some(event.without_key()?.0.to_string()),
     })
 }

@@ -134,7 +134,7 @@ pub fn format_run_briefly(run: &TypedRun, logs: &Logs, report: Option<&str>, opt
 
 fn faults_and_leaders(run: &TypedRun, timeline: &Timeline, keys: &Keys, max: usize) -> String {
     let (mut beliefs, shape) = (Beliefs::default(), run.header.plan.shape);
-    for event in run.events.iter().filter(|_| shape.has_leaders) {
+    for event in run.events.iter().filter(|_| shape.has_leaders()) {
         beliefs.apply_event(event);
     }
     // The leaders of more than one key would displace the faults.

@@ -122,7 +122,7 @@ impl Attention {
     }
 
     fn find_rivals(&mut self) {
-        let most = self.holders.shape().holders;
+        let most = self.holders.shape().holders();
         let mut rivals = BTreeSet::new();
         self.contested.retain(|key, highest| {
             let is_overtaken = |epoch: Epoch| most == 1 && !epoch.is_none() && epoch < *highest;
@@ -153,10 +153,10 @@ impl Attention {
         self.holders.apply_event(event);
         let shape = self.holders.shape();
         match event.added() {
-            Some((_, AddedEvent::Lock(lock))) if lock.change != LockChange::Renewed && shape.has_leaders => {
+            Some((_, AddedEvent::Lock(lock))) if lock.change != LockChange::Renewed && shape.has_leaders() => {
                 self.last_change = event.time;
             }
-            Some((host, AddedEvent::Job { key, .. })) if shape.has_job_ends && self.jobs.len() < MAX_KEYS => {
+            Some((host, AddedEvent::Job { key, .. })) if shape.has_job_ends() && self.jobs.len() < MAX_KEYS => {
                 if let Some(other) = self.jobs.insert(key.clone(), host) {
                     self.suspect([host, other], event.time);
                 }
@@ -179,20 +179,20 @@ impl Attention {
             }
             Body::Worked { host, .. } => self.note_work(key, host, time),
             // In a pool of workers, a reign is only a time with jobs.
-            Body::Elected { host, .. } | Body::Deposed { host, .. } if !self.holders.shape().has_leaders => {
+            Body::Elected { host, .. } | Body::Deposed { host, .. } if !self.holders.shape().has_leaders() => {
                 self.disturbed = None;
                 self.update(host, |it| it.is_outdated = true);
             }
             Body::Elected { epoch, .. } => {
                 // The election for one key says nothing about the others.
-                self.disturbed.take_if(|_| !self.holders.shape().is_keyed);
+                self.disturbed.take_if(|_| !self.holders.shape().is_keyed());
                 self.last_election = time;
                 let epochs = self.holders.of(key).map(|(_, claim)| claim.epoch);
                 let highest = self.contested.entry(key.to_string()).or_insert(epoch);
                 *highest = epochs.fold(*highest, Epoch::max);
                 self.note_change(time);
             }
-            Body::Deposed { .. } if self.holders.of(key).count() >= self.holders.shape().holders => {
+            Body::Deposed { .. } if self.holders.of(key).count() >= self.holders.shape().holders() => {
                 self.note_change(time);
             }
             Body::Deposed { .. } | Body::Fault(_) | Body::Exited { .. } => {

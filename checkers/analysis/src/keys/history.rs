@@ -140,7 +140,7 @@ impl KeyedHistory {
             return;
         }
         if let Some((key, body)) = event.without_key() {
-            if matches!(body, Body::Effects { .. }) && self.holders.shape().has_job_rows {
+            if matches!(body, Body::Effects { .. }) && self.holders.shape().has_job_rows() {
                 return;
             }
             self.holders.apply_event(event);
@@ -407,7 +407,7 @@ impl<'a> Selection<'a> {
     /// Decides about the answers of one host before the event `before`.
     fn select(&mut self, host: usize, before: u64) {
         let leaders = self.hosts.iter().filter(|cursor| cursor.claim.is_some()).count();
-        let is_contested = self.history.needs_all_answers || leaders > self.history.holders.shape().holders;
+        let is_contested = self.history.needs_all_answers || leaders > self.history.holders.shape().holders();
         let cursor = &mut self.hosts[host];
         let (start, end) = (cursor.passed, cursor.count_before(before));
         if start == end {

@@ -110,7 +110,7 @@ impl Holders {
                 self.apply_to_key(key, &body, at);
             }
             Some(_) => {}
-            None if self.shape.has_leaders && !self.shape.is_keyed => self.apply_to_key("", &event.body, at),
+            None if self.shape.is_cluster() => self.apply_to_key("", &event.body, at),
             None => {}
         }
         let started = match &event.body {
@@ -206,7 +206,8 @@ impl Holders {
             .keys
             .values()
             .filter(|key| key.was_released && key.holders.is_empty());
-        let are_lasting = !self.has_declared_keys && (!self.shape.is_keyed || released.count() * 2 <= self.keys.len());
+        let are_lasting =
+            !self.has_declared_keys && (!self.shape.is_keyed() || released.count() * 2 <= self.keys.len());
         let required = self.keys.iter().filter(move |(_, key)| key.is_declared || are_lasting);
         required.map(|(name, _)| name.as_str())
     }
@@ -227,7 +228,7 @@ impl Holders {
         let mut hosts = hosts;
         let is_settled = |key: &Key| {
             let (is_held, is_taken_again) = (!key.holders.is_empty(), key.last_election >= Some(since));
-            key.holders.len() <= shape.holders
+            key.holders.len() <= shape.holders()
                 && match key.is_released_often() {
                     true => is_held || is_taken_again,
                     false => is_held && key.last_change + STABLE <= now,
@@ -243,6 +244,6 @@ impl Holders {
         now >= since + self.min_recovery
             && hosts.all(|host| answers.iter().any(|belief| belief.host == host))
             && (!shape.has_steady_jobs() || self.last_jobs.values().any(|job| job.time >= since))
-            && (!shape.has_leaders || is_agreed || are_keys_settled())
+            && (!shape.has_leaders() || is_agreed || are_keys_settled())
     }
 }

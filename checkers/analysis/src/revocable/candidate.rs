@@ -141,7 +141,7 @@ impl<'a> Candidate<'a> {
     /// Returns `true` if the server or the time of the grant shows that the leader is the holder.
     fn is_attributed(&self, grants: &[&Grant], reign: &Reign) -> bool {
         let (run, newest) = (reign.run, reign.elections.last());
-        let is_alone = run.shape.holders == 1 && (self.has_key || !run.shape.is_keyed);
+        let is_alone = run.shape.holders() == 1 && (self.has_key || !run.shape.is_keyed());
         // After a loss of contact, a witness finds the same grant again.
         let mut unended = grants
             .iter()
@@ -214,7 +214,7 @@ impl<'a> Candidate<'a> {
     /// Returns `true` if the requests of the standbys decide for this lock, and against `other`.
     fn is_more_wanted(&self, other: &Candidate, reign: &Reign) -> bool {
         // With keys, the standbys may want the lock of another key.
-        let may_decide = reign.run.servers == Servers::Own && (self.has_key || !reign.run.shape.is_keyed);
+        let may_decide = reign.run.servers == Servers::Own && (self.has_key || !reign.run.shape.is_keyed());
         let is_comparable = other.sees_requests || (self.is_contended() && self.server == other.server);
         may_decide && reign.is_settled() && is_comparable && !self.is_rewritten && self.demand > other.demand
     }

@@ -100,7 +100,7 @@ impl LockEvidence {
                 self.jobs.extend(job.map(|key| (event.time, key.to_string())));
             }
             (.., Body::Fault(_) | Body::Heal(_)) if event.kind == Kind::Invoke => self.faults.push(event.time),
-            (.., body) if !self.shape.is_keyed => self.apply_to_key("", body, event.time),
+            (.., body) if !self.shape.is_keyed() => self.apply_to_key("", body, event.time),
             _ => {}
         }
         for host in event.killed_or_exited_hosts() {

@@ -68,9 +68,9 @@ fn body(words: &[&str], server: Name) -> Body {
 /// Returns the lock of c1 at 30 s with its servers, or the error. The failure timeout is 5 s. Each step of `script`
 /// begins with its second. `setting` has the kind of the servers, and may have `attached`, `shared` and `keyed`.
 fn choice(setting: &str, script: &str) -> String {
-    let shape = LeaderShape {
-        is_keyed: setting.contains("keyed"),
-        ..LeaderShape::default()
+    let shape = match setting.contains("keyed") {
+        true => LeaderShape::Keys(splitbrain_core::model::Leaders::ONE, None),
+        false => LeaderShape::default(),
     };
     let servers = match setting {
         _ if setting.contains("attached") => Servers::Attached,

@@ -86,14 +86,14 @@ impl Scans {
     pub fn evidence(&mut self, state: &State) -> Result<Evidence, String> {
         let mut leaders = final_leaders(state);
         // With keys, each leader may have only the rows of its own keys.
-        if state.shape.is_keyed && leaders.iter().all(|leader| self.scans.contains_key(leader)) {
+        if state.shape.is_keyed() && leaders.iter().all(|leader| self.scans.contains_key(leader)) {
             for other in leaders.split_off(leaders.len().min(1)) {
                 let values = self.scans[&other].values.clone();
                 if let Some(scan) = self.scans.get_mut(&leaders[0]) {
                     scan.values.extend(values);
                 }
             }
-        } else if state.shape.is_keyed {
+        } else if state.shape.is_keyed() {
             return Err("a final leader did not report its rows".into());
         }
         let losses = Vec::from_iter(

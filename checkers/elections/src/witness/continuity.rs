@@ -31,7 +31,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     applies: |header| {
         let logs_both = |it: &Observe| it.elected.is_some() && it.deposed.is_some() && !it.is_sampled();
         let plan = &header.plan;
-        plan.has_witnesses() && plan.shape.holders == 1 && plan.deploy.judged_signal().is_some_and(logs_both)
+        plan.has_witnesses() && plan.shape.holders() == 1 && plan.deploy.judged_signal().is_some_and(logs_both)
     },
     new: || Box::new(AtEnd(judge)),
 };

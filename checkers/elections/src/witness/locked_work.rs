@@ -34,7 +34,7 @@ const CONFIRMATION: Nanos = Nanos::millis(500);
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "no replica works while the lock server names another holder",
-    applies: |header| header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape.holders == 1,
+    applies: |header| header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape.holders() == 1,
     new: || Box::new(AtEnd(judge)),
 };
 

@@ -248,7 +248,7 @@ impl Model {
         let has_prefix = self.deploy.witness.as_ref().is_some_and(|keys| keys.prefix.is_some());
         if !self.has_witnesses() {
             Some("a witness: use a program with the table observe, and a lock server that [deploy.witness] allows")
-        } else if !self.shape.has_leaders {
+        } else if !self.shape.has_leaders() {
             Some("an election, because it ends no lock of a job: add elected or work to the table observe")
         } else if self.placement.is_attached() && !has_prefix {
             Some("to know which locks of an attached server it may end: set prefix in [deploy.witness]")

@@ -17,27 +17,41 @@ pub fn has_key_group(pattern: &str) -> bool {
 
 /// What leads, and how many hosts may lead it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderShape {
-    /// Number of hosts that may lead one key at the same time.
+pub enum LeaderShape {
+    /// The whole cluster has a leader, or several holders.
+    Cluster(Leaders, Option<Jobs>),
+    /// Each key has its own leader, or several holders.
+    Keys(Leaders, Option<Jobs>),
+    /// A pool of workers, of which the plan observes only the jobs.
+    Pool(Jobs),
+}
+
+/// The leaders of the cluster, or of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leaders {
+    /// Number of hosts that may lead at the same time.
     pub holders: usize,
-    /// Whether reigns have keys.
-    pub is_keyed: bool,
-    /// `false` for a pool of workers, of which the plan observes only the jobs.
-    pub has_leaders: bool,
-    /// Whether the log or the writes show when each job ran.
-    pub has_job_lines: bool,
-    /// Whether the log shows the end of each job.
-    pub has_job_ends: bool,
-    /// Whether the effects have one row for each job.
-    pub has_job_rows: bool,
-    /// Whether a pattern of `writes` has the group `job`.
-    pub has_job_writes: bool,
-    /// Position of the first such pattern, if its writes stand for the starts of jobs because no line shows them.
-    pub starting_write: Option<usize>,
-    /// Whether the runner derives the reigns from the accepted writes, because the plan has no other signal.
-    pub follows_writes: bool,
-    /// Whether the jobs run only at the ticks of a schedule.
-    pub has_schedule: bool,
+    /// Whether they make no claims, and are known only by their writes.
+    pub only_write: bool,
+}
+
+impl Leaders {
+    /// One leader, which shows that it leads.
+    pub const ONE: Leaders = Leaders {
+        holders: 1,
+        only_write: false,
+    };
+}
+
+/// What a run sees of its jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Jobs {
+    has_lines: bool,
+    /// Position of the first pattern of `writes` that has the group `job`.
+    write: Option<usize>,
+    has_ends: bool,
+    has_rows: bool,
+    has_schedule: bool,
 }
 
 impl Default for LeaderShape {
@@ -60,84 +74,147 @@ impl LeaderShape {
         };
         let shows_leaders = |signal: &Observe| signal.is_sampled() || signal.elected.is_some() || signal.work.is_some();
         let has_signal = signal.is_none_or(shows_leaders);
-        let logs_jobs = signal.is_some_and(|it| it.job.is_some());
-        let job_pattern = deploy.write_patterns().iter().position(|it| has_group(it, "job"));
-        let starting_write = job_pattern.filter(|_| !logs_jobs);
-        let (has_job_lines, has_job_rows) = (logs_jobs || job_pattern.is_some(), deploy.has_column(Column::Job));
-        LeaderShape {
+        let jobs = Jobs {
+            has_lines: signal.is_some_and(|it| it.job.is_some()),
+            write: deploy.write_patterns().iter().position(|it| has_group(it, "job")),
+            has_ends: signal.is_some_and(|it| it.finished.is_some()),
+            has_rows: deploy.has_column(Column::Job),
+            has_schedule: deploy.schedule.is_some(),
+        };
+        let jobs = (jobs.has_lines || jobs.write.is_some() || jobs.has_rows).then_some(jobs);
+        let leaders = Leaders {
             holders: deploy.holders.map_or(1, |holders| holders.get() as usize),
-            is_keyed: signal.map_or(deploy.keys.is_some(), has_keys),
-            has_leaders: !(has_job_lines || has_job_rows) || has_signal || deploy.has_work(),
-            has_job_lines,
-            has_job_ends: signal.is_some_and(|it| it.finished.is_some()),
-            has_job_rows,
-            has_job_writes: job_pattern.is_some(),
-            starting_write,
-            follows_writes: !has_signal && (deploy.has_work() || starting_write.is_some()),
-            has_schedule: has_job_lines && deploy.schedule.is_some(),
+            only_write: !has_signal && deploy.has_work(),
+        };
+        match jobs {
+            Some(jobs) if !has_signal && !deploy.has_work() => LeaderShape::Pool(jobs),
+            _ if signal.map_or(deploy.keys.is_some(), has_keys) => LeaderShape::Keys(leaders, jobs),
+            _ => LeaderShape::Cluster(leaders, jobs),
         }
+    }
+
+    fn leaders(self) -> Option<Leaders> {
+        match self {
+            LeaderShape::Cluster(leaders, _) | LeaderShape::Keys(leaders, _) => Some(leaders),
+            LeaderShape::Pool(_) => None,
+        }
+    }
+
+    fn jobs(self) -> Option<Jobs> {
+        match self {
+            LeaderShape::Cluster(_, jobs) | LeaderShape::Keys(_, jobs) => jobs,
+            LeaderShape::Pool(jobs) => Some(jobs),
+        }
+    }
+
+    /// Returns `false` for a pool of workers.
+    pub fn has_leaders(self) -> bool {
+        self.leaders().is_some()
+    }
+
+    /// Returns `true` if the whole cluster has leaders, without keys.
+    pub fn is_cluster(self) -> bool {
+        matches!(self, LeaderShape::Cluster(..))
+    }
+
+    /// Returns `true` if reigns have keys.
+    pub fn is_keyed(self) -> bool {
+        matches!(self, LeaderShape::Keys(..))
+    }
+
+    /// Returns the number of hosts that may lead one key, or run one job, at the same time.
+    pub fn holders(self) -> usize {
+        self.leaders().map_or(1, |leaders| leaders.holders)
     }
 
     /// Returns `true` if the whole cluster has one leader.
     pub fn is_single(self) -> bool {
-        self.has_leaders && !self.is_keyed && self.holders == 1
+        self.leading_hosts() == 1
     }
 
     /// Returns `true` if the run judges jobs.
     pub fn has_jobs(self) -> bool {
-        self.has_job_lines || self.has_job_rows
+        self.jobs().is_some()
+    }
+
+    /// Returns `true` if the log or the writes show when each job ran.
+    pub fn has_job_lines(self) -> bool {
+        self.jobs().is_some_and(|jobs| jobs.has_lines || jobs.write.is_some())
+    }
+
+    /// Returns `true` if the log shows the end of each job.
+    pub fn has_job_ends(self) -> bool {
+        self.jobs().is_some_and(|jobs| jobs.has_ends)
+    }
+
+    /// Returns `true` if the effects have one row for each job.
+    pub fn has_job_rows(self) -> bool {
+        self.jobs().is_some_and(|jobs| jobs.has_rows)
+    }
+
+    /// Returns `true` if a pattern of `writes` has the group `job`.
+    pub fn has_job_writes(self) -> bool {
+        self.jobs().is_some_and(|jobs| jobs.write.is_some())
+    }
+
+    /// Returns the first such pattern, if its writes stand for the starts of jobs because no line shows them.
+    pub fn starting_write(self) -> Option<usize> {
+        self.jobs().filter(|jobs| !jobs.has_lines)?.write
+    }
+
+    /// Returns `true` if the jobs run only at the ticks of a schedule.
+    pub fn has_schedule(self) -> bool {
+        self.has_job_lines() && self.jobs().is_some_and(|jobs| jobs.has_schedule)
+    }
+
+    /// Returns `true` if the reigns follow from the accepted writes, because the plan has no other signal.
+    pub fn follows_writes(self) -> bool {
+        (self.leaders()).map_or(self.starting_write().is_some(), |leaders| leaders.only_write)
     }
 
     /// Returns `true` if a lack of jobs shows that the system does not work.
     pub fn has_steady_jobs(self) -> bool {
-        self.has_job_lines && !self.has_schedule
+        self.has_job_lines() && !self.has_schedule()
     }
 
     /// Returns `true` if nothing is judged between two ticks, so that the run skips its waits and needs no speed.
     pub fn skips_waits(self) -> bool {
-        self.has_schedule && !self.has_leaders
+        self.has_schedule() && !self.has_leaders()
     }
 
     /// Returns `true` if the leaders make no claims, and are known only by their writes.
     pub fn has_only_writers(self) -> bool {
-        self.follows_writes && self.has_leaders
+        self.leaders().is_some_and(|leaders| leaders.only_write)
     }
 
     /// Returns the job whose start `event` shows.
     pub fn started_job(self, event: &AddedEvent) -> Option<&str> {
         match event {
             AddedEvent::Job { key, .. } => Some(key.as_str()),
-            AddedEvent::Wrote(write) if self.starting_write == Some(write.pattern) => write.accepted_job(),
+            AddedEvent::Wrote(write) if self.starting_write() == Some(write.pattern) => write.accepted_job(),
             _ => None,
         }
     }
 
     /// Returns the key whose leader may send `write`. A run without keys has the key `""`.
     pub fn key_of(self, write: &WriteEvent) -> Option<&str> {
-        if self.is_keyed { write.key.as_deref() } else { Some("") }
+        if self.is_keyed() {
+            write.key.as_deref()
+        } else {
+            Some("")
+        }
     }
 
     /// Returns the shape of the history of one key.
     pub fn of_one_key(self) -> LeaderShape {
-        LeaderShape {
-            holders: self.holders,
-            is_keyed: false,
-            has_leaders: true,
-            has_job_lines: false,
-            has_job_ends: false,
-            has_job_rows: false,
-            has_job_writes: false,
-            starting_write: None,
-            follows_writes: self.follows_writes,
-            has_schedule: false,
-        }
+        LeaderShape::Cluster(self.leaders().unwrap_or(Leaders::ONE), None)
     }
 
     /// Returns how many hosts may answer at the same time that they lead.
     pub fn leading_hosts(self) -> usize {
-        match self.has_leaders && !self.is_keyed {
-            true => self.holders,
-            false => usize::MAX,
+        match self {
+            LeaderShape::Cluster(leaders, _) => leaders.holders,
+            LeaderShape::Keys(..) | LeaderShape::Pool(_) => usize::MAX,
         }
     }
 }

@@ -9,7 +9,7 @@ const MIN_IDLE: Nanos = Nanos::secs(2);
 impl Model {
     /// Returns how long a replica leads after its last accepted write, if writes are the only signal.
     pub fn write_idle(&self) -> Nanos {
-        let timeout = self.deploy.failure_timeout.filter(|_| self.shape.has_leaders);
+        let timeout = self.deploy.failure_timeout.filter(|_| self.shape.has_leaders());
         let idle = self.deploy.judged_signal().and_then(|signal| signal.idle);
         idle.unwrap_or(MIN_IDLE.max(timeout.unwrap_or_default()))
     }
@@ -17,7 +17,7 @@ impl Model {
     /// Returns `true` if the writes of different replicas must follow the order of their reigns.
     pub fn orders_writes(&self) -> bool {
         let is_ordered = |pattern: &String| !has_group(pattern, "job") || has_group(pattern, "token");
-        self.shape.holders == 1 && self.deploy.write_patterns().iter().any(is_ordered)
+        self.shape.holders() == 1 && self.deploy.write_patterns().iter().any(is_ordered)
     }
 
     /// Returns what this plan lacks for the fault of a write.
@@ -27,7 +27,7 @@ impl Model {
             Some("the key writes in the table observe")
         } else if !matches!(self.placement, Sandbox | Containers | ComposeProject) {
             Some("hosts that the run creates in local, docker or compose")
-        } else if !self.shape.has_job_writes && (fault == WriteFault::LostAnswer || !self.orders_writes()) {
+        } else if !self.shape.has_job_writes() && (fault == WriteFault::LostAnswer || !self.orders_writes()) {
             Some("the group (?P<job>...) in observe.writes, to recognize a repeated write")
         } else {
             None

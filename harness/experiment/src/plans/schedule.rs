@@ -223,7 +223,7 @@ pub(crate) fn check(plan: &Model) -> Result<(), String> {
             "schedule moves the clocks of programs that the run starts on this machine: use local, docker, or a \
              compose file"
         }
-        _ if !plan.shape.has_schedule && !signal.is_some_and(|it| it.survey) => {
+        _ if !plan.shape.has_schedule() && !signal.is_some_and(|it| it.survey) => {
             "schedule needs the start of the job: add job to the table observe, or the group job to writes"
         }
         _ if deploy.failure_timeout.is_none() => "schedule needs failure-timeout: set it to the time of the job's lock",

@@ -19,7 +19,7 @@ impl RunSteps {
         let mut programs = deploy.server.iter().chain([&deploy.candidate]);
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),
-            goals: match (shape.has_leaders, deploy.has_work()) {
+            goals: match (shape.has_leaders(), deploy.has_work()) {
                 (false, _) => ["the first jobs", "the next job"],
                 (true, true) => [
                     "the first leader",

@@ -130,10 +130,10 @@ impl<'a> Course<'a> {
         if let Some(servers) = election_locks::lock_servers(plan, grants, beliefs.reigns()) {
             course.servers = servers;
         }
-        for reign in beliefs.reigns().iter().filter(|_| plan.shape.has_leaders) {
+        for reign in beliefs.reigns().iter().filter(|_| plan.shape.has_leaders()) {
             let is_own = |(at, why): &&(splitbrain_core::event::Position, ReignEndReason)| {
                 let event = run.events.get(at.index as usize);
-                (*why != ReignEndReason::Died && !plan.shape.follows_writes)
+                (*why != ReignEndReason::Died && !plan.shape.follows_writes())
                     || event.is_some_and(|it| matches!(it.body, Body::Exited { .. }))
             };
             course.reigns.push(Reign {

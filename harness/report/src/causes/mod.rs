@@ -77,7 +77,7 @@ impl Reading {
         anomalies.retain(|it| it.severity == Severity::Violation || !it.is_brief_overlap() || has_writes);
         let key = anomalies.iter().find_map(|anomaly| key_of(run, anomaly));
         anomalies.retain(|anomaly| key_of(run, anomaly).is_none_or(|own| Some(own) == key));
-        let of_key = plan.shape.is_keyed.then(|| history_of_key(run, key));
+        let of_key = plan.shape.is_keyed().then(|| history_of_key(run, key));
         let mut log = GrantLog::default();
         run.events.iter().for_each(|event| log.apply_event(event));
         let course = Course::new(run, &log, of_key.as_deref().unwrap_or(run.events));
@@ -113,7 +113,7 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     }
     let mut clues = match anomaly.guarantee {
         ExclusiveWork if course.plan.shape.has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
-        Exclusion | StepDown | ExclusiveWork if course.plan.shape.has_leaders => overlaps::clues(course, anomaly),
+        Exclusion | StepDown | ExclusiveWork if course.plan.shape.has_leaders() => overlaps::clues(course, anomaly),
         ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
         Recovery | Progress | Standbys => Vec::from_iter(vacancies::clue(course, anomaly)),
         OrderedEffects => match requests::of_order(course, anomaly) {

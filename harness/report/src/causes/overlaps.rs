@@ -14,7 +14,7 @@ const LATE_LINES: usize = 2;
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     let own = || course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
     let mut clues = Vec::from_iter(own().filter_map(|reign| late_work(course, reign, anomaly)));
-    if course.plan.shape.holders > 1 {
+    if course.plan.shape.holders() > 1 {
         return clues;
     }
     for old in own().filter(|old| old.from <= anomaly.to && anomaly.from <= old.ended) {

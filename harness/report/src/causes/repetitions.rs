@@ -20,7 +20,7 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         _ => None,
     };
     let key = anomaly.evidence.iter().find_map(key_of);
-    let Some(key) = key.filter(|_| !course.plan.shape.has_leaders && course.has_lock()) else {
+    let Some(key) = key.filter(|_| !course.plan.shape.has_leaders() && course.has_lock()) else {
         return Vec::new();
     };
     let runs = Vec::from_iter(course.jobs.iter().filter(|job| job.key == *key).take(MAX_RUNS));
@@ -35,7 +35,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let fact = (of_clocks(course, first, second, &hits)).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
-        false if course.plan.shape.starting_write.is_some() => Some(Fact::JobWrittenTwice),
+        false if course.plan.shape.starting_write().is_some() => Some(Fact::JobWrittenTwice),
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });
@@ -131,7 +131,7 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
         let is_in_job = |fault: &Fault| first.finished.is_none_or(|end| fault.from <= end + SLACK);
         hits.iter().any(|(effect, fault)| wanted(*effect) && is_in_job(fault))
     };
-    let has_ends = course.plan.shape.has_job_ends;
+    let has_ends = course.plan.shape.has_job_ends();
     let is_broken_off = has_ends && first.finished.is_none();
     let has_restarted = course.start_of(first.host, second.from + course.lease) > first.from;
     let began_cut_off = |job: &Job| {

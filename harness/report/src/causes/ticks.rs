@@ -14,7 +14,7 @@ fn tick<'a>(event: &'a TypedEvent) -> Option<&'a TickEvent> {
 
 /// Returns `None` if the anomaly is not about the calendar.
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
-    let evidence = course.plan.shape.has_schedule.then_some(&anomaly.evidence)?;
+    let evidence = course.plan.shape.has_schedule().then_some(&anomaly.evidence)?;
     let events = course
         .run
         .events

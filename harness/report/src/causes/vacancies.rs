@@ -16,7 +16,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         (grants::idle_holder(course, time).or_else(|| grants::silent_session(course, time)))
             .or_else(|| free_lock(course, anomaly, time, removal.is_some()))
     };
-    if !course.has_lock() || course.plan.shape.holders > 1 {
+    if !course.has_lock() || course.plan.shape.holders() > 1 {
         return None;
     } else if let Some(clue) = of_witness() {
         return Some(clue);
@@ -38,7 +38,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     if let (Guarantee::Progress, [(Effect::LosesServer, fault)]) = (anomaly.guarantee, &hits[..]) {
         let clue = Clue::new(Fact::StalledByOneServer, host).lasting(time.min(fault.to) - anomaly.from);
         return Some(clue.about(&fault.description));
-    } else if !course.plan.shape.has_leaders {
+    } else if !course.plan.shape.has_leaders() {
         return without_jobs(course, anomaly);
     } else if !shows_elections(course) {
         return Some(Clue::new(Fact::Vacant, host));
@@ -77,7 +77,7 @@ fn removal<'a>(course: &'a Course, anomaly: &Anomaly) -> Option<(Effect, &'a Fau
     let hits = course.hits(host, anomaly.to - course.notice(), anomaly.to);
     let overlap = |fault: &Fault| fault.to.min(anomaly.to) - fault.from.max(anomaly.from);
     let longest = hits.into_iter().max_by_key(|(_, fault)| overlap(fault));
-    longest.filter(|(_, fault)| course.plan.shape.has_leaders && overlap(fault) * 2 > anomaly.to - anomaly.from)
+    longest.filter(|(_, fault)| course.plan.shape.has_leaders() && overlap(fault) * 2 > anomaly.to - anomaly.from)
 }
 
 /// Returns `true` unless the lock was free, or an idle standby may have taken it unseen.
@@ -109,7 +109,7 @@ fn free_lock(course: &Course, anomaly: &Anomaly, time: Nanos, is_during_fault: b
     // After an outage of the servers, the replicas may ask in vain.
     let mut hits = course.hits(host, Nanos::ZERO, time).into_iter();
     let had_outage = hits.any(|(_, fault)| course.candidates().all(|it| course.effect(fault, it).is_some()));
-    let is_left = !had_outage && grants::was_free(course, time) && course.plan.shape.has_leaders;
+    let is_left = !had_outage && grants::was_free(course, time) && course.plan.shape.has_leaders();
     let key = course.locks.first().filter(|_| is_left)?.key;
     Some(Clue::new(Fact::LeftLockFree, host).lasting(course.notice()).about(key))
 }

@@ -25,14 +25,14 @@ pub fn charts_section(run: &TypedRun, timeline: &Timeline, with_failovers: bool)
         section #availability aria-labelledby="availability-h" {
             h2 #availability-h { "Availability and latency during faults" }
             (figures(&ops, what))
-            @if shape.has_leaders { (leadership(timeline, shape)) }
+            @if shape.has_leaders() { (leadership(timeline, shape)) }
             @if with_failovers { (failover_table(run, timeline)) }
             details.card {
                 summary { "Charts of throughput, latency, leaders and failovers" }
                 (counts(timeline, &bins, what))
                 (latency(timeline, &bins, what))
-                @if shape.has_leaders && !shape.is_keyed { (leaders(timeline)) }
-                @if shape.has_leaders && shape.holders == 1 { (failover_chart(timeline)) }
+                @if shape.is_cluster() { (leaders(timeline)) }
+                @if shape.has_leaders() && shape.holders() == 1 { (failover_chart(timeline)) }
             }
         }
     }

@@ -33,7 +33,7 @@ pub(super) struct Pace {
 impl Pace {
     pub fn new(pacing: Pacing, plan: &Model) -> Pace {
         // Keys and jobs change their hosts without any fault.
-        let has_one_leader = plan.shape.has_leaders && !plan.shape.is_keyed;
+        let has_one_leader = plan.shape.is_cluster();
         Pace {
             pacing,
             after: plan.speed_after,

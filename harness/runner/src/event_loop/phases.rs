@@ -42,7 +42,7 @@ impl Loop<'_> {
 
     pub(super) fn has_first_leader(&self) -> bool {
         // A candidate of the protocol can report only the reigns of its keys.
-        self.state.view.has_leader() || (self.state.holders.shape().is_keyed && self.state.holders.elections() > 0)
+        self.state.view.has_leader() || (self.state.holders.shape().is_keyed() && self.state.holders.elections() > 0)
     }
 
     /// Explains why the setup phase has timed out.
@@ -64,7 +64,7 @@ impl Loop<'_> {
         }
         match self.state.hosts_without_status().join(", ").as_str() {
             "" if self.writers.is_some() => format!("no request that matches writes was accepted within {limit}"),
-            "" if !self.state.holders.shape().has_leaders => {
+            "" if !self.state.holders.shape().has_leaders() => {
                 format!(
                     "no job ran within {limit}: for rare jobs, set schedule in [deploy], or increase the option \
                      recovery"

@@ -53,7 +53,7 @@ struct Replica {
 impl Writers {
     /// Returns `None` if the plan has another signal.
     pub fn of(plan: &Model) -> Option<Writers> {
-        (plan.shape.follows_writes).then(|| Writers::new(plan.shape, plan.write_idle()))
+        (plan.shape.follows_writes()).then(|| Writers::new(plan.shape, plan.write_idle()))
     }
 
     fn new(shape: LeaderShape, idle: Nanos) -> Writers {
@@ -108,12 +108,12 @@ impl Writers {
     /// Returns the events that must precede that of `write`.
     pub fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
         let (mut events, shape) = (Vec::new(), self.shape);
-        let is_signal = write.is_accepted() && write.job.is_none() == shape.has_leaders;
+        let is_signal = write.is_accepted() && write.job.is_none() == shape.has_leaders();
         let runs = self.hosts.get(&host).is_some_and(|it| it.started <= write.sent);
         let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
             return events;
         };
-        let is_exclusive = shape.has_leaders && shape.holders == 1;
+        let is_exclusive = shape.has_leaders() && shape.holders() == 1;
         let mut writers = self.keys.remove(key).unwrap_or_default();
         let highest = writers.iter().filter_map(|it| it.token).max();
         for old in writers.extract_if(.., |it| it.host == host && it.token < highest && highest < write.token) {
@@ -156,7 +156,7 @@ impl Writers {
             };
             events.push((host, elected));
         }
-        if self.shape.is_keyed {
+        if self.shape.is_keyed() {
             let key = key.to_string();
             let elected = AddedEvent::KeyElected {
                 key,
@@ -179,7 +179,7 @@ impl Writers {
 
     fn end(&mut self, key: &str, writer: &Writer, why: &str, events: &mut Vec<(Name, Body)>) {
         let Writer { host, reign, .. } = *writer;
-        if self.shape.is_keyed {
+        if self.shape.is_keyed() {
             let (key, why) = (key.to_string(), why.to_string());
             events.push((host, AddedEvent::KeyDeposed { key, reign, why }.into_body(host)));
         }
@@ -200,9 +200,9 @@ mod tests {
     /// Returns the changes that the writes cause: `+c1` is an election, and `-c1:a` ends a reign of the key `a`. Each
     /// write has a time in milliseconds, a host and further fields. Only c1 and c2 run.
     fn changes(is_keyed: bool, writes: impl IntoIterator<Item = (u64, &'static str, Value)>) -> String {
-        let shape = LeaderShape {
-            is_keyed,
-            ..LeaderShape::default()
+        let shape = match is_keyed {
+            true => LeaderShape::Keys(splitbrain_core::model::Leaders::ONE, None),
+            false => LeaderShape::default(),
         };
         let (mut writers, mut events) = (Writers::new(shape, Nanos::secs(5)), Vec::new());
         writers.hosts = ["c1", "c2"].map(|it| (it.parse().unwrap(), Replica::default())).into();

@@ -100,9 +100,9 @@ impl Stage {
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
         let can_revoke = server.is_some_and(|it| it != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
         let shapes = [
-            (Shape::Jobs, shape.has_job_lines),
-            (Shape::Schedules, shape.has_schedule),
-            (Shape::Keys, shape.has_leaders && !shape.is_single()),
+            (Shape::Jobs, shape.has_job_lines()),
+            (Shape::Schedules, shape.has_schedule()),
+            (Shape::Keys, shape.has_leaders() && !shape.is_single()),
             (Shape::Clients, deploy.has_clients()),
             (Shape::Writes, !deploy.write_patterns().is_empty()),
         ];

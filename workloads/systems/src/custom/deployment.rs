@@ -167,7 +167,7 @@ impl<'a> Deployment<'a> {
             .map(|it| [&it.elected, &it.deposed]);
         let signals = Vec::from_iter(signals.into_iter().flatten().flatten().cloned());
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
-        let has_keys = observe == deploy.judged_signal() && self.plan.shape.is_keyed;
+        let has_keys = observe == deploy.judged_signal() && self.plan.shape.is_keyed();
         let settings = FollowedUnits {
             units: deploy.targets.iter().find(|target| target.host == host)?.units.clone(),
             pipe: observe.map(|_| observer::PIPE.to_string()),
@@ -360,8 +360,8 @@ fn key_settings(plan: &Model, is_judged: bool) -> KeySettings {
     let signal = plan.deploy.judged_signal().filter(|_| is_judged);
     KeySettings {
         observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
-        is_keyed: is_judged && plan.shape.is_keyed,
-        is_pool: is_judged && !plan.shape.has_leaders && !plan.shape.follows_writes,
+        is_keyed: is_judged && plan.shape.is_keyed(),
+        is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
         columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     for (role, observe) in [("candidate", deploy.candidate.observe.as_ref()), ("server", server)] {
         let observe = observe.filter(|it| plan.subject != Subject::Database || Some(*it) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
-            signal::check_with_keys(&observe.released(), &observe.further_keys(), plan.shape.has_job_rows)
+            signal::check_with_keys(&observe.released(), &observe.further_keys(), plan.shape.has_job_rows())
         });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
     }
@@ -182,7 +182,7 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
     if deploy.leads_by_writes() {
         return Some("the writes that each server acknowledges to the clients".into());
     }
-    if LeaderShape::of(deploy).follows_writes {
+    if LeaderShape::of(deploy).follows_writes() {
         let patterns = observe.write_patterns().join("' or '");
         return Some(format!("the accepted writes that match '{patterns}'"));
     }

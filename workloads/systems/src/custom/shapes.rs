@@ -20,7 +20,8 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     let job_lines = signal
         .iter()
         .flat_map(|it| [("job", &it.job), ("finished", &it.finished)]);
-    let is_named_by_tick = shape.has_schedule && signal.is_some_and(|it| !it.job.as_deref().is_some_and(has_key_group));
+    let is_named_by_tick =
+        shape.has_schedule() && signal.is_some_and(|it| !it.job.as_deref().is_some_and(has_key_group));
     for (name, pattern) in job_lines.filter_map(|(name, pattern)| Some((name, pattern.as_ref()?))) {
         if is_named_by_tick && has_key_group(pattern) {
             return Err("only finished has the group key: add it to job, or remove it".into());
@@ -35,10 +36,10 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
         .filter(|host| host.accepts_operations)
         .count();
     let work = signal.and_then(|signal| signal.work.as_deref());
-    let has_key_lines = shape.is_keyed && signal.is_some_and(|signal| signal.elected.is_some());
+    let has_key_lines = shape.is_keyed() && signal.is_some_and(|signal| signal.elected.is_some());
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
     let lacks_order =
-        |it: &String| has_group(it, "token") && (shape.holders > 1 || (has_group(it, "job") && !shape.is_single()));
+        |it: &String| has_group(it, "token") && (shape.holders() > 1 || (has_group(it, "job") && !shape.is_single()));
     let problems = [
         (
             deploy.has_candidates() && server.is_some_and(|it| it.further_keys() != ObserveKeys::default()),
@@ -46,7 +47,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
              from [deploy.server.observe]",
         ),
         (
-            deploy.keys.is_some() && !shape.is_keyed,
+            deploy.keys.is_some() && !shape.is_keyed(),
             "keys in [deploy] needs a signal with keys, such as elected = 'acquired (?P<key>\\S+)'",
         ),
         (
@@ -54,11 +55,11 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
             "keys in [deploy] is empty: list the keys that must have a leader, or remove it",
         ),
         (
-            shape.is_keyed && work.is_some_and(|work| !has_key_group(work)),
+            shape.is_keyed() && work.is_some_and(|work| !has_key_group(work)),
             "the leaders have keys, so work needs the group (?P<key>...) too",
         ),
         (
-            shape.is_keyed && signal.is_some_and(|it| it.work_patterns().any(|it| !has_group(it, "key"))),
+            shape.is_keyed() && signal.is_some_and(|it| it.work_patterns().any(|it| !has_group(it, "key"))),
             "the leaders have keys, so each pattern of writes needs the group (?P<key>...) or (?P<job>...)",
         ),
         (
@@ -72,11 +73,11 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
              run start the project",
         ),
         (
-            deploy.holders.is_some() && !shape.has_leaders,
+            deploy.holders.is_some() && !shape.has_leaders(),
             "holders needs leaders: add elected and deposed to the table observe, or remove holders",
         ),
         (
-            shape.holders > 1 && shape.holders >= candidates,
+            shape.holders() > 1 && shape.holders() >= candidates,
             "holders allows all replicas to lead, so the run could not fail: increase --candidates",
         ),
         (
@@ -109,12 +110,12 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
             "job accepts only the column writer beside it"
         }
         () if has(Column::Job) => return Ok(()),
-        () if !shape.has_leaders || shape.holders > 1 => {
+        () if !shape.has_leaders() || shape.holders() > 1 => {
             "several hosts may write at once, so only jobs can be judged: set columns = [\"job\", \"writer\"]"
         }
         () if !has(Column::Writer) => "columns needs writer or job",
-        () if shape.is_keyed && !has(Column::Key) => "the leaders have keys: set columns = [\"key\", \"writer\"]",
-        () if !shape.is_keyed && has(Column::Key) => {
+        () if shape.is_keyed() && !has(Column::Key) => "the leaders have keys: set columns = [\"key\", \"writer\"]",
+        () if !shape.is_keyed() && has(Column::Key) => {
             "the column key needs a signal with keys; for work that runs once, name the column job"
         }
         () => return Ok(()),
@@ -127,10 +128,10 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     use Guarantee::*;
     let shape = plan.shape;
     promises.retain(|promise| match promise.guarantee {
-        OrderedEffects => !shape.has_job_rows || plan.orders_writes(),
-        Exclusion | FinalAgreement | Stability if shape.follows_writes => false,
-        LeaderPerEpoch | EpochsInRealTime => shape.has_leaders && shape.holders == 1,
-        EpochsPerObserver | Exclusion | FinalAgreement | Stability | StepDown => shape.has_leaders,
+        OrderedEffects => !shape.has_job_rows() || plan.orders_writes(),
+        Exclusion | FinalAgreement | Stability if shape.follows_writes() => false,
+        LeaderPerEpoch | EpochsInRealTime => shape.has_leaders() && shape.holders() == 1,
+        EpochsPerObserver | Exclusion | FinalAgreement | Stability | StepDown => shape.has_leaders(),
         _ => true,
     });
     let new = |guarantee, holds, reason: &str| promise(guarantee, holds, &format!("{reason}; {CHANGEABLE}"));
@@ -140,7 +141,7 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
             new(ExactlyOnce, Holds::Always, "the plan names jobs that run once"),
         );
     }
-    if shape.has_job_ends {
+    if shape.has_job_ends() {
         let holds = Holds::Unless(vec![FaultKind::Pause, FaultKind::Clock]);
         let reason = "a lease protects a job while processes and clocks run";
         add_or_replace_promise(promises, new(ExclusiveWork, holds, reason));

@@ -12,7 +12,7 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
     let of_figures = figures.filter_map(|figure| match figure.name.as_str() {
         WITHOUT_TAKEOVER => Some("nobody took over".to_string()),
         WITHOUT_MAJORITY => Some("nobody took over, and no standby had a majority".to_string()),
-        "missed ticks" if figure.value > 0.0 && !model.shape.has_schedule => {
+        "missed ticks" if figure.value > 0.0 && !model.shape.has_schedule() => {
             Some(format!("missed ticks: {}", figure.value))
         }
         _ => None,
@@ -38,7 +38,7 @@ fn have_all_crashed(header: &Header, verdicts: &[Verdict]) -> bool {
 fn may_miss_job(plan: &Model) -> bool {
     let job = plan.deploy.judged_signal().and_then(|it| it.job.as_ref());
     let mut triggers = plan.script.iter().flat_map(|fault| &fault.when);
-    !plan.shape.has_job_ends && job.is_some_and(|job| triggers.any(|it| it.to_string() == format!("log:{job}")))
+    !plan.shape.has_job_ends() && job.is_some_and(|job| triggers.any(|it| it.to_string() == format!("log:{job}")))
 }
 
 /// Describes the termination that is the first of `events`, if its grace period has run out.

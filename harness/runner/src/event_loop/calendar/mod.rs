@@ -93,7 +93,7 @@ impl Calendar {
             passage: Some(Passage::FirstTick),
             moved: None,
             // Compose has started the programs with the date of the machine.
-            restart: (plan.placement == Placement::ComposeProject && plan.shape.has_schedule)
+            restart: (plan.placement == Placement::ComposeProject && plan.shape.has_schedule())
                 .then_some(Restart::Wanted(Nanos::ZERO)),
             episode: 0,
             wants_second_tick: false,
@@ -159,7 +159,7 @@ impl Calendar {
         let tick = self.ticks.get(self.goal)?;
         Some(match passage {
             // A survey goes on until its reader has seen enough.
-            _ if !self.plan.shape.has_schedule => Nanos::MAX,
+            _ if !self.plan.shape.has_schedule() => Nanos::MAX,
             Passage::Episode(number) => tick.due - placement::lead(&self.plan, number),
             Passage::SecondTick => tick.due,
             Passage::FirstTick if self.has_job() => tick.due,

@@ -55,7 +55,7 @@ impl Stride {
             last_renewal: None,
             has_ticked: false,
             // A survey does not know its shape.
-            has_lease: plan.shape.has_schedule && plan.shape.has_leaders,
+            has_lease: plan.shape.has_schedule() && plan.shape.has_leaders(),
         }
     }
 
@@ -68,7 +68,7 @@ impl Stride {
             }
             (_, Some((_, AddedEvent::Tick(tick)))) if tick.step == TickStep::Due => self.has_ticked = true,
             (_, Some((host, AddedEvent::JobFinished { .. }))) => _ = self.tasks.remove(&(host, Task::Job)),
-            (_, Some((host, added))) if self.shape.started_job(added).is_some() => match self.shape.has_job_ends {
+            (_, Some((host, added))) if self.shape.started_job(added).is_some() => match self.shape.has_job_ends() {
                 true => _ = self.tasks.insert((host, Task::Job), date + TASK_TIME),
                 false => real_time = JOB_TIME,
             },
