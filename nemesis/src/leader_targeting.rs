@@ -228,7 +228,7 @@ impl LeaderTargeting {
                     self.answers.insert(*host, ("works", claim.epoch));
                 }
             }
-            _ if event.added().is_some() => {
+            _ if event.body.is_added() => {
                 for watched in self.watched.iter_mut().filter(|watched| !watched.is_power_cut) {
                     let host = watched.host;
                     if let Some(key) = (watched.key).filter(|key| self.holders.of(key).all(|(other, _)| other != host))

@@ -8,7 +8,6 @@
 //! can decide a verdict: the last ones before each change, the first ones after a start, a phase or an unreadable
 //! status, and all answers of a leader that has a reason to step down.
 use super::holders::Holders;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{MAX_KEYS, TypedEvent, TypedHeader};
@@ -121,7 +120,7 @@ impl KeyedHistory {
         if self.has_too_many_keys {
             return;
         }
-        if let Some((host, AddedEvent::KeyWorked { key, line })) = event.added() {
+        if let Some((host, key, line)) = event.body.key_work() {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
                 let position = self.work.push(event.position(), host, line);
                 self.change_key(key, |key| key.work.push(position));

@@ -66,9 +66,9 @@ impl<'a> TypedEvent<'a> {
     /// Returns an error if a program has overwritten the unknown fields of the event.
     #[inline]
     pub fn decode(event: &'a Event) -> Result<TypedEvent<'a>, String> {
-        let added = match event.body.is_added() {
-            true => event.body.decode_added()?.map(Arc::new),
-            false => None,
+        let added = match event.body.encoded_added() {
+            Some(_) => event.body.decode_added()?.map(Arc::new),
+            None => None,
         };
         Ok(TypedEvent::new(event, added))
     }
@@ -95,7 +95,8 @@ impl<'a> TypedEvent<'a> {
         }
     }
 
-    /// Returns the host and the content of an event that is no variant of [`Body`].
+    /// Returns the host and the content of an event that is no variant of [`Body`]. The exception is `key-worked`,
+    /// which is most of a history with keys, and which [`Body::key_work`] reads without a copy.
     #[inline]
     pub fn added(&self) -> Option<(Name, &AddedEvent)> {
         self.added.as_deref().map(|(host, added)| (*host, added))
@@ -114,14 +115,18 @@ impl<'a> TypedEvent<'a> {
     #[inline]
     pub fn worker(&self) -> Option<Name> {
         match (&self.body, self.added()) {
-            (&Body::Worked { host, .. }, _) | (_, Some((host, AddedEvent::KeyWorked { .. }))) => Some(host),
+            (&Body::Worked { host, .. }, _) => Some(host),
             (_, Some((host, AddedEvent::Wrote(write)))) => write.is_work().then_some(host),
-            _ => None,
+            _ => self.body.key_work().map(|(host, ..)| host),
         }
     }
 
     /// Returns the key of an event about leadership, and the event as a run without keys has it.
     pub fn without_key(&self) -> Option<(&str, Body)> {
+        if let Some((host, key, line)) = self.body.key_work() {
+            let line = line.to_string();
+            return Some((key, Body::Worked { host, line }));
+        }
         let (host, added) = self.added()?;
         added.of_key(host)
     }

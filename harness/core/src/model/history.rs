@@ -29,9 +29,9 @@ impl DecodedHistory {
         let fresh = is_edited.then(|| DecodedHistory::of(history));
         let decoded = fresh.as_ref().unwrap_or(self);
         let mut added = decoded.added.iter().cloned();
-        let events = history.events.iter().map(|event| match event.body.is_added() {
-            true => TypedEvent::new(event, added.next()),
-            false => TypedEvent::new(event, None),
+        let events = history.events.iter().map(|event| match event.body.encoded_added() {
+            Some(_) => TypedEvent::new(event, added.next()),
+            None => TypedEvent::new(event, None),
         });
         read(&decoded.header, &Vec::from_iter(events))
     }

@@ -85,18 +85,33 @@ impl Body {
         }
     }
 
-    /// Returns all that [`Body::decode_added`] reads of an added event.
-    pub(crate) fn encoded_added(&self) -> Option<impl std::hash::Hash> {
-        match self {
-            Body::Surveyed { host, sighting } => Some((host, parts_of_carrier(sighting)?)),
+    /// Returns the host and the JSON of an added event other than `key-worked`.
+    #[inline]
+    pub(crate) fn encoded_added(&self) -> Option<(Name, &str)> {
+        match self.carrier()? {
+            (host, None, json) => Some((host, json)),
             _ => None,
         }
+    }
+
+    /// Returns the host, the key and the line of an event `key-worked`.
+    #[inline]
+    pub fn key_work(&self) -> Option<(Name, &str, &str)> {
+        self.carrier().and_then(|(host, key, line)| Some((host, key?, line)))
+    }
+
+    #[inline]
+    fn carrier(&self) -> Option<(Name, Option<&str>, &str)> {
+        let Body::Surveyed { host, sighting } = self else {
+            return None;
+        };
+        parts_of_carrier(sighting).map(|(pointer, value)| (*host, pointer, value))
     }
 
     /// Returns `true` if this value holds an added event.
     #[inline]
     pub fn is_added(&self) -> bool {
-        matches!(self, Body::Surveyed { sighting, .. } if parts_of_carrier(sighting).is_some())
+        self.carrier().is_some()
     }
 }
 
