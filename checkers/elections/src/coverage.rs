@@ -59,7 +59,7 @@ impl Coverage {
     fn summary(&self, state: &State) -> String {
         let effective = state.fault_effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
-        let elections = match &state.jobs {
+        let elections = match &state.activity.jobs {
             Some(jobs) if !state.shape.has_leaders() => {
                 count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs")
             }
