@@ -20,6 +20,9 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 
+/// Name of the figure with the longest time without a job, or zero if this time is within the normal rhythm.
+pub const JOB_OUTAGE: &str = "job outage max";
+
 /// Returns the periods in which no fault was active, from the first fault to `end`.
 fn calm_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
     let (mut periods, mut healed) = (Vec::new(), None);
@@ -130,6 +133,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     };
     let seconds = |name: &str, time: Nanos| figure(name, time.as_secs_f64(), "s");
     (verdict.measurements).extend(longest.map(|gap| seconds("longest time without a job", gap)));
+    (verdict.measurements).extend(longest.map(|gap| seconds(JOB_OUTAGE, log.rhythm.outage(gap))));
     for (fault, gap) in gaps {
         let name = format!("time without a job (fault {})", fault.id.unwrap_or_default());
         verdict.measurements.push(seconds(&name, gap.duration));

@@ -21,7 +21,7 @@ use crate::findings::count;
 use crate::keys::name_others;
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_analysis::activity::{JobLog, JobRun, Runs, missed_ticks};
+use splitbrain_analysis::activity::{JobLog, JobRun, Runs, missing_rows};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeSet;
@@ -237,26 +237,25 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
     Verdict::new(checker, summary, found.into_iter().map(|(_, found)| found).collect())
 }
 
-/// Returns the number of ticks that were overdue when the run ended. No later key shows that they are missing.
-fn ticks_after_last_job(log: &JobLog, state: &State) -> u64 {
-    let end = state.phases.get(&RunPhase::Final);
-    let ticks = || {
-        (end?.time - log.starts.last()?.time)
-            .0
-            .checked_div(log.rhythm.usual_gap()?.0)
+/// Returns the number of missed ticks if the keys show it, and the end of the summary.
+fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
+    let [from, end] = [RunPhase::Faults, RunPhase::Final].map(|phase| Some(state.phases.get(&phase)?.time));
+    let (missed, place) = match log.starts.len() {
+        _ if state.shape.has_schedule() => return (None, String::new()),
+        ..2 => (
+            missing_rows(log.rows.keys().map(String::as_str)),
+            " between the first and the last row",
+        ),
+        _ => (log.key_ticks().map(|it| it.missed(from.unwrap_or_default(), end)), ""),
     };
-    ticks().filter(|ticks| *ticks > 2).map_or(0, |ticks| ticks - 1)
-}
-
-/// The keys can be consecutive although no job ran for long: they are a counter, or the scheduler has caught up.
-fn describe_missed(missed: u64, log: &JobLog) -> String {
-    let ticks = count(missed, "tick was", "ticks were");
-    let longest = log.starts.windows(2).map(|pair| pair[1].time - pair[0].time).max();
-    match longest.zip(log.rhythm.usual_gap()) {
-        Some((longest, usual)) if missed == 0 && longest > usual * 3 => format!("; no job ran for up to {longest}"),
-        Some(_) => format!("; {ticks} missed"),
-        None => format!("; {ticks} missed between the first and the last row"),
-    }
+    let longest = log.gaps(end.unwrap_or_default()).map(|gap| gap.duration).max();
+    let text = match (missed, longest.filter(|longest| *longest > log.rhythm.overdue())) {
+        // No tick is missing although no job ran for long: the keys are a counter, or the scheduler has caught up.
+        (None | Some(0), Some(longest)) => format!("; no job ran for up to {longest}"),
+        (Some(missed), _) => format!("; {} missed{place}", count(missed, "tick was", "ticks were")),
+        (None, None) => String::new(),
+    };
+    (missed, text)
 }
 
 fn once(log: &JobLog, state: &State) -> Verdict {
@@ -281,33 +280,26 @@ fn once(log: &JobLog, state: &State) -> Verdict {
     // A confirmation ends at its proof, before the last reading.
     let is_confirmation = state.header.plan.speed_after.is_some() && !state.phases.contains_key(&RunPhase::Final);
     let has_proof = is_confirmation && of_rows.len() + of_runs.len() > 0;
-    let period = log.rhythm.usual_gap().unwrap_or_default();
-    let (jobs, repeated, missed) = match (state.shape.has_job_rows(), &log.scan) {
+    let (jobs, repeated) = match (state.shape.has_job_rows(), &log.scan) {
         (true, None) if !has_proof => return unknown("the run ended before the effects were read"),
         (true, Some(Err(error))) => return unknown(&format!("failed to read the effects: {error}")),
         (true, _) if log.rows.is_empty() => return unknown("the command in [deploy.effects] printed no row"),
-        (true, _) => {
-            let missed = missed_ticks(log.rows.keys().map(|key| (key.as_str(), None)), period);
-            (log.rows.len(), of_rows.len(), missed)
-        }
+        (true, _) => (log.rows.len(), of_rows.len()),
         (false, _) if log.runs.is_empty() => return unknown("no job ran"),
         (false, _) => {
             if let Some(why) = sources.clone().find_map(|runs| doubt_about_keys(runs, state)) {
                 return unknown(&why);
             }
-            let first_runs = log
-                .runs
-                .iter()
-                .map(|(key, runs)| (key.as_str(), Some(runs[0].started.at.time)));
             let jobs = BTreeSet::from_iter(sources.flat_map(|runs| runs.keys()));
             let repeated = BTreeSet::from_iter(of_runs.iter().map(|(key, _)| *key));
-            (jobs.len(), repeated.len(), missed_ticks(first_runs, period))
+            (jobs.len(), repeated.len())
         }
     };
-    let mut summary = format!("{repeated} of {} ran more than once", count(jobs as u64, "job", "jobs"));
-    let missed = missed.filter(|_| !state.shape.has_schedule());
-    let missed = missed.map(|missed| missed + ticks_after_last_job(log, state));
-    summary.extend(missed.map(|missed| describe_missed(missed, log)));
+    let (missed, gaps) = missed_ticks(log, state);
+    let summary = format!(
+        "{repeated} of {} ran more than once{gaps}",
+        count(jobs as u64, "job", "jobs")
+    );
     let mut verdict = verdict(ONCE.name, summary, of_rows.into_iter().chain(of_runs).collect());
     verdict.measurements = vec![
         figure("jobs", jobs as f64, ""),

@@ -93,6 +93,8 @@ mod tests;
 
 pub use checker::{CheckerInfo, Judge};
 #[doc(hidden)]
+pub use job_gaps::JOB_OUTAGE;
+#[doc(hidden)]
 pub use lookout::lookout;
 pub use released::judge;
 use splitbrain_core::model::TypedHeader;

@@ -1,5 +1,5 @@
 //! Collects the runs of each job: from the lines `job` and `finished`, the writes, and the rows of the effects.
-use super::Rhythm;
+use super::{KeyTicks, Rhythm};
 use crate::clients::Gap;
 use crate::fault_log::{FaultLog, LoggedFault};
 use crate::ticks::TickLog;
@@ -127,32 +127,51 @@ impl JobLog {
             .any(|runs| runs.len() > 1 && runs.iter().any(is_open))
     }
 
+    /// Returns the keys of the jobs, if they are ticks.
+    pub fn key_ticks(&self) -> Option<KeyTicks> {
+        KeyTicks::of(
+            self.runs
+                .iter()
+                .map(|(key, runs)| (key.as_str(), runs[0].started.at.time)),
+        )
+    }
+
     /// Returns the last start at or before `time`, and the next one.
     pub fn starts_around(&self, time: Nanos) -> (Option<Position>, Option<Position>) {
         let (before, after) = self.starts.split_at(self.starts.partition_point(|at| at.time <= time));
         (before.last().copied(), after.first().copied())
     }
 
-    /// Returns each injected fault with the longest time without the start of a job that is charged to it. `end` is the
-    /// end of the run.
+    /// Returns the time from each start to the next one, or to `end`.
+    pub fn gaps(&self, end: Nanos) -> impl Iterator<Item = Gap> {
+        let normal = self.rhythm.overdue();
+        let starts = self.starts.iter().map(|at| at.time);
+        let next = starts.clone().skip(1).map(Some).chain([None]);
+        starts.zip(next).map(move |(from, next)| {
+            let duration = next.unwrap_or(end) - from;
+            // A run always ends at some time after its last job.
+            let ended = next.is_some() || duration <= normal;
+            Gap { duration, from, ended }
+        })
+    }
+
+    /// Returns each injected fault with the longest gap that is charged to it. A fault in which no gap began gets the
+    /// one in which it began itself.
     pub fn gaps_by_fault<'a>(&self, faults: &'a FaultLog, end: Nanos) -> Vec<(&'a LoggedFault, Gap)> {
         let lead = (self.rhythm.usual_gap().unwrap_or(Nanos::MAX) * 2).max(Nanos::millis(500));
-        let starts = self.starts.iter().map(|at| at.time);
-        let ends = starts.clone().skip(1).map(|to| (to, true)).chain([(end, false)]);
-        let mut longest = BTreeMap::<Option<u32>, Gap>::new();
-        for (from, (to, ended)) in starts.zip(ends) {
-            let (fault, duration) = (faults.fault_of_gap(from, to, lead), to - from);
-            let known = longest.entry(fault.and_then(|fault| fault.id)).or_default();
-            // A run always ends at some time after its last job.
-            let ended = ended || duration <= lead;
-            *known = std::cmp::max_by_key(*known, Gap { duration, from, ended }, |gap| gap.duration);
-        }
-        let none = Gap {
-            ended: true,
-            ..Gap::default()
-        };
+        let (gaps, mut longest) = (Vec::from_iter(self.gaps(end)), BTreeMap::<Option<u32>, Gap>::new());
         let injected = faults.faults().iter().filter(|fault| fault.id.is_some());
-        Vec::from_iter(injected.map(|fault| (fault, longest.get(&fault.id).copied().unwrap_or(none))))
+        for gap in &gaps {
+            let to = gap.from + gap.duration;
+            let fault = (faults.fault_of_gap(gap.from, to, lead)).or(injected.clone().next().filter(|it| it.from < to));
+            let known = longest.entry(fault.and_then(|fault| fault.id)).or_insert(*gap);
+            *known = std::cmp::max_by_key(*known, *gap, |gap| gap.duration);
+        }
+        let of_fault = |fault: &'a LoggedFault| {
+            let around = gaps[..gaps.partition_point(|gap| gap.from <= fault.from)].last();
+            Some((fault, *longest.get(&fault.id).or(around)?))
+        };
+        injected.filter_map(of_fault).collect()
     }
 
     fn add(&mut self, host: Name, event: &AddedEvent, at: Position) {

@@ -1,31 +1,89 @@
-//! Counts the ticks for which no job ran, if the keys of the jobs are the ticks of a schedule.
+//! Recognises jobs whose keys are the ticks of a schedule, and counts the ticks for which no job ran.
+//!
+//! A counter has a fixed step too, such as the number of an invoice. Keys are therefore *ticks* only if they are times
+//! of a clock, or if they keep pace with the run.
 use splitbrain_core::Nanos;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::UNIX_EPOCH;
 
-/// Fewest jobs that show the step of a schedule.
-const MIN_TICKS: usize = 4;
+/// Fewest keys that show a step, and fewest that show a pace without being times.
+const MIN_KEYS: usize = 3;
+const MIN_PACED_KEYS: usize = 5;
+/// Seconds since 1970 that can be the time of a run.
+const DATES: Range<f64> = 1.5e9..4e9;
 
-/// Returns the number of ticks between the first and the last job for which no job ran. Each element of `jobs` is a key
-/// and the time of its first run, if that is known. Returns `None` unless the keys are numbers or times with a fixed
-/// step.
-pub fn missed_ticks<'a>(jobs: impl Iterator<Item = (&'a str, Option<Nanos>)>, period: Nanos) -> Option<u64> {
-    let ticks = jobs.map(|(key, time)| Some((tick(key)?, time)));
-    let ticks = Vec::from_iter(ticks.collect::<Option<BTreeMap<_, _>>>()?);
-    let mut steps = Vec::from_iter(ticks.windows(2).map(|pair| pair[1].0 - pair[0].0));
+/// The keys of the jobs of a run, which are ticks.
+pub struct KeyTicks {
+    /// Each key with the time of its first run, in the order of the keys.
+    keys: Vec<(u64, Nanos)>,
+    step: u64,
+    /// Time from one tick to the next.
+    period: Nanos,
+    /// Whether the keys are times of a clock. Unlike a queue, a clock does not run out of jobs.
+    pub follow_clock: bool,
+}
+
+/// Returns the difference between most neighbours of the ascending `keys`.
+fn step(keys: &[u64]) -> Option<u64> {
+    let mut steps = Vec::from_iter(keys.windows(2).map(|pair| pair[1] - pair[0]));
     steps.sort_unstable();
-    let step = *steps.get(steps.len() / 2).filter(|_| ticks.len() >= MIN_TICKS)?;
-    if steps.iter().filter(|other| **other == step).count() * 2 <= steps.len() {
-        return None;
+    let step = *steps.get(steps.len() / 2).filter(|_| keys.len() >= MIN_KEYS)?;
+    (steps.iter().filter(|other| **other == step).count() * 2 > steps.len()).then_some(step)
+}
+
+/// Returns the number of keys that are missing between the first and the last one of rows, which have no times.
+pub fn missing_rows<'a>(keys: impl Iterator<Item = &'a str>) -> Option<u64> {
+    let mut keys = keys.map(tick).collect::<Option<Vec<_>>>()?;
+    keys.sort_unstable();
+    keys.dedup();
+    let step = step(&keys).filter(|_| keys.len() > MIN_KEYS)?;
+    Some(
+        keys.windows(2)
+            .map(|it| ((it[1] - it[0]) / step).saturating_sub(1))
+            .sum(),
+    )
+}
+
+impl KeyTicks {
+    /// Takes each key with the time of its first run. Returns `None` if the keys are no ticks.
+    pub(super) fn of<'a>(jobs: impl Iterator<Item = (&'a str, Nanos)> + Clone) -> Option<KeyTicks> {
+        let are_numbers = jobs.clone().all(|(key, _)| key.parse::<u64>().is_ok());
+        let keys = jobs.map(|(key, time)| Some((tick(key)?, time)));
+        let keys = Vec::from_iter(keys.collect::<Option<BTreeMap<_, _>>>()?);
+        let step = step(&Vec::from_iter(keys.iter().map(|(key, _)| *key)))?;
+        let neighbours = keys.windows(2).filter(|pair| pair[1].0 - pair[0].0 == step);
+        let mut gaps = Vec::from_iter(neighbours.map(|pair| pair[1].1 - pair[0].1));
+        gaps.sort_unstable();
+        let (median, key) = (gaps[gaps.len() / 2], keys[keys.len() / 2].0 as f64);
+        let is_even = |gap: &&Nanos| gap.0.abs_diff(median.0) < median.0 / 6;
+        let is_paced = keys.len() >= MIN_PACED_KEYS && gaps.iter().filter(is_even).count() * 4 >= gaps.len() * 3;
+        // A scheduler that catches up has no even pace. Its period shows if its keys count seconds or milliseconds.
+        let unit = [Nanos::secs(1), Nanos::millis(1)].into_iter().find(|unit| {
+            let span = (keys[keys.len() - 1].1 - keys[0].1).0 / (keys.len() as u64 - 1);
+            !are_numbers || (DATES.contains(&(key * unit.as_secs_f64())) && span * 2 >= (*unit * step).0)
+        });
+        let period = unit.map(|unit| unit * step).or(is_paced.then_some(median))?;
+        Some(KeyTicks {
+            follow_clock: unit.is_some() || DATES.contains(&(key / step as f64 * period.as_secs_f64())),
+            keys,
+            step,
+            period,
+        })
     }
-    let missed = |pair: &[(u64, Option<Nanos>)]| {
-        let missed = ((pair[1].0 - pair[0].0) / step).saturating_sub(1);
-        // A replica with a wrong clock runs ticks far outside of the run.
-        let elapsed = pair[0].1.zip(pair[1].1).map(|(from, to)| to - from);
-        let is_plausible = elapsed.is_none_or(|elapsed| missed.saturating_mul(period.0) <= elapsed.0 * 2);
-        if is_plausible { missed } else { 0 }
-    };
-    Some(ticks.windows(2).map(missed).sum())
+
+    /// Returns the number of ticks without a job from `from` to `end`, including those that are overdue at the end.
+    pub fn missed(&self, from: Nanos, end: Option<Nanos>) -> u64 {
+        let between = |pair: &[(u64, Nanos)]| {
+            let missed = ((pair[1].0 - pair[0].0) / self.step).saturating_sub(1);
+            // A replica with a wrong clock runs ticks far outside of the run.
+            let is_plausible = self.period * missed <= (pair[1].1 - pair[0].1) * 2;
+            if is_plausible && pair[1].1 >= from { missed } else { 0 }
+        };
+        let last = self.keys.iter().map(|(_, time)| *time).max().unwrap_or_default();
+        let due = end.map_or(0, |end| (end - last).0 / self.period.0);
+        self.keys.windows(2).map(between).sum::<u64>() + if due > 2 { due - 1 } else { 0 }
+    }
 }
 
 /// Reads a whole number, or a time such as `2026-01-31T12:00:05Z` or `12:00:05` as seconds.
@@ -53,11 +111,12 @@ fn tick(key: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
+    fn ticks(jobs: &[(&str, u64)]) -> Option<KeyTicks> {
+        KeyTicks::of(jobs.iter().map(|(key, second)| (*key, Nanos::secs(*second))))
+    }
+
     fn missed(jobs: &[(&str, u64)]) -> Option<u64> {
-        missed_ticks(
-            jobs.iter().map(|(key, second)| (*key, Some(Nanos::secs(*second)))),
-            Nanos::secs(1),
-        )
+        Some(ticks(jobs)?.missed(Nanos::ZERO, None))
     }
 
     #[test]
@@ -78,5 +137,21 @@ mod tests {
     #[test]
     fn the_tick_of_a_wrong_clock_is_no_gap() {
         assert_eq!(missed(&[("1", 1), ("2", 2), ("3", 3), ("4", 4), ("3603", 3)]), Some(0));
+    }
+
+    #[test]
+    fn a_counter_without_a_pace_has_no_ticks() {
+        assert_eq!(missed(&[("1", 1), ("2", 2), ("3", 6), ("4", 8), ("5", 9)]), None);
+        let paced = ticks(&[("1", 1), ("2", 2), ("3", 3), ("4", 4), ("5", 5)]).unwrap();
+        assert!(!paced.follow_clock);
+    }
+
+    #[test]
+    fn the_ticks_after_the_last_job_have_the_period_of_the_keys() {
+        let keys = Vec::from_iter((0..5).map(|n| (1_800_000_000 + n * 10).to_string()));
+        let catches_up = Vec::from_iter(keys.iter().map(String::as_str).zip([0, 40, 40, 40, 40]));
+        let ticks = ticks(&catches_up).unwrap();
+        assert!(ticks.follow_clock);
+        assert_eq!(ticks.missed(Nanos::ZERO, Some(Nanos::secs(105))), 5);
     }
 }

@@ -12,7 +12,7 @@ mod rhythm;
 mod work;
 
 pub use jobs::{JobLog, JobRun, Runs};
-pub use missed_ticks::missed_ticks;
+pub use missed_ticks::{KeyTicks, missing_rows};
 pub use rhythm::Rhythm;
 pub use work::{Line, Shift, WorkLog};
 

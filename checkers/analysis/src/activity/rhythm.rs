@@ -84,6 +84,12 @@ impl Rhythm {
             .max(MIN_SILENCE)
     }
 
+    /// Returns the outage that a gap is: all of it if a beat is missing in it, and otherwise zero.
+    pub fn outage(&self, gap: Nanos) -> Nanos {
+        let is_normal = self.usual_gap().is_some_and(|usual| gap * 2 <= usual * 3);
+        if is_normal { Nanos::ZERO } else { gap }
+    }
+
     /// Returns `true` if a silence of `bound` would prove nothing.
     pub fn is_too_rare_for(&self, bound: Nanos) -> bool {
         self.usual_gap().is_none_or(|usual| usual * 2 > bound)

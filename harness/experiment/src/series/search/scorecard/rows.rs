@@ -143,7 +143,7 @@ impl Attempt {
             return;
         }
         row.failovers.extend(figure(&["failover max"]));
-        let between_jobs = figure(&["longest time without a job"]).filter(|_| figure(&["failovers"]).is_none());
+        let between_jobs = figure(&[splitbrain_elections::JOB_OUTAGE]).filter(|_| figure(&["failovers"]).is_none());
         row.outages
             .extend(figure(&["write outage max", "longest time without an answer"]).or(between_jobs));
         let (double, lasting) = match figure(&["longest double work"]) {

@@ -34,7 +34,7 @@ const FIGURES: [&str; 5] = [
     "failover max",
     "failovers",
     "write outage max",
-    "longest time without a job",
+    splitbrain_elections::JOB_OUTAGE,
 ];
 
 /// A row with the plan that runs it alone.
