@@ -1,10 +1,8 @@
 //! Checks the jobs of an unmodified program: each key runs once, and never on two hosts at the same time.
 //!
 //! **Once.** A job ran twice if two lines, two accepted writes or two rows have its key. Rows are the strongest
-//! evidence, and lines the weakest. Beside stronger evidence, a repetition is only a hazard, because the job may have
-//! noticed that it is done. With `unless`, a fault excuses a repetition if it touched one of the two hosts or a server
-//! between the two starts.
-//!
+//! evidence, and lines the weakest. A repetition that the stronger evidence lacks is only a second start, because the job
+//! may have noticed that it is done.
 //! A write that sets a value is often the remedy for a repetition. After a fault, repeating it is only a hazard,
 //! unless the plan itself has the promise.
 //!
@@ -197,6 +195,12 @@ fn doubt_about_keys(all: &Runs, state: &State) -> Option<String> {
     if first.is_write && all.values().filter(is_single).count() > 1 {
         return None;
     }
+    // Ticks do not recur, so no pattern explains that most of them are on several hosts.
+    let is_shared = |runs: &&Vec<JobRun>| runs.iter().any(|run| run.host != runs[0].host);
+    let has_ticks = || state.jobs().key_ticks().is_some();
+    if first.line == next.line && all.values().filter(is_shared).count() * 2 > all.len() && has_ticks() {
+        return None;
+    }
     // A fault can be active for most of a run.
     let is_common = |runs: &&Vec<JobRun>| runs.iter().skip(1).any(|run| run.has_process_of(&runs[0]));
     (all.values().filter(is_common).count() * 2 > all.len()).then(|| {
@@ -261,8 +265,16 @@ fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
 fn once(log: &JobLog, state: &State) -> Verdict {
     let unknown = |why: &str| state.no_evidence_verdict(ONCE.name, Guarantee::ExactlyOnce, why);
     let sources = (log.writes.values()).chain(state.shape.starting_write().is_none().then_some(&log.runs));
-    let of_runs = Vec::from_iter(sources.clone().flat_map(|runs| repeated_runs(runs, state)));
-    let of_rows = repeated_rows(log, state);
+    let (of_rows, mut of_runs) = (repeated_rows(log, state), Vec::new());
+    // Only the strongest evidence of a repetition counts.
+    let mut known = BTreeSet::from_iter(of_rows.iter().map(|(key, _)| *key));
+    for runs in sources.clone() {
+        of_runs.extend(
+            repeated_runs(runs, state)
+                .into_iter()
+                .filter(|(key, _)| known.insert(*key)),
+        );
+    }
     let is_stretched = |key: &str| {
         log.runs
             .get(key)

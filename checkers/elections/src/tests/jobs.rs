@@ -134,6 +134,19 @@ fn a_pattern_that_matches_two_lines_of_each_job_accuses_nobody() {
     check(&pool(""), ONCE, &text, Validity::Unknown, "make job match one line");
     let on_each_host = ticks(5000, "").replace("n1 finishes", "n2 starts");
     check(&pool(""), ONCE, &on_each_host, Validity::Invalid, "25 of 25 jobs");
+    let logged_twice = ticks(5000, "").replace("n1 finishes", "n1 starts");
+    let of_n2 = String::from_iter(
+        (200..=5000)
+            .step_by(200)
+            .map(|at| format!("{} n2 starts {at};", at + 9)),
+    );
+    check(
+        &pool(""),
+        ONCE,
+        &(of_n2 + &logged_twice),
+        Validity::Invalid,
+        "25 of 25 jobs",
+    );
 }
 
 #[test]
