@@ -1,7 +1,9 @@
 //! Makes a failed recovery unknown if there was nothing to recover from.
 //!
 //! Without a fault, a signal that is no election looks like a leader that is lost. Candidates and clients need no
-//! signal, so their system must keep a leader in a run that plans no fault. Two leaders stay proven.
+//! signal, so their system must keep a leader in a run that plans no fault. So must a scheduler whose keys are times
+//! keep its ticks. Two leaders stay proven.
+use crate::job_gaps::follows_clock;
 use crate::state::State;
 use splitbrain_core::model::Subject;
 use splitbrain_core::{Guarantee, Validity, Verdict};
@@ -16,6 +18,11 @@ pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
     if !verdicts.iter().any(|it| fails(it, Guarantee::Recovery))
         || state.fault_effects.effective_faults().next().is_some()
         || state.fault_log.faults().iter().any(|fault| fault.id.is_none())
+        || state
+            .activity
+            .jobs
+            .as_ref()
+            .is_some_and(|jobs| !state.shape.has_leaders() && follows_clock(jobs))
         || (needs_no_signal && plan.fault_kinds().is_empty())
     {
         return;

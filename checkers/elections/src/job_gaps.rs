@@ -2,7 +2,7 @@
 //!
 //! The time counts from the end of a fault, or from the first answer of a host that has restarted since. A queue that
 //! is empty looks like workers that are stuck. The verdict is therefore unknown if the jobs stopped far from any fault,
-//! or if they are too rare for the bound.
+//! unless their keys are times of a clock. It is also unknown if they are too rare for the bound.
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::Part;
 use crate::facts::{Fact, fact};
@@ -60,11 +60,15 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
     )
 }
 
+pub(crate) fn follows_clock(log: &JobLog) -> bool {
+    log.key_ticks().is_some_and(|ticks| ticks.follow_clock)
+}
+
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
 fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
-    if !log.rhythm.meets_fault(last.time, &state.fault_log) {
+    if !log.rhythm.meets_fault(last.time, &state.fault_log) && !follows_clock(log) {
         let time = last.time;
         return Err(format!(
             "the jobs stopped at {time:#} without a fault: give the program jobs for the whole run"
@@ -74,7 +78,10 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
         format!("The last job started (#{}).", last.index),
         format!("No fault was active from {from:#} to {to:#}, but no job started."),
     ];
-    let mut title = format!("no job ran within {bound} after all faults were healed");
+    let mut title = match state.fault_log.faults() {
+        [] => format!("no job ran within {bound}, although no fault was active"),
+        _ => format!("no job ran within {bound} after all faults were healed"),
+    };
     if log.starts.last() == Some(&last) {
         title += ", and none until the end of the run";
     }
@@ -116,6 +123,12 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
                 Err(why) => doubt = Some(why),
             },
         }
+    }
+    // A scheduler can also stop in a run without faults.
+    let last = log.starts[log.starts.len() - 1];
+    let has_stopped = end.time > last.time.max(healed.time) + bound && !log.rhythm.is_too_rare_for(bound);
+    if has_stopped && found.is_empty() && follows_clock(log) && state.recovery_obstacle().is_none() {
+        found.extend(stall(log, (last.time.max(healed.time), end.time), state));
     }
     let gaps = log.gaps_by_fault(&state.fault_log, end.time);
     let longest = gaps.iter().map(|(_, gap)| gap.duration).max();

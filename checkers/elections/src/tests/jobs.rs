@@ -185,6 +185,31 @@ fn jobs_must_resume_after_a_fault() {
 }
 
 #[test]
+fn a_clock_does_not_run_out_of_jobs() {
+    let cut = "3001..3010 fault 1 partition n1; 3900..3910 heal 1";
+    for faults in [cut, ""] {
+        let counted = ticks(1000, faults);
+        check(
+            &pool(""),
+            "recovery",
+            &counted,
+            Validity::Unknown,
+            "give the program jobs",
+        );
+        let job = |at: u64| format!("{at} n1 starts {};", 1_800_000_000_000 + at);
+        let jobs = String::from_iter((200..=1000).step_by(200).map(job));
+        let timed = run(&format!("{jobs} {faults}; {}", answers(&[], 0, 5200)), 5100);
+        check(
+            &pool(""),
+            "recovery",
+            &timed,
+            Validity::Invalid,
+            "none until the end of the run",
+        );
+    }
+}
+
+#[test]
 fn rows_decide_before_lines() {
     let listed = |rows: &str| {
         ticks(
