@@ -16,7 +16,7 @@ use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
-use splitbrain_search::{Finding, Observation, Observer};
+use splitbrain_search::{Finding, FindingKind, Observation, Observer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -62,6 +62,8 @@ pub struct FinishedRun {
     /// Whether a run on real hosts was aborted.
     pub was_cut_short: bool,
     pub remarks: Vec<String>,
+    /// Kinds of finding whose anomalies had all ended before the first fault.
+    pub before_faults: Vec<FindingKind>,
 }
 
 impl FinishedRun {
@@ -113,6 +115,7 @@ impl FinishedRun {
             unconfirmed: Vec::new(),
             was_cut_short: false,
             remarks: Vec::new(),
+            before_faults: Vec::new(),
             effects: BTreeMap::new(),
             crashes: Vec::new(),
             folder: None,
@@ -163,7 +166,17 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         is_liveness && it.validity == Validity::Unknown
     };
     let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
+    let observation = observer.finish(verdicts, script.clone(), None);
+    let first_fault = history.events.iter().find(|it| matches!(it.body, Body::Fault(_)));
+    let is_early = |kind: &FindingKind| {
+        let verdict = verdicts.iter().find(|it| it.checker == kind.checker);
+        verdict.zip(first_fault).is_some_and(|(verdict, fault)| {
+            let mut own = verdict.anomalies.iter().filter(|it| it.severity == kind.severity);
+            verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|it| it.to < fault.time)
+        })
+    };
     Ok(FinishedRun {
+        before_faults: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_early)),
         lacks_leader: !has_begun(RunPhase::Faults)
             || (has_begun(RunPhase::Final) && verdicts.iter().any(doubts_leader)),
         was_overloaded: was_overloaded || has_stalled,
@@ -192,7 +205,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         remarks: super::remarks(history, verdicts),
         crashes: Vec::from_iter(crashes.filter_map(|crash| crash.explanation.first().cloned())),
         effects: BTreeMap::from_iter(injected.map(|fault| (fault.fault, effective.contains(&fault.fault)))),
-        observation: observer.finish(verdicts, script, None),
+        observation,
         consequences: Consequences::of_run(&history.header, verdicts),
         folder: None,
         ended: Instant::now(),

@@ -3,7 +3,8 @@
 //! The finding of a row comes from a fresh cluster, so no scenario can spoil another one. `repeats` decides which
 //! runs a row gets.
 //!
-//! Each scorecard has a scenario without faults. What it finds is not charged to the other rows.
+//! Each scorecard has a scenario without faults. What it finds is not charged to the other rows. Its row also gets
+//! what the other runs show before their first faults.
 //!
 //! If an old leader never logs its step-down, a run cannot tell a split brain from a wrong pattern. Such a scenario is
 //! repeated after a *prologue*: another scenario in which the pattern has matched.
@@ -33,8 +34,8 @@ use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::causes::{CauseKind, Diagnosis};
 use splitbrain_report::scorecard::{Change, Row, Scorecard};
-use splitbrain_search::FindingKind;
 use splitbrain_search::scenario::{Case, Scenario};
+use splitbrain_search::{Finding, FindingKind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -274,9 +275,7 @@ impl<'a> Card<'a> {
     /// Returns the number of rows that have a result, and of those that can get one.
     pub fn count_rows(&self) -> (usize, usize) {
         let (open, all) = (
-            self.entries
-                .iter()
-                .filter(|it| it.row.is_pending && it.attempts.is_empty()),
+            self.entries.iter().filter(|it| it.row.is_pending && it.row.runs == 0),
             self.cases().count(),
         );
         (all - open.count(), all)
@@ -328,7 +327,7 @@ impl<'a> Card<'a> {
         self.seconds = self.began.elapsed().as_secs_f64();
         let seed = plan.seed.unwrap_or(0);
         let (command, names) = (&self.options.command, shell_quote(&self.names[&seed]));
-        let attempt = match Attempt::of(
+        let mut attempt = match Attempt::of(
             plan,
             run,
             self.fails_from,
@@ -343,6 +342,7 @@ impl<'a> Card<'a> {
         if plan.environment == Environment::Local && run.has_left_setup {
             self.local_start = Some(run.speed.real_setup.min(self.local_start.unwrap_or(Nanos::MAX)));
         }
+        let has_early_news = self.charge_early_findings(index, &mut attempt, run);
         let is_survived = attempt.judge(self.charges(index)).0 == Standing::Survived;
         if self.prologue.is_none() && run.has_step_down_line && is_survived {
             let case = self.entries[index].case.clone();
@@ -358,6 +358,8 @@ impl<'a> Card<'a> {
         self.is_fast &= run.speed.obstacle.is_none();
         entry.row.speed = self.is_fast.then(|| run.speed.mean().round() as u32);
         if entry.row.is_calm {
+            let is_known = |it: &Finding| attempt.findings.iter().any(|own| own.kind == it.kind);
+            (entry.attempts).retain(|it| !(it.is_foreign && it.findings.iter().all(is_known)));
             self.calm
                 .extend(attempt.findings.iter().map(|found| found.kind.clone()));
             // The checkers accuse nobody of a leader that is lost without a fault, and neither may the other rows.
@@ -383,14 +385,33 @@ impl<'a> Card<'a> {
         };
         let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
         self.queue_after(index, fact, setting);
-        needs_folder
+        needs_folder || has_early_news
+    }
+
+    /// Moves what `run` has shown before its first fault to the row without faults. Returns `true` if it is new there.
+    fn charge_early_findings(&mut self, index: usize, attempt: &mut Attempt, run: &FinishedRun) -> bool {
+        let calm = self.entries.iter().position(|it| it.row.is_calm && it.case.is_some());
+        let Some(calm) = calm.filter(|calm| *calm != index) else {
+            return false;
+        };
+        let is_new = |early: &Attempt| early.findings.iter().any(|it| self.charges(index).includes(&it.kind));
+        let Some(early) = attempt.split_off_early(run).filter(is_new) else {
+            return false;
+        };
+        self.calm.extend(early.findings.iter().map(|it| it.kind.clone()));
+        self.news.extend((self.entries[calm].row.runs > 0).then_some(calm));
+        self.entries[calm].attempts.push(early);
+        true
     }
 
     /// Sets the folder of the newest run of a row.
     pub fn set_folder(&mut self, index: usize, folder: Option<PathBuf>) {
-        if let Some(attempt) = self.entries[index].attempts.last_mut() {
-            attempt.folder = folder;
-        }
+        let Some(command) = self.entries[index].attempts.last().map(|it| it.command.clone()) else {
+            return;
+        };
+        // The command has the seed, so only the two parts of one run share it.
+        let attempts = self.entries.iter_mut().flat_map(|entry| &mut entry.attempts);
+        (attempts.filter(|it| it.command == command)).for_each(|it| it.folder.clone_from(&folder));
     }
 
     fn row(&self, index: usize) -> Row {
@@ -400,7 +421,7 @@ impl<'a> Card<'a> {
 
     /// Returns the rows that have got a result since the last call. A finding waits for the run without faults.
     pub fn take_news(&mut self) -> Vec<Row> {
-        let awaits_calm = (self.entries.iter()).any(|it| it.row.is_calm && it.row.is_pending && it.attempts.is_empty());
+        let awaits_calm = (self.entries.iter()).any(|it| it.row.is_calm && it.row.is_pending && it.row.runs == 0);
         let has_findings = |index: &usize| self.entries[*index].attempts.iter().any(|it| !it.findings.is_empty());
         let (later, now): (BTreeSet<usize>, _) =
             (self.news.iter()).partition(|index| awaits_calm && has_findings(index));

@@ -9,6 +9,7 @@ use splitbrain_search::{Finding, FindingKind};
 use std::path::PathBuf;
 
 /// One run of a scenario whose fault had an effect.
+#[derive(Clone)]
 pub struct Attempt {
     /// Findings that follow from no other one, and that count. Violations are first.
     pub findings: Vec<Finding>,
@@ -22,9 +23,11 @@ pub struct Attempt {
     is_doubt_lasting: bool,
     /// Whether the doubt is only about a caught write, so that the hazards of the run stand.
     is_untested: bool,
-    command: String,
+    pub command: String,
     pub folder: Option<PathBuf>,
     pub reading: Reading,
+    /// Whether it is the part of the run of another row that came before its first fault.
+    pub is_foreign: bool,
 }
 
 /// Decides which findings are charged to a scenario.
@@ -37,7 +40,7 @@ pub struct Charges<'a> {
 
 impl Charges<'_> {
     /// A fault can excuse what is a violation without it, so the hazards of the same checker are not charged either.
-    fn includes(&self, kind: &FindingKind) -> bool {
+    pub fn includes(&self, kind: &FindingKind) -> bool {
         !(self.calm.iter()).any(|calm| calm.checker == kind.checker && calm.severity >= kind.severity)
     }
 }
@@ -86,7 +89,30 @@ impl Attempt {
             command,
             folder: None,
             reading: run.reading.clone(),
+            is_foreign: false,
         })
+    }
+
+    /// Removes the findings that had ended before the first fault of `run`, and returns them as a run of their own.
+    pub fn split_off_early(&mut self, run: &FinishedRun) -> Option<Attempt> {
+        let is_early = |kind: &FindingKind| run.before_faults.contains(kind);
+        let findings = Vec::from_iter(self.findings.extract_if(.., |it| is_early(&it.kind)));
+        let early = (!findings.is_empty()).then(|| Attempt {
+            kinds: findings.iter().map(|it| it.kind.clone()).collect(),
+            findings,
+            unconfirmed: Vec::new(),
+            remarks: Vec::new(),
+            doubt: None,
+            is_foreign: true,
+            ..self.clone()
+        })?;
+        self.kinds.retain(|kind| !is_early(kind));
+        if self.findings.is_empty() && early.findings[0].kind.severity == Severity::Violation {
+            // The violation has hidden what else the run could not judge.
+            self.doubt = (self.doubt.take()).or((!run.why_unknown.is_empty()).then(|| run.why_unknown.clone()));
+            self.reading = Reading::default();
+        }
+        Some(early)
     }
 
     /// Returns the standing of the run, and its reason.

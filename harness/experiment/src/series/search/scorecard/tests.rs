@@ -3,7 +3,7 @@ use crate::series::executor::consequences::Consequences;
 use crate::{Harness, plan_file};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Environment, FaultKind, Validity};
-use splitbrain_search::{Finding, Observation};
+use splitbrain_search::Observation;
 
 const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.command = 'true'\n\
                     candidate = { command = 'true', observe = { elected = 'won', work = 'did' } }\n\
@@ -21,6 +21,8 @@ fn setting(text: &str) -> (Harness, Setting, Model, Permission) {
 enum Shows {
     Failover(f64),
     Violation(&'static str),
+    /// A violation that ends before the first fault.
+    Early,
     Unknown,
     /// No leader, and whether the machine was overloaded.
     Leaderless(bool),
@@ -47,6 +49,10 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
             from: Nanos::ZERO,
             to: Nanos::ZERO,
         }),
+        Shows::Early => {
+            run = self::run(plan, Shows::Violation("exactly-once"));
+            run.before_faults = vec![run.observation.findings[0].kind.clone()];
+        }
         Shows::Unknown => run.observation.validity = Validity::Unknown,
         Shows::Leaderless(was_overloaded) => {
             (run.observation.validity, run.lacks_leader, run.was_overloaded) = (Validity::Unknown, true, was_overloaded)
@@ -125,6 +131,17 @@ fn what_needs_no_fault_is_charged_only_to_the_first_row() {
     );
     let older = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nanomalies = ['exactly-once violation']";
     assert_eq!(verdicts(older, "exactly-once")[0], row("violation, known", false));
+}
+
+#[test]
+fn a_finding_before_the_fault_belongs_to_the_first_row() {
+    for calm in [CALM, Shows::Violation("exactly-once")] {
+        let card = scorecard("", &[Shows::Early], calm);
+        let rows = Vec::from_iter(card.rows.iter().map(|row| (row.verdict(), row.fails)));
+        assert_eq!(rows, [("violation".to_string(), true), ("survived".to_string(), false)]);
+        let is_borrowed = card.rows[0].command.as_ref().unwrap().contains("leader-crashes");
+        assert_eq!(is_borrowed, matches!(calm, Shows::Failover(_)));
+    }
 }
 
 #[test]
