@@ -3,6 +3,15 @@ use splitbrain_core::Nanos;
 use splitbrain_core::failover::Percentiles;
 use splitbrain_core::verdict::Measurement;
 
+/// Names of the figures that have no unit, and are no counts.
+pub(crate) const RATES: [[&str; 2]; 2] = [
+    [
+        "elections per minute without a fault",
+        "epochs per minute without a fault",
+    ],
+    ["elections per minute after healing", "epochs per minute after healing"],
+];
+
 /// Creates a measurement. `unit` is `s`, `1/s` or `%`, or empty for a count.
 pub(crate) fn figure(name: &str, value: f64, unit: &str) -> Measurement {
     Measurement {

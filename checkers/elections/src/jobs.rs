@@ -1,8 +1,9 @@
 //! Checks the jobs of an unmodified program: each key runs once, and never on two hosts at the same time.
 //!
 //! **Once.** A job ran twice if two lines, two accepted writes or two rows have its key. Rows are the strongest
-//! evidence, and lines the weakest. A repetition that the stronger evidence lacks is only a second start, because the job
-//! may have noticed that it is done.
+//! evidence, and lines the weakest. A repetition that the stronger evidence lacks is only a second start, because the
+//! job may have noticed that it is done.
+//!
 //! A write that sets a value is often the remedy for a repetition. After a fault, repeating it is only a hazard,
 //! unless the plan itself has the promise.
 //!

@@ -8,6 +8,7 @@
 //! (`Holders::required_keys`). An unlisted key that was given up far from any fault may have
 //! been deleted, so the lack of its leader is unknown.
 use crate::excuses::notice_time;
+use crate::figures::RATES;
 use crate::findings::count;
 use crate::lock_promises;
 use crate::state::State;
@@ -161,7 +162,9 @@ impl Tally {
         }
         for figure in verdict.measurements.drain(..) {
             match self.figures.iter_mut().find(|known| known.name == figure.name) {
-                Some(known) if figure.unit.is_empty() && !figure.name.contains(" per ") => known.value += figure.value,
+                Some(known) if figure.unit.is_empty() && !RATES.as_flattened().contains(&&*figure.name) => {
+                    known.value += figure.value
+                }
                 Some(known) if figure.name == lock_promises::MARGIN => known.value = known.value.min(figure.value),
                 Some(known) => known.value = known.value.max(figure.value),
                 None => self.figures.push(figure),

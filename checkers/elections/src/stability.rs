@@ -8,7 +8,7 @@
 //! The checker skips the `lock` workload, which changes the leader on purpose.
 use crate::checker::{Checker, CheckerInfo};
 use crate::facts::fact;
-use crate::figures::figure;
+use crate::figures::{RATES, figure};
 use crate::findings::{Findings, count};
 use crate::idle_lock;
 use crate::state::State;
@@ -127,17 +127,10 @@ impl Checker for Stability {
             summary += &format!("; {} after healing", self.after_healing.describe());
         }
         let mut verdict = findings.verdict(CHECKER.name, state, summary);
-        for (when, changes) in [
-            ("without a fault", &self.fault_free),
-            ("after healing", &self.after_healing),
-        ] {
-            for (what, list) in [("elections", &changes.elections), ("epochs", &changes.new_epochs)] {
-                if changes.duration >= Nanos::secs(1) {
-                    let rate = (changes.per_minute(list.len()) * 10.0).round() / 10.0;
-                    verdict
-                        .measurements
-                        .push(figure(&format!("{what} per minute {when}"), rate, ""));
-                }
+        for (names, changes) in RATES.iter().zip([&self.fault_free, &self.after_healing]) {
+            for (name, list) in names.iter().zip([&changes.elections, &changes.new_epochs]) {
+                let rate = (changes.per_minute(list.len()) * 10.0).round() / 10.0;
+                (verdict.measurements).extend((changes.duration >= Nanos::secs(1)).then(|| figure(name, rate, "")));
             }
         }
         verdict
