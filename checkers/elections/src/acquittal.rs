@@ -3,7 +3,6 @@
 //! Without a fault, a signal that is no election looks like a leader that is lost. Candidates and clients need no
 //! signal, so their system must keep a leader in a run that plans no fault. So must a scheduler whose keys are times
 //! keep its ticks. Two leaders stay proven.
-use crate::job_gaps::follows_clock;
 use crate::state::State;
 use splitbrain_core::model::Subject;
 use splitbrain_core::{Guarantee, Validity, Verdict};
@@ -22,7 +21,7 @@ pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
             .activity
             .jobs
             .as_ref()
-            .is_some_and(|jobs| !state.shape.has_leaders() && follows_clock(jobs))
+            .is_some_and(|jobs| !state.shape.has_leaders() && jobs.follows_clock())
         || (needs_no_signal && plan.fault_kinds().is_empty())
     {
         return;

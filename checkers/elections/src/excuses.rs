@@ -17,6 +17,7 @@
 //! Caveat: an excuse shows that a fault can be the cause, and not that it is.
 use crate::facts::Fact;
 use crate::state::State;
+use crate::table::Reach;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::impairment::Impairment;
@@ -34,73 +35,16 @@ const MAX_RETRANSMISSION: Nanos = Nanos::secs(120);
 const MAX_NAMED: usize = 3;
 const MAX_CHARACTERS: usize = 60;
 
-/// Which faults can explain a kind of fact.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
-    None,
-    Overlap,
-    Nearby,
-    Earlier,
-    OwnHost,
-    AnyHost,
-    Vacancy,
-    Data,
-    Rows,
-}
-
-impl Reach {
-    /// The name and the rule of each reach in the manual. N is the notice time.
-    pub const TEXTS: [(Reach, &str, &str); 8] = [
-        (Reach::Overlap, "overlap", "able to explain each part of the overlap"),
-        (
-            Reach::Nearby,
-            "nearby",
-            "on a host of the fact or on a server, during the fact or at most N before it",
-        ),
-        (
-            Reach::Earlier,
-            "earlier",
-            "on a host of the fact or on a server, at any earlier time",
-        ),
-        (
-            Reach::OwnHost,
-            "own host",
-            "on the host itself, at any earlier time; slow syncs do not count",
-        ),
-        (
-            Reach::AnyHost,
-            "any host",
-            "during the fact or at most N before it; the kill of a server also explains later facts",
-        ),
-        (
-            Reach::Vacancy,
-            "vacancy",
-            "as for any host, from the last sign of a leader or the last job on",
-        ),
-        (
-            Reach::Data,
-            "data",
-            "on any host, within N of the acknowledgement of each lost row, or a later kill or damage of a disk",
-        ),
-        (
-            Reach::Rows,
-            "rows",
-            "around an election, and long enough for leaders to write the wrong rows; otherwise the verdict can be \
-             unknown",
-        ),
-    ];
-
-    /// Returns the time from which the harm of `fact` can have been done.
-    pub fn start(self, fact: &Fact, state: &State) -> Nanos {
-        match self {
-            Reach::Earlier | Reach::OwnHost => Nanos::ZERO,
-            Reach::Vacancy => {
-                let ends = state.beliefs.reigns().iter().map(|reign| reign.definitely_led_until());
-                let last_led = ends.map(|at| at.time).filter(|time| *time <= fact.to).max();
-                last_led.unwrap_or_default().min(fact.from)
-            }
-            _ => fact.from,
+/// Returns the time from which the harm of `fact` can have been done.
+pub(crate) fn start(fact: &Fact, reach: Reach, state: &State) -> Nanos {
+    match reach {
+        Reach::Earlier | Reach::OwnHost => Nanos::ZERO,
+        Reach::Vacancy => {
+            let ends = state.beliefs.reigns().iter().map(|reign| reign.definitely_led_until());
+            let last_led = ends.map(|at| at.time).filter(|time| *time <= fact.to).max();
+            last_led.unwrap_or_default().min(fact.from)
         }
+        _ => fact.from,
     }
 }
 

@@ -1,12 +1,12 @@
-//! What a checker states. A fact has its events, and knows no promise and no severity ([`crate::table`]).
+//! What a checker states. A fact has its events, and knows no promise and no severity ([`crate::judgement`]).
 use crate::table::Kind;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::verdict::OverlapActivity;
-use splitbrain_core::{Anomaly, Name, Nanos, Severity};
+use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeSet;
 
-/// An [`Anomaly`] that is not judged yet.
+/// An anomaly that is not judged yet.
 #[derive(Clone)]
 pub(crate) struct Fact {
     pub kind: Kind,
@@ -51,20 +51,5 @@ impl Fact {
 
     pub fn lasting(self, from: Nanos, to: Nanos) -> Fact {
         Fact { from, to, ..self }
-    }
-
-    /// Only [`crate::table`] calls this.
-    pub fn into_anomaly(self, severity: Severity) -> Anomaly {
-        Anomaly {
-            severity,
-            guarantee: self.guarantee.nearest(),
-            title: self.title,
-            explanation: self.explanation,
-            evidence: self.evidence,
-            hosts: self.hosts,
-            from: self.from,
-            to: self.to,
-            overlap: self.overlap,
-        }
     }
 }

@@ -60,15 +60,11 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
     )
 }
 
-pub(crate) fn follows_clock(log: &JobLog) -> bool {
-    log.key_ticks().is_some_and(|ticks| ticks.follow_clock)
-}
-
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
 fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
-    if !log.rhythm.meets_fault(last.time, &state.fault_log) && !follows_clock(log) {
+    if !log.rhythm.meets_fault(last.time, &state.fault_log) && !log.follows_clock() {
         let time = last.time;
         return Err(format!(
             "the jobs stopped at {time:#} without a fault: give the program jobs for the whole run"
@@ -127,7 +123,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     // A scheduler can also stop in a run without faults.
     let last = log.starts[log.starts.len() - 1];
     let has_stopped = end.time > last.time.max(healed.time) + bound && !log.rhythm.is_too_rare_for(bound);
-    if has_stopped && found.is_empty() && follows_clock(log) && state.recovery_obstacle().is_none() {
+    if has_stopped && found.is_empty() && log.follows_clock() && state.recovery_obstacle().is_none() {
         found.extend(stall(log, (last.time.max(healed.time), end.time), state));
     }
     let gaps = log.gaps_by_fault(&state.fault_log, end.time);

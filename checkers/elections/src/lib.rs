@@ -14,7 +14,7 @@
 //! - The storage numbers its writes in the order in which they took effect.
 //! - An event with a higher index was recorded later.
 //!
-//! A checker states facts, and the module `table` gives them their severity.
+//! A checker states facts, and the modules `table` and `judgement` give them their severity.
 //!
 //! To add a checker, write a module with a [`CheckerInfo`] constant and add this constant to [`CHECKERS`].
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -48,6 +48,7 @@ mod ids;
 mod isolated_writes;
 mod job_gaps;
 mod jobs;
+mod judgement;
 mod keys;
 mod leader_per_epoch;
 mod leases;
@@ -95,13 +96,13 @@ pub use checker::{CheckerInfo, Judge};
 #[doc(hidden)]
 pub use job_gaps::JOB_OUTAGE;
 #[doc(hidden)]
+pub use judgement::rules;
+#[doc(hidden)]
 pub use lookout::lookout;
 pub use released::judge;
 use splitbrain_core::model::TypedHeader;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
-#[doc(hidden)]
-pub use table::rules;
 #[doc(hidden)]
 pub use takeovers::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 pub use unjudged::check_promises;

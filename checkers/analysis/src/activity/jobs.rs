@@ -136,6 +136,11 @@ impl JobLog {
         )
     }
 
+    /// Returns `true` if the keys of the jobs are times of a clock.
+    pub fn follows_clock(&self) -> bool {
+        self.key_ticks().is_some_and(|ticks| ticks.follow_clock)
+    }
+
     /// Returns the last start at or before `time`, and the next one.
     pub fn starts_around(&self, time: Nanos) -> (Option<Position>, Option<Position>) {
         let (before, after) = self.starts.split_at(self.starts.partition_point(|at| at.time <= time));

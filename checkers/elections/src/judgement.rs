@@ -1,0 +1,168 @@
+//! Turns a [`Fact`], the promises and the faults into a violation or a hazard.
+//!
+//! No other module of the checkers sets a severity. A fact passes four steps:
+//!
+//! 1. Its [`Kind`] selects a row of the [`TABLE`], with a [`Weight`] and a [`Reach`].
+//! 2. The plan can decide an added guarantee, with `always` or `never`.
+//! 3. One of the [`DOUBTS`] can make the fact a hazard.
+//! 4. Faults within the reach can excuse it ([`crate::excuses`]).
+use crate::excuses::{self, Excuse, Part};
+use crate::facts::Fact;
+use crate::state::State;
+use crate::table::{Kind, Reach, TABLE, Weight};
+use splitbrain_core::model::OwnGuarantee;
+use splitbrain_core::{Anomaly, FaultKind, Guarantee, Holds, Severity, promise};
+
+type Doubt = fn(&Fact, &State) -> bool;
+
+/// The circumstances in which a fact proves too little for a violation.
+const DOUBTS: [(&str, Doubt); 5] = [
+    (
+        "A wrong pattern can explain the fact: no replica has shown a step-down, or a line has contradicted a guessed \
+         pattern. This doubt ends if work or effects prove two leaders.",
+        |fact, state| {
+            let is_proven = |host: &&_| state.strong_evidence.active_rivals.contains(*host);
+            matches!(fact.guarantee, OwnGuarantee::Released(it) if state.step_downs.is_in_doubt(it))
+                && fact.kind != Kind::Contradiction
+                && fact.hosts.iter().filter(is_proven).count() < 2
+        },
+    ),
+    (
+        "Only writes show the leaders or the jobs that are missing, and the tap may have missed writes.",
+        |fact, state| {
+            matches!(fact.kind, Kind::Vacancy | Kind::QuietVacancy)
+                && (state.shape.follows_writes() || state.shape.starting_write().is_some())
+                && state.writes.problem(&state.header, &state.fault_log).is_some()
+        },
+    ),
+    (
+        "Only writes show the leaders, and they stop during a fault. The leader may exist, and have no work.",
+        |fact, state| fact.guarantee == Guarantee::Progress.into() && state.shape.has_only_writers(),
+    ),
+    (
+        "A read returns a value that nobody wrote, after a fault has corrupted a file.",
+        |fact, state| {
+            let mut faults = state.fault_log.faults().iter();
+            fact.kind == Kind::Invention && faults.any(|it| it.kind == FaultKind::Corrupt && it.from < fact.to)
+        },
+    ),
+    (
+        "A leader is missing between two faults in a run of release 0.2.0 or earlier, whose promise covered only the \
+         end of a run.",
+        |fact, state| fact.kind == Kind::QuietVacancy && state.header.harness.is_none(),
+    ),
+];
+
+impl Fact {
+    /// Judges the fact as a whole, by its hosts and its times.
+    pub fn judge(self, state: &State) -> Anomaly {
+        let (hosts, from, to) = (
+            self.hosts.clone(),
+            excuses::start(&self, self.rule(state).1, state),
+            self.to,
+        );
+        self.judge_parts([Part::Period { hosts, from, to }], state)
+    }
+
+    /// Judges a fact of which each part needs its own excuse.
+    pub fn judge_parts<'a>(self, parts: impl IntoIterator<Item = Part<'a>>, state: &State) -> Anomaly {
+        let reach = self.open_reach(state);
+        let excuse = reach.map(|reach| excuses::of_parts(state, self.guarantee.nearest(), reach, parts));
+        self.conclude(excuse, state)
+    }
+
+    /// Judges a fact about `wrong` of `all` rows, which have no times. The error is a doubt: the rows are too many for
+    /// their excuse, but no time proves this.
+    pub fn judge_rows(self, wrong: u64, all: u64, state: &State) -> Result<Anomaly, String> {
+        let excuse = (self.open_reach(state)).map(|_| excuses::of_rows(state, &self, wrong, all));
+        Ok(self.conclude(excuse.transpose()?, state))
+    }
+
+    /// Returns the fact as a violation during the run, unless a fault that can still occur could excuse it.
+    pub fn judge_early(&self, state: &State) -> Option<Anomaly> {
+        let is_certain = match self.rule(state).0 {
+            Weight::Violation => true,
+            Weight::Promised => state.is_promised_throughout_run(self.guarantee.nearest()),
+            Weight::Hazard => false,
+        };
+        is_certain.then(|| self.clone().into_anomaly(Severity::Violation))
+    }
+
+    fn rule(&self, state: &State) -> (Weight, Reach) {
+        debug_assert!(self.kind.can_break(self.guarantee), "{:?}", self.kind);
+        let (_, weight, reach, _) = TABLE[self.kind as usize];
+        match (self.guarantee, state.header.plan.deploy.promises.get(&self.guarantee)) {
+            (OwnGuarantee::Released(_), _) | (_, None) => (weight, reach),
+            (_, Some(holds)) if holds.0 == Holds::Never => (Weight::Hazard, Reach::None),
+            (_, Some(_)) => (Weight::Violation, Reach::None),
+        }
+    }
+
+    /// Returns `true` if the fact breaks a promise beyond doubt, unless a fault excuses it.
+    fn is_binding(&self, state: &State) -> bool {
+        let is_promised = self.rule(state).0 == Weight::Violation
+            || promise::severity(&state.header.promises, self.guarantee.nearest(), |_| false) == Severity::Violation;
+        is_promised && !DOUBTS.iter().any(|(_, holds)| holds(self, state))
+    }
+
+    /// Returns the reach of the excuses, or `None` if the fact needs none or can have none.
+    fn open_reach(&self, state: &State) -> Option<Reach> {
+        Some(self.rule(state).1).filter(|reach| *reach != Reach::None && self.is_binding(state))
+    }
+
+    fn conclude(mut self, excuse: Option<Excuse>, state: &State) -> Anomaly {
+        let severity = match excuse {
+            Some(excuse) if excuse.is_complete() => {
+                self.title += &format!("; excused by {}", excuse.names());
+                Severity::Hazard
+            }
+            _ if self.rule(state).0 == Weight::Hazard || !self.is_binding(state) => Severity::Hazard,
+            _ => {
+                let limit = excuse.and_then(|excuse| excuse.describe_limit(state, self.guarantee.nearest()));
+                self.explanation.extend(limit);
+                Severity::Violation
+            }
+        };
+        self.into_anomaly(severity)
+    }
+
+    fn into_anomaly(self, severity: Severity) -> Anomaly {
+        Anomaly {
+            severity,
+            guarantee: self.guarantee.nearest(),
+            title: self.title,
+            explanation: self.explanation,
+            evidence: self.evidence,
+            hosts: self.hosts,
+            from: self.from,
+            to: self.to,
+            overlap: self.overlap,
+        }
+    }
+}
+
+/// Returns the rules as Markdown, for the manual.
+#[doc(hidden)]
+pub fn rules() -> String {
+    let mut text = String::from("| fact | guarantee | severity | excuse |\n|---|---|---|---|\n");
+    for (kind, weight, reach, fact) in TABLE {
+        let broken = OwnGuarantee::all().filter(|it| kind.can_break(*it));
+        let broken = Vec::from_iter(broken.map(|it| format!("`{}`", it.name()))).join(", ");
+        let severity = match weight {
+            Weight::Violation => "violation",
+            Weight::Promised => "as promised",
+            Weight::Hazard => "hazard",
+        };
+        // An excuse changes nothing about a hazard, and is only named.
+        let excuse = Reach::TEXTS
+            .iter()
+            .find(|it| it.0 == *reach && *weight != Weight::Hazard);
+        let excuse = excuse.map_or("", |(_, name, _)| name);
+        text += &format!("|{fact} | {broken} | {severity} | {excuse} |\n");
+    }
+    text += "\n| excuse | the fault must be |\n|---|---|\n";
+    text.extend(Reach::TEXTS.map(|(_, name, rule)| format!("| {name} | {rule} |\n")));
+    text += "\nEach of these doubts makes a violation a hazard:\n\n";
+    text.extend(DOUBTS.map(|(doubt, _)| format!("- {doubt}\n")));
+    text
+}
