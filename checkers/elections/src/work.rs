@@ -1,7 +1,7 @@
 //! Checks that two replicas never do the work of a leader at the same time, whatever they believe.
 //!
 //! **Proof.** Four lines of the hosts A, B, A and B prove an overlap if each work certainly happened after the previous
-//! one ([`splitbrain_analysis::activity`]), and if neither host was elected or restarted between its two lines. Three lines are not
+//! one ([`Line::earliest`]), and if neither host was elected or restarted between its two lines. Three lines are not
 //! enough, because a new leader may work before it shows its election.
 //!
 //! Writes need a fifth one. A single late write is a matter of fencing ([`crate::write_order`]).
