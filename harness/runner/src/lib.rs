@@ -17,3 +17,5 @@ pub mod run_store;
 
 pub use event_loop::{EventLoopInputs, Limits, RunOutcome, execute_run, execute_run_of_plan};
 pub use recorder::Recorder;
+#[doc(hidden)]
+pub use run_state::candidate_event;

@@ -335,7 +335,7 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
 }
 
 /// Converts an event that `host` has reported to the body of a history event.
-pub(crate) fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
+pub fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
     match what {
         UnsolicitedEvent::Ready => Body::Ready { host },
         UnsolicitedEvent::Renewed { ttl_ms } => Body::Renewed { host, ttl_ms },

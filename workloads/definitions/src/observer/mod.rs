@@ -22,10 +22,12 @@ mod jobs;
 mod key_lines;
 mod leadership;
 mod leases;
+mod line_rules;
 mod listeners;
 mod log;
 mod pages;
 mod ports;
+mod replay;
 mod sampler;
 mod shell;
 mod source;
@@ -37,6 +39,8 @@ mod witnesses;
 
 #[doc(hidden)]
 pub use command_driver::ClientCommands;
+#[doc(hidden)]
+pub use replay::Replay;
 pub use startup::{GATE_PORT, Step};
 #[doc(hidden)]
 pub use witnesses::{WitnessSettings, named_lock_server};
@@ -53,6 +57,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::added::machines::HOSTNAMES_VARIABLE;
 use splitbrain_core::added::{Column, ObserveKeys};
 use splitbrain_core::deploy::{Observe, WorkloadCommands};
+use splitbrain_core::model::Model;
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Status, UnsolicitedEvent};
 use splitbrain_drivers::{ClientSettings, Clients, Failure, Revocation};
@@ -186,6 +191,17 @@ pub struct KeySettings {
 }
 
 impl KeySettings {
+    /// Only the judged election has keys and jobs, but any host can read the effects.
+    pub fn of(plan: &Model, is_judged: bool) -> KeySettings {
+        let signal = plan.deploy.judged_signal().filter(|_| is_judged);
+        KeySettings {
+            observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
+            is_keyed: is_judged && plan.shape.is_keyed(),
+            is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
+            columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
+        }
+    }
+
     /// Like [`Observe::is_sampled`], for the whole table.
     fn is_sampled(&self, observe: &Observe) -> bool {
         observe.is_sampled() || self.observe.address.is_some()
@@ -417,13 +433,13 @@ impl ProgramObserver {
             }
             sleep(self.tick.0).await;
         }
-        if !self.with_log(|log| log.is_work_the_signal()) {
+        if !self.with_log(|log| log.rules.is_work_the_signal()) {
             return Ok(());
         }
         self.read_log()?;
-        let before = self.with_log(|log| log.work_lines);
+        let before = self.with_log(|log| log.rules.work_lines);
         for _ in 0..self.tick.count(WORK_PATIENCE) {
-            if !self.leadership.leads() || self.with_log(|log| log.work_lines) > before {
+            if !self.leadership.leads() || self.with_log(|log| log.rules.work_lines) > before {
                 return Ok(());
             }
             sleep(self.tick.0).await;
@@ -516,7 +532,7 @@ impl Observer for ProgramObserver {
             false => self.await_lines(observe).await,
         };
         self.read_log().map_err(Outcome::Info)?;
-        self.with_log(LogReader::note_answer);
+        self.with_log(|log| log.rules.note_answer());
         match result {
             Err(error) => Err(Outcome::Fail(shortened(&error))),
             Ok(()) if !self.keys.is_sampled(observe) && self.with_log(|log| log.has_ended()) => {

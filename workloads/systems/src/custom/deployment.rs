@@ -100,7 +100,7 @@ impl<'a> Deployment<'a> {
         let name = if settings.observe.is_some() { role } else { "observer" };
         let (host, mut env) = (settings.host, self.program_env(part, settings.host));
         let mut all = AllSettings {
-            keys: key_settings(&self.plan, settings.is_judged),
+            keys: KeySettings::of(&self.plan, settings.is_judged),
             observer: settings.clone(),
             clients: None,
             client_commands: None,
@@ -353,15 +353,4 @@ pub(super) fn hosts(plan: &Model) -> Vec<HostSpec> {
         hosts.push(storage_host());
     }
     hosts
-}
-
-/// Returns settings of an observer. Only the judged election has keys and jobs, but any host can read the effects.
-fn key_settings(plan: &Model, is_judged: bool) -> KeySettings {
-    let signal = plan.deploy.judged_signal().filter(|_| is_judged);
-    KeySettings {
-        observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
-        is_keyed: is_judged && plan.shape.is_keyed(),
-        is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
-        columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
-    }
 }
