@@ -1,6 +1,7 @@
 //! Implements `splitbrain init`, which writes the plan for an unmodified program.
 mod answers;
 mod dialogue;
+mod secrets;
 
 use crate::args::{Command, InitArgs, parse_command_line};
 use crate::exit::{self, Failure};
@@ -65,7 +66,7 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
         let answer = answers.find(choice, args.value)?;
         write(&args.output, &answer.plan)?;
         report(args, &answers.question, answer, "")?;
-        return offer_scorecard(args, &AtomicBool::default());
+        return offer_scorecard(args, answer, &AtomicBool::default());
     }
     let draft = draft(args)?;
     if args.fetch {
@@ -113,7 +114,7 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
         Some(Err(_)) => return Ok(ExitCode::from(exit::INTERRUPTED)),
     };
     write(&args.output, &answer.plan)?;
-    let logs = main.logs.iter().filter(|_| answer.times.is_none());
+    let logs = main.logs.iter().filter(|_| !answer.is_complete());
     let mut more = String::from_iter(logs.map(|logs| format!("The logs are in {}.\n", logs.display())));
     if !discoveries.is_empty() {
         more += &format!("It tests the service {}.\n", escape_lines(&main.service));
@@ -121,14 +122,11 @@ pub fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     for other in &discoveries {
         more += &write_further_plan(args, other, &draft)?;
     }
-    if !has_hints(args) || answer.times.is_none() {
+    if !has_hints(args) || !answer.is_complete() {
         more += &how_to_pick(args, &answers.question, answer);
     }
     report(args, &answers.question, answer, &more)?;
-    match answer.times {
-        Some(_) => offer_scorecard(args, &is_searching),
-        None => Ok(ExitCode::from(exit::UNKNOWN_VERDICT)),
-    }
+    offer_scorecard(args, answer, &is_searching)
 }
 
 fn say(text: &str) {
@@ -231,10 +229,12 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
     let file = args.output.display().to_string();
     let plan = shell_quote(&file);
     let bug = (answer.bug.as_ref()).map(|(what, arguments)| (what, format!("splitbrain run {plan} {arguments}")));
+    secrets::warning(&file, &answer.plan).inspect(|warning| say(warning));
     if args.json {
         return print_json(&serde_json::json!({
             "plan": file,
-            "complete": answer.times.is_some(),
+            "complete": answer.is_complete(),
+            "verdict": answer.verdict,
             "signal": answer.signal,
             "picked": answer.pick,
             "bug": bug.map(|(seen, command)| serde_json::json!({ "seen": seen, "command": command })),
@@ -244,8 +244,14 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
             "locks": question.locks,
         }));
     }
+    let verdict = String::from_iter(answer.verdict.iter().map(|it| {
+        let (seconds, validity, summary) = (it.seconds, serde_json::json!(it.validity), escape_lines(&it.summary));
+        let validity = validity.as_str().unwrap_or_default();
+        format!("The verdict of this plan for the {seconds} s before the first fault is {validity}: {summary}\n")
+    }));
     let state = match &answer.times {
-        Some(times) => format!("{times}\nThe plan is {file}. Next"),
+        Some(_) if !answer.is_complete() => format!("{verdict}The plan {file} proves nothing yet. Correct it. Then"),
+        Some(times) => format!("{verdict}{times}\nThe plan is {file}. Next"),
         None => format!("The plan {file} needs a signal. Then"),
     };
     let seen = String::from_iter(bug.map(|(_, command)| format!("This run shows what was seen: {command}\n")));
@@ -272,7 +278,10 @@ fn write_further_plan(args: &InitArgs, other: &Discovery, draft: &Model) -> Resu
     Ok(format!("The service {service} {state}.\n"))
 }
 
-fn offer_scorecard(args: &InitArgs, is_searching: &AtomicBool) -> Result<ExitCode, Failure> {
+fn offer_scorecard(args: &InitArgs, answer: &Answer, is_searching: &AtomicBool) -> Result<ExitCode, Failure> {
+    if !answer.is_complete() {
+        return Ok(ExitCode::from(exit::UNKNOWN_VERDICT));
+    }
     let is_yes = |answer: String| ["", "y", "yes"].contains(&answer.to_lowercase().as_str());
     if !args.scorecard && !ask(args, "Run the scorecard now? [Y/n]").is_some_and(is_yes) {
         return Ok(ExitCode::SUCCESS);
@@ -306,7 +315,7 @@ fn ask(args: &InitArgs, question: &str) -> Option<String> {
 
 /// Returns the index of the discovery for the main plan. A coordination service does not replace its application.
 fn select(args: &InitArgs, discoveries: &[Discovery]) -> usize {
-    let proven = Vec::from_iter((0..discoveries.len()).filter(|n| discoveries[*n].signal.is_some()));
+    let proven = Vec::from_iter((0..discoveries.len()).filter(|n| discoveries[*n].is_complete()));
     let preferred = proven.iter().find(|n| !discoveries[**n].is_coordination_service());
     let preferred = preferred.copied().unwrap_or(0);
     let name = |n: &usize| escape_lines(&discoveries[*n].service).to_string();

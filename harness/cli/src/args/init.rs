@@ -7,7 +7,7 @@ pub(super) const INIT_HELP: &str = "Exit codes:
   0    the plan was written, and its signal is proven or selected
   1    with the scorecard: a promise was violated
   2    usage error, or the program did not start
-  3    no signal was proven, or a hint matches nothing; the plan lists what was tried, and the logs remain
+  3    no signal was proven, a hint matches nothing, or the plan would be unknown without a fault; the logs remain
   130  interrupted; all faults were healed
 
 Examples:
@@ -66,7 +66,7 @@ pub struct InitArgs {
     /// Write the plan for this choice of the last `init`, without a new run
     #[arg(long, value_name = "N", conflicts_with_all = ["work", "job", "elected", "deposed"])]
     pub pick: Option<usize>,
-    /// With --pick: the value that names the job or the key, or 0 for none [default: the proposed one]
+    /// With --pick: the value that names the job, the key or the token, or 0 for none [default: the proposed one]
     #[arg(long, value_name = "N", requires = "pick")]
     pub value: Option<usize>,
     /// Print the choices and the result as JSON, and ask nothing

@@ -1,10 +1,11 @@
 //! Stores the plan for each answer, so that `init --pick` needs no run.
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
+use splitbrain_core::Validity;
 use splitbrain_core::model::Model;
 use splitbrain_core::secrets::{Secrets, masked_plan};
 use splitbrain_experiment::Discovery;
-use splitbrain_experiment::asking::{Pick, Question};
+use splitbrain_experiment::asking::{Judgement, Pick, Question};
 use splitbrain_runner::run_store::write_private;
 use std::path::{Path, PathBuf};
 
@@ -21,6 +22,15 @@ pub(super) struct Answer {
     pub times: Option<String>,
     /// What was seen, and the arguments of `run` that show it.
     pub bug: Option<(String, String)>,
+    #[serde(default)]
+    pub verdict: Option<Judgement>,
+}
+
+impl Answer {
+    /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
+    pub fn is_complete(&self) -> bool {
+        self.times.is_some() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,6 +58,7 @@ impl Answers {
             signal: it.signal_text_for(draft),
             times: (it.signal.as_ref()).map(|_| format!("{} {}", it.failovers(), it.duration_for(draft))),
             bug: it.bug().map(|(what, arguments)| (what.into(), arguments.into())),
+            verdict: it.verdict().cloned(),
         };
         let all = Vec::from_iter(discovery.answers().iter().map(|(pick, it)| answer(Some(*pick), it)));
         let mut proposed = answer(None, discovery);

@@ -26,10 +26,10 @@ fn title(choice: &Choice) -> String {
 }
 
 fn describe(value: &Value) -> String {
-    let meaning = if value.key {
-        "each has one leader"
-    } else {
-        "each runs once"
+    let meaning = match (value.key, value.token) {
+        (true, _) => "each has one leader",
+        (_, true) => "a fencing token, which must never decrease",
+        _ => "each runs once",
     };
     one_line(&format!("{} ({}): {meaning}", value.name, value.examples.join(", ")))
 }
@@ -79,7 +79,9 @@ pub(super) fn ask(question: &Question) -> io::Result<Option<Pick>> {
     Term::stderr().write_line(&list(question, false))?;
     loop {
         let titles = question.choices.iter().map(title).chain(["none of these".into()]);
-        let Some(choice) = select(QUESTION, titles, 0)?.and_then(|n| question.choices.get(n)) else {
+        let Some(choice) =
+            select(QUESTION, titles, question.suggested.saturating_sub(1))?.and_then(|n| question.choices.get(n))
+        else {
             return Ok(None);
         };
         let none = "none: one leader does all of it".to_string();
@@ -87,6 +89,7 @@ pub(super) fn ask(question: &Question) -> io::Result<Option<Pick>> {
         let value = match choice.values.first() {
             None => Some(0),
             Some(best) if best.key => select("Which value names what a replica leads?", values, choice.value)?,
+            Some(best) if best.token => select("Which value is the fencing token?", values, choice.value)?,
             Some(_) => select("Which value names the job?", values, choice.value)?,
         };
         if let Some(value) = value {

@@ -1,4 +1,5 @@
 //! Writes the plan for an unmodified program. One run finds its signal, proves it, and measures the failover.
+mod document;
 pub(crate) mod draft;
 mod inquiry;
 mod outside;
@@ -6,25 +7,27 @@ mod plan;
 mod runs;
 mod speed;
 mod text;
+mod verdict;
 
 /// What `init` shows, and what the user can tell it.
 #[doc(hidden)]
 pub mod asking {
     pub use super::inquiry::Hints;
     pub use super::inquiry::question::{Choice, Lanes, Pick, Question, Source, Value};
+    pub use super::verdict::Judgement;
 }
 
 use crate::error::Error;
 use crate::harness::Harness;
-use asking::{Hints, Pick, Question};
-use inquiry::{Failover, Finding, Told};
+use asking::{Hints, Judgement, Pick, Question};
+use inquiry::{Bug, Failover, Finding, Told};
 use runs::Runs;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::model::Model;
-use splitbrain_core::{FaultKind, Name, Nanos, Plan};
+use splitbrain_core::{Event, FaultKind, Name, Nanos, Plan, Validity};
 use splitbrain_definitions::probe::Kind;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const MAX_CHOICES: usize = 5;
 /// Failure timeout of a program in which no failover has happened.
@@ -52,20 +55,20 @@ pub struct Discovery {
     pub is_server: bool,
     /// Name of the service that the plan tests.
     pub service: String,
-    /// Folder with the logs of the runs. It remains only if no signal was proven.
+    /// Folder with the logs of the runs. It remains only if the plan has no signal, or proves nothing.
     pub logs: Option<PathBuf>,
     /// Compose services of the candidates, if the project has other hosts too.
     candidates: Option<String>,
     answers: Vec<(Pick, Discovery)>,
     /// The outside names that the program has asked for.
     outside: BTreeSet<String>,
+    verdict: Option<Judgement>,
     finding: Finding,
 }
 
 impl Discovery {
     /// `surveyed` is the complete plan of the run.
-    fn new(mut finding: Finding, surveyed: &Plan) -> Discovery {
-        let answers = std::mem::take(&mut finding.answers).into_iter();
+    fn new(finding: Finding, surveyed: &Plan) -> Discovery {
         let longest = |kinds: &[FaultKind]| {
             let failovers = finding.failovers.iter().filter(|it| kinds.contains(&it.fault));
             failovers.max_by_key(|failover| failover.time).copied()
@@ -95,10 +98,55 @@ impl Discovery {
             service: finding.service.clone(),
             logs: None,
             outside: BTreeSet::new(),
-            answers: answers.map(|(pick, it)| (pick, Discovery::new(it, surveyed))).collect(),
+            answers: Vec::new(),
+            verdict: None,
             candidates: has_others.then(|| services.join(",")),
             finding,
         }
+    }
+
+    /// Returns the discovery with its verdict, and with those of all answers. If its plan proves nothing, the first
+    /// fallback that does replaces it. `events` is the history of the survey.
+    fn judged(mut finding: Finding, surveyed: &Plan, draft: &Model, events: &[Event]) -> Discovery {
+        let calm = verdict::calm_part(events, &finding.hosts);
+        let judge = |finding| Discovery::new(finding, surveyed).with_verdict(draft, calm);
+        let (answers, fallbacks) = (
+            std::mem::take(&mut finding.answers),
+            std::mem::take(&mut finding.fallbacks),
+        );
+        let mut best = judge(finding);
+        if let Some(Judgement { summary, .. }) = best.verdict.as_ref().filter(|_| !best.is_complete())
+            && let Some(mut other) = fallbacks.into_iter().map(judge).find(Discovery::is_complete)
+        {
+            (other.finding.notes).push(format!("The plan of a better choice would prove nothing: {summary}."));
+            other.finding.question = best.finding.question;
+            best = other;
+        }
+        best.answers = answers.into_iter().map(|(pick, it)| (pick, judge(it))).collect();
+        best
+    }
+
+    fn with_verdict(mut self, draft: &Model, calm: Option<&[Event]>) -> Discovery {
+        let (text, Finding { proven, hosts, .. }) = (self.plan_text_for(draft, Path::new("")), &self.finding);
+        self.verdict = (proven.first().zip(calm)).and_then(|(found, calm)| verdict::judge(&text, found, hosts, calm));
+        if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
+            let what = format!("{}, without any fault", verdict.summary);
+            let arguments = "--faults none";
+            self.finding.bug.get_or_insert(Bug { what, arguments });
+        }
+        self
+    }
+
+    /// Returns what the checkers say about the recording with this plan, if the recording has what the plan observes.
+    #[doc(hidden)]
+    pub fn verdict(&self) -> Option<&Judgement> {
+        self.verdict.as_ref()
+    }
+
+    /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
+    #[doc(hidden)]
+    pub fn is_complete(&self) -> bool {
+        self.signal.is_some() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
     }
 
     /// Returns a failure that the program has shown already, and the arguments with which `run` shows it again.
@@ -124,35 +172,26 @@ impl Discovery {
         self.finding.kind == Kind::Coordination
     }
 
-    /// Returns the time to live of the lock, if the failovers agree with it. The lock of a job counts if the job holds
-    /// it from its start to its end: after a crash, no worker can repeat the job earlier.
+    /// Returns the time to live of the lock, if the failovers agree with it.
     fn lease(&self) -> Option<Nanos> {
         let best = self.finding.proven.first()?;
-        let is_lease = match best.job {
-            None => !best.is_released,
-            Some(_) => best.finished.is_some() && best.lock.as_ref()?.is_given_back,
-        };
         let fits = |ttl: &Nanos| (self.finding.failovers.iter()).all(|it| it.time * 2 < *ttl * 3 + Nanos::secs(1));
-        best.lock.as_ref()?.ttl.filter(|ttl| is_lease && fits(ttl))
+        best.lock.as_ref()?.ttl.filter(|ttl| !best.is_released && fits(ttl))
     }
 
     /// Returns the lease that the lock server has stated. Otherwise, returns the longest failover with a margin of a
     /// quarter, in whole seconds. A lease can be nearly a third old when its holder fails, so a failover can be
     /// shorter.
     pub fn failure_timeout(&self) -> Option<Nanos> {
-        let without_failover = self.finding.bug.as_ref().filter(|_| self.kill.is_none());
-        let known = self.lease().or(without_failover.map(|_| TIMEOUT_WITHOUT_FAILOVER));
+        let lacks_failover = self.finding.bug.is_some() && self.kill.is_none();
+        let known = self.lease().or(lacks_failover.then_some(TIMEOUT_WITHOUT_FAILOVER));
         known.or(self.measured_timeout()).max(self.finding.least_timeout)
     }
 
     fn measured_timeout(&self) -> Option<Nanos> {
         let times = self.finding.failovers.iter().map(|it| it.time);
         // A fault can miss the short time for which a job holds its lock.
-        let best = self
-            .finding
-            .proven
-            .first()
-            .filter(|it| it.is_released && it.job.is_none());
+        let best = self.finding.proven.first().filter(|it| it.is_released);
         let longest = times
             .chain(best.and_then(|best| best.lock.as_ref()?.ttl))
             .chain(self.kill.map(|(.., time)| time))
@@ -197,16 +236,16 @@ impl Harness {
                     finding.dropped.insert(0, (finding.proven.remove(0), why));
                 }
             }
-            discoveries.push(Discovery::new(finding, &runs.surveyed));
+            discoveries.push(Discovery::judged(finding, &runs.surveyed, draft, &runs.recorded));
         }
         for discovery in &mut discoveries {
             discovery.outside.clone_from(&runs.outside);
             (discovery.answers.iter_mut()).for_each(|(_, answer)| answer.outside.clone_from(&runs.outside));
         }
-        for discovery in discoveries.iter_mut().filter(|it| it.signal.is_none()) {
+        for discovery in discoveries.iter_mut().filter(|it| !it.is_complete()) {
             discovery.logs = runs.logs();
         }
-        if discoveries.iter().all(|discovery| discovery.signal.is_some()) {
+        if discoveries.iter().all(Discovery::is_complete) {
             runs.remove();
         }
         Ok(discoveries)

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// Unlike `*`, this leaves the network of a compose project as it is.
 const ALL_NAMES: &str = "*.*";
-pub(super) const COMMENT: &str = "# A stand-in plays these services, and forwards nothing: `splitbrain man outside`.\n";
+pub(super) const COMMENT: &str = "A stand-in plays these services, and forwards nothing: `splitbrain man outside`.";
 pub(super) const DOWNLOADS: &str = "outside names lead to a stand-in; a container that downloads needs --outside none";
 
 /// Returns the key `outside` of the survey. A shared network has names that the run does not know.

@@ -16,7 +16,7 @@ use splitbrain_core::fault::Target;
 use splitbrain_core::model::{Model, Speed, TypedEvent};
 use splitbrain_core::plan::Faults;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Body, FaultKind, HostSpec, Nanos, Plan, Validity};
+use splitbrain_core::{Body, Event, FaultKind, HostSpec, Nanos, Plan, Validity};
 use splitbrain_definitions::probe;
 use splitbrain_host::load::is_crowded;
 use splitbrain_runner::RunOutcome;
@@ -48,6 +48,8 @@ pub(super) struct Runs<'a> {
     pub show: &'a dyn Fn(Question),
     /// The outside names that the runs have asked for.
     pub outside: BTreeSet<String>,
+    /// The history of the last survey. It is empty if the programs ran before it began.
+    pub recorded: Vec<Event>,
     dirs: Vec<PathBuf>,
 }
 
@@ -144,6 +146,7 @@ impl<'a> Runs<'a> {
             show: &|_| (),
             patience,
             outside: BTreeSet::new(),
+            recorded: Vec::new(),
             dirs: Vec::new(),
         })
     }
@@ -211,7 +214,9 @@ impl<'a> Runs<'a> {
         harness.report(Progress::Discovering(
             "starting the hosts, and moving their clocks to three ticks",
         ));
-        check_ending(&self.execute(experiment, &|event| survey.borrow_mut().apply_event(event))?)?;
+        let run = self.execute(experiment, &|event| survey.borrow_mut().apply_event(event))?;
+        check_ending(&run)?;
+        self.recorded = run.history.events;
         Ok(vec![survey.into_inner().finding(&members, &self.told)])
     }
 
@@ -278,6 +283,9 @@ impl<'a> Runs<'a> {
         // The plan does not depend on this file.
         let _ = write_private(&harness.store.join(EVIDENCE_FILE), inquiry.evidence());
         check_ending(&run)?;
+        if !self.surveyed.placement.is_attached() {
+            self.recorded = run.history.events;
+        }
         Ok(inquiry.into_findings())
     }
 

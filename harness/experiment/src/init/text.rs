@@ -1,9 +1,9 @@
 //! Formats a discovery as a commented plan.
+use super::document::Document;
 use super::inquiry::Signal;
 use super::plan::writes_of;
 use super::{Discovery, outside};
 use crate::plans::plan_text::scale_default_times;
-use splitbrain_core::escape::escape_lines;
 use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Nanos, Plan};
@@ -14,18 +14,16 @@ use toml::{Table, Value};
 const SIGNAL_KEYS: [&str; 9] = [
     "url", "command", "leader", "epoch", "interval", "elected", "deposed", "work", "idle",
 ];
-const FAULTS: &str = r#"# Random faults on the leader and on any host. Without this line, `splitbrain search` chooses.
-faults = { kinds = ["partition", "kill", "pause", "terminate"], targets = ["leader", "one"]"#;
+const FAULT_KINDS: [&str; 4] = ["partition", "kill", "pause", "terminate"];
 /// The times for a database without a failover, which would otherwise follow from the failure timeout.
-const UNTIMED: &str = ", every = \"30s\", lasting = \"20s\" }\ntime-limit = \"3m\"\n";
+const UNTIMED: [(&str, &str); 2] = [("every", "30s"), ("lasting", "20s")];
 const UNTIMED_LIMIT: Nanos = Nanos::secs(180);
-const EFFECTS: &str = "
-# The best evidence is your own resource. This command must print the writer of each row, in the order of the writes.
-# [deploy.effects]
-# command = \"psql -h s1 -U postgres -Atc 'select host from jobs order by id'\"
-# If any replica may do the work, but only once for each period or order, print that value instead, and add:
-# columns = [\"job\"]
-";
+const EFFECTS: &str = "\
+The best evidence is your own resource. This command must print the writer of each row, in the order of the writes.
+[deploy.effects]
+command = \"psql -h s1 -U postgres -Atc 'select host from jobs order by id'\"
+If any replica may do the work, but only once for each period or order, print that value instead, and add:
+columns = [\"job\"]";
 const MAX_DROPPED: usize = 5;
 
 impl Discovery {
@@ -43,51 +41,77 @@ impl Discovery {
         for (_, table) in &mut programs {
             table.retain(|_, value| value.as_str() != Some(""));
         }
-        let mut text = comment("`splitbrain man deploy` explains the keys.") + &comment(&self.duration_for(draft));
+        let mut text = Document::default();
+        text.comment("`splitbrain man deploy` explains the keys.");
+        text.comment(&self.duration_for(draft));
         if plan.options.get("recovery") != draft.options.get("recovery") {
-            text +=
-                "# `recovery` is the time in which the work must resume. It allows for a slow start and rare work.\n";
+            text.comment(
+                "`recovery` is the time in which the work must resume. It allows for a slow start and rare work.",
+            );
         }
-        text += &keys(&top);
-        if !has_faults {
-            text += FAULTS;
-            text += if self.is_untimed(draft) && !top.contains_key("time-limit") {
-                UNTIMED
-            } else {
-                " }\n"
-            };
+        let faults = (!has_faults).then(|| self.random_faults(&mut top, draft));
+        text.extend(&top);
+        if let Some(faults) = faults {
+            text.comment(
+                "Random faults on the leader and on any host. Without this line, `splitbrain search` chooses.",
+            );
+            text.set("faults", &faults.into());
         }
-        text += "\n[deploy]\n";
+        text.begin(&["deploy"]);
+        self.add_deploy(&mut text, deploy, timeout);
+        for (role, table) in programs.iter().filter(|(_, table)| !table.is_empty()) {
+            text.begin(&["deploy", role]);
+            text.extend(table);
+        }
+        if client.is_empty() || !observe.is_empty() {
+            text.begin(&["deploy", role, "observe"]);
+        }
+        if !client.is_empty() {
+            text.extend(in_order(&observe));
+            text.begin(&["deploy", "client"]);
+        }
+        self.add_signal(&mut text, if client.is_empty() { &observe } else { &client });
+        if role == "candidate" && client.is_empty() && plan.deploy.effects.is_none() {
+            text.empty_line();
+            EFFECTS.lines().for_each(|line| text.comment(line));
+        }
+        text.into_text()
+    }
+
+    /// Takes the table `faults` out of `top`, and completes it. It can have times, but it has no kinds.
+    fn random_faults(&self, top: &mut Table, draft: &Model) -> Table {
+        let mut faults = take_table(top, "faults");
+        faults.insert("kinds".into(), FAULT_KINDS.to_vec().into());
+        faults.entry("targets").or_insert(vec!["leader", "one"].into());
+        if self.is_untimed(draft) && !top.contains_key("time-limit") {
+            top.insert("time-limit".into(), format_exact(UNTIMED_LIMIT).into());
+            for (key, time) in UNTIMED {
+                faults.entry(key).or_insert(time.into());
+            }
+        }
+        faults
+    }
+
+    /// Adds the keys of `[deploy]` itself.
+    fn add_deploy(&self, text: &mut Document, mut deploy: Table, timeout: Option<Nanos>) {
         if let Some(timeout) = timeout {
             let stated = self.lease().filter(|lease| *lease == timeout);
             let source = stated.map_or("of the program", |_| "that the lock server states");
-            text += &comment(&format!("The lease or session time {source}. {}", self.failovers()));
-            text += &format!("failure-timeout = \"{}\"\n", format_exact(timeout));
+            text.comment(&format!("The lease or session time {source}. {}", self.failovers()));
+            text.set("failure-timeout", &format_exact(timeout).into());
         }
-        let (promises, witness) = (deploy.remove("promises"), deploy.remove("witness"));
-        let names = deploy.remove("outside");
-        text += &keys(&deploy);
-        text.extend(names.map(|names| format!("{}outside = {names}\n", outside::COMMENT)));
-        if self.finding.revoking.is_some() {
-            text += "# With this key, the scenario lock-server-forgets lets the server end the lock of the leader.\n";
+        let revoke = "With this key, the scenario lock-server-forgets lets the server end the lock of the leader.";
+        let last = [
+            ("outside", Some(outside::COMMENT)),
+            ("witness", self.finding.revoking.map(|_| revoke)),
+            ("promises", None),
+        ];
+        let last = last.map(|(key, comment)| Some((key, comment, deploy.remove(key)?)));
+        text.extend(&deploy);
+        for (key, comment, value) in last.into_iter().flatten() {
+            comment.inspect(|comment| text.comment(comment));
+            text.set(key, &value);
         }
-        text.extend(witness.map(|witness| format!("witness = {witness}\n")));
-
-        text.extend(promises.map(|promises| format!("promises = {promises}\n")));
-        for (role, table) in programs.iter().filter(|(_, table)| !table.is_empty()) {
-            text += &format!("\n[deploy.{role}]\n{}", keys(table));
-        }
-        if !client.is_empty() && !observe.is_empty() {
-            text += &format!("\n[deploy.{role}.observe]\n{}", signal_keys(&observe));
-        }
-        text += &match client.is_empty() {
-            true => format!("\n[deploy.{role}.observe]\n{}", self.keys_and_comments(&observe)),
-            false => format!("\n[deploy.client]\n{}", self.keys_and_comments(&client)),
-        };
-        if role == "candidate" && client.is_empty() && plan.deploy.effects.is_none() {
-            text += EFFECTS;
-        }
-        text
     }
 
     fn is_untimed(&self, draft: &Plan) -> bool {
@@ -118,7 +142,7 @@ impl Discovery {
         let mut added = self.finding.proven.first().map(added_keys).unwrap_or_default();
         added.extend(self.signal.iter().flat_map(to_table));
         added.extend(self.client_url().map(|url| ("url".to_string(), url.into())));
-        self.keys_and_comments(&added)
+        self.text_of_signal(&added)
     }
 
     /// Like [`Discovery::signal_text`], with the keys of the draft.
@@ -126,104 +150,117 @@ impl Discovery {
     pub fn signal_text_for(&self, draft: &Model) -> String {
         let plan = self.plan(draft);
         match plan.deploy.judged_signal().filter(|_| self.client_url().is_none()) {
-            Some(observe) => self.keys_and_comments(&to_table(observe)),
+            Some(observe) => self.text_of_signal(&to_table(observe)),
             None => self.signal_text(),
         }
     }
 
+    fn text_of_signal(&self, table: &Table) -> String {
+        let mut text = Document::default();
+        self.add_signal(&mut text, table);
+        text.into_text()
+    }
+
     /// `table` is the table `observe`, or that of the clients.
-    fn keys_and_comments(&self, table: &Table) -> String {
-        let (finding, has) = (&self.finding, |key: &str| table.contains_key(key));
-        let mut text = String::from_iter(finding.notes.iter().map(|note| comment(note)));
-        if self.signal.is_none() {
-            text.extend(finding.notes.is_empty().then(|| self.attempts()));
-            return text + &signal_keys(table);
-        }
+    fn add_signal(&self, text: &mut Document, table: &Table) {
+        let (before, after) = match &self.signal {
+            Some(_) => (self.evidence(table), self.advice(table)),
+            None if self.finding.notes.is_empty() => (self.attempts(), Vec::new()),
+            None => Default::default(),
+        };
+        self.finding
+            .notes
+            .iter()
+            .chain(&before)
+            .for_each(|line| text.comment(line));
+        text.extend(in_order(table));
+        after.iter().for_each(|line| text.comment(line));
+    }
+
+    /// Says what speaks for the keys of `table`.
+    fn evidence(&self, table: &Table) -> Vec<String> {
+        let (finding, mut lines) = (&self.finding, Vec::new());
         if let Some((best, others)) = finding.proven.split_first() {
             let (name, is_complete) = (best.describe(), self.partition.is_some() || finding.bug.is_none());
-            text += &comment(&match (&best.lock, finding.failovers.is_empty()) {
+            lines.push(match (&best.lock, finding.failovers.is_empty()) {
                 _ if finding.is_selected => "The plan takes it as true that only one replica may do this.".into(),
                 (Some(_), _) if !is_complete => format!("The grants of the lock server have proven {name}."),
-                (_, true) => "All members accept writes. Without faults, each of them had all writes.".into(),
+                (_, true) if best.client.is_some() => {
+                    "All members accept writes. Without faults, each of them had all writes.".into()
+                }
                 _ => format!("A calm period, a termination, a kill and a partition have proven {name}."),
             });
-            let one_lock = best
-                .lock
-                .iter()
-                .filter(|lock| lock.keys.len() == 1)
-                .flat_map(|lock| &lock.keys);
-            text.extend(one_lock.map(|key| comment(&format!("It follows the lock '{key}'."))));
+            let one_lock = best.lock.iter().filter(|lock| lock.keys.len() == 1);
+            lines.extend((one_lock.flat_map(|lock| &lock.keys)).map(|key| format!("It follows the lock '{key}'.")));
             let untested = finding.other_locks.iter().take(MAX_DROPPED);
-            text.extend(untested.map(|key| comment(&format!("No line was found for the further lock '{key}'."))));
-            text.extend(
-                finding
-                    .bug
-                    .iter()
-                    .map(|bug| comment(&format!("Seen already: {}.", bug.what))),
-            );
-            text.extend(
-                others
-                    .first()
-                    .map(|it| comment(&format!("A second source agrees: {}.", it.describe()))),
-            );
+            lines.extend(untested.map(|key| format!("No line was found for the further lock '{key}'.")));
+            lines.extend(finding.bug.iter().map(|bug| format!("Seen already: {}.", bug.what)));
+            lines.extend((others.first()).map(|it| format!("A second source agrees: {}.", it.describe())));
         }
-        if has("work") && !finding.has_selected_work {
-            text += "# Only leaders logged the line `work`. Remove this key if other replicas may log it too.\n";
+        if table.contains_key("work") && !finding.has_selected_work {
+            lines.push("Only leaders logged the line `work`. Remove this key if other replicas may log it too.".into());
         }
-        if has("guessed") {
-            text +=
-                "# With `guessed`, a log that contradicts these lines gives the verdict unknown. You can keep it.\n";
+        if table.contains_key("guessed") {
+            let line = "With `guessed`, a log that contradicts these lines gives the verdict unknown. You can keep it.";
+            lines.push(line.into());
         }
         let has_group = |key: &str, group: &str| table.get(key).is_some_and(|it| it.to_string().contains(group));
         if has_group("job", "<key") || has_group("writes", "<job>") {
-            text += "# The key must name the tick or the task. A new value for each run cannot show a repeated job.\n";
+            let line = "The key must name the tick or the task. A new value for each run cannot show a repeated job.";
+            lines.push(line.into());
         }
-        text += &signal_keys(table);
+        lines
+    }
+
+    /// Says what `table` lacks.
+    fn advice(&self, table: &Table) -> Vec<String> {
+        let (finding, has, mut lines) = (&self.finding, |key: &str| table.contains_key(key), Vec::new());
         if !["work", "writes", "job"].into_iter().any(has) && self.client_url().is_none() {
-            text += "# These keys see no work, so a replica that works on after it has lost the lead passes.\n\
-                     # To check that, name the work with `splitbrain init --work TEXT`, or add work or writes.\n";
-            text.extend(finding.unread.iter().map(|why| comment(&format!("Some {why}."))));
+            lines.push("These keys see no work, so a replica that works on after it has lost the lead passes.".into());
+            lines
+                .push("To check that, name the work with `splitbrain init --work TEXT`, or add work or writes.".into());
+            lines.extend(finding.unread.iter().map(|why| format!("Some {why}.")));
         }
         if has("elected") && !has("deposed") {
-            text += match self.exits {
-                true => "# The program exits when it loses the leadership, so the key `deposed` is not needed.\n",
-                false => "# No line about a step-down was found. If there is one, set the key `deposed`.\n",
-            };
+            lines.push(String::from(match self.exits {
+                true => "The program exits when it loses the leadership, so the key `deposed` is not needed.",
+                false => "No line about a step-down was found. If there is one, set the key `deposed`.",
+            }));
         }
-        text.extend(
-            finding
-                .refusal
-                .as_ref()
-                .map(|why| comment(&format!("To judge the data, add [deploy.client]: {why}."))),
-        );
-        text
+        lines.extend((finding.refusal.iter()).map(|why| format!("To judge the data, add [deploy.client]: {why}.")));
+        lines
     }
 
     /// Says what the service has shown, and what the user can add.
-    fn attempts(&self) -> String {
+    fn attempts(&self) -> Vec<String> {
         let finding = &self.finding;
-        let mut text = String::from_iter(finding.obstacle.iter().map(|why| comment(why)));
-        text += &comment(match (finding.hosts.is_empty(), finding.dropped.is_empty()) {
-            (true, _) => {
-                "No two hosts run the same program. Add replicas, or name them in the key candidates of [compose]."
-            }
-            _ if !finding.question.choices.is_empty() => "No choice was clear enough. Select one with --pick.",
-            (_, true) => "All replicas showed the same, in their output and on their ports. Did one of them lead?",
-            _ => "No signal was proven. These were dropped, the best guess first:",
-        });
+        let mut lines = Vec::from_iter(finding.obstacle.clone());
+        lines.push(String::from(
+            match (finding.hosts.is_empty(), finding.dropped.is_empty()) {
+                (true, _) => {
+                    "No two hosts run the same program. Add replicas, or name them in the key candidates of [compose]."
+                }
+                _ if !finding.question.choices.is_empty() => "No choice was clear enough. Select one with --pick.",
+                (_, true) => "All replicas showed the same, in their output and on their ports. Did one of them lead?",
+                _ => "No signal was proven. These were dropped, the best guess first:",
+            },
+        ));
         for (signal, why) in finding.dropped.iter().take(MAX_DROPPED) {
-            text += &comment(&format!("{}: {why}.", signal.describe()));
-            text.extend(all_keys(signal).lines().map(|line| comment(&format!("  {line}"))));
+            lines.push(format!("{}: {why}.", signal.describe()));
+            let keys = Table::from_iter(to_table(&signal.observe).into_iter().chain(added_keys(signal)));
+            lines.extend(
+                in_order(&keys)
+                    .into_iter()
+                    .map(|(key, value)| format!("  {key} = {value}")),
+            );
         }
-        text.extend(
-            finding
-                .refusal
-                .as_ref()
-                .map(|why| comment(&format!("{why}. Write its URL in [deploy.client]."))),
+        lines.extend((finding.refusal.iter()).map(|why| format!("{why}. Write its URL in [deploy.client].")));
+        lines.extend(finding.unread.iter().map(|why| format!("Some {why}.")));
+        lines.push(
+            "Name a piece of a line or a request with --work, --job or --elected, or write the keys yourself.".into(),
         );
-        text.extend(finding.unread.iter().map(|why| comment(&format!("Some {why}."))));
-        text + "# Name a piece of a line or a request with --work, --job or --elected, or write the keys yourself.\n\
-                # For a job that runs once an hour or a night, add --schedule.\n"
+        lines.push("For a job that runs once an hour or a night, add --schedule.".into());
+        lines
     }
 
     /// Describes the measured failovers in one sentence.
@@ -261,10 +298,6 @@ fn with_relative_paths(plan: Model, folder: &Path) -> Plan {
     plan
 }
 
-fn all_keys(signal: &Signal) -> String {
-    signal_keys(&to_table(&signal.observe)) + &keys(&added_keys(signal))
-}
-
 /// Returns the keys of `signal` that the released table has no field for.
 fn added_keys(signal: &Signal) -> Table {
     let lines = [("job", &signal.job), ("finished", &signal.finished)].into_iter();
@@ -275,10 +308,6 @@ fn added_keys(signal: &Signal) -> Table {
         .map(|address| ("address".to_string(), address.to_string().into()));
     let writes = writes_of(signal).and_then(|it| Some(("writes".to_string(), Value::try_from(it).ok()?)));
     job.chain(key).chain(address).chain(writes).collect()
-}
-
-fn comment(text: &str) -> String {
-    format!("# {}\n", escape_lines(text).replace('\n', " "))
 }
 
 fn to_table(value: impl serde::Serialize) -> Table {
@@ -292,12 +321,7 @@ fn take_table(table: &mut Table, key: &str) -> Table {
     }
 }
 
-/// Writes each key on one line.
-fn keys(table: &Table) -> String {
-    table.iter().map(|(key, value)| format!("{key} = {value}\n")).collect()
-}
-
-fn signal_keys(table: &Table) -> String {
+fn in_order(table: &Table) -> Vec<(&String, &Value)> {
     let mut all = Vec::from_iter(table);
     all.sort_by_key(|(key, _)| {
         SIGNAL_KEYS
@@ -305,7 +329,7 @@ fn signal_keys(table: &Table) -> String {
             .position(|it| *it == key.as_str())
             .unwrap_or(usize::MAX)
     });
-    all.iter().map(|(key, value)| format!("{key} = {value}\n")).collect()
+    all
 }
 
 /// Returns the keys of `plan` that do not have their default value.

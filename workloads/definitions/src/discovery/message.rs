@@ -1,4 +1,5 @@
 //! Separates the message of a log line from its time, its level and its place in the source code.
+use super::tokens::tokens;
 use regex::{Captures, Regex};
 use std::sync::LazyLock;
 
@@ -29,7 +30,7 @@ static NOISE: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Returns `line` with a tab for each byte that is no part of its message, so that all positions stay the same. The
-/// other fields of JSON and logfmt stay with their names.
+/// other fields of JSON and logfmt stay with their names. A secret is no part of the message.
 pub fn message(line: &str) -> String {
     let blank = |text: &str| "\t".repeat(text.len());
     let fields = FIELD.replace_all(line, |found: &Captures| {
@@ -44,7 +45,13 @@ pub fn message(line: &str) -> String {
         }
     });
     let fields = BARE_MESSAGE.replace_all(&fields, |found: &Captures| blank(&found[1]) + &found[2] + "\t");
-    NOISE.replace_all(&fields, |found: &Captures| blank(&found[0])).into()
+    let mut text = NOISE
+        .replace_all(&fields, |found: &Captures| blank(&found[0]))
+        .into_owned();
+    for token in tokens(line) {
+        text.replace_range(token.clone(), &blank(&line[token]));
+    }
+    text
 }
 
 /// Returns the field with the message of a line in JSON or logfmt.

@@ -15,6 +15,8 @@ mod survey;
 #[cfg(test)]
 mod tests;
 #[doc(hidden)]
+pub mod tokens;
+#[doc(hidden)]
 pub mod words;
 
 pub use clues::{Clue, Confirmed, clues, confirmed_clues};

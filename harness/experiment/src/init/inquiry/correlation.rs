@@ -1,11 +1,11 @@
 //! Compares log lines with the grants of the lock server.
 //!
-//! The line of an election follows each grant of its lock, and nothing else. A line that also follows the renewals is
-//! work. A word that a line shares with the name of its lock is a key, or the tick of a job.
+//! The line of an election follows each grant of its lock, and nothing else. A word that a line shares with the
+//! name of its lock is a key.
 use super::grants::Grant;
 use super::proof::Timeline;
 use super::recording::{Episode, View};
-use super::shapes::{Statements, TIME, TURNS, WORD, shard_patterns};
+use super::shapes::{Statements, shard_patterns};
 use super::signal::{Lock, Reign, Signal};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::discovery::words::{self, Rank};
@@ -17,10 +17,11 @@ const MAX_KEYS: usize = 16;
 impl Lock {
     pub(super) fn of(grants: &[&Grant]) -> Lock {
         // The server tells the time that remains.
-        let rounded = |ttl: Nanos| Nanos::millis(100 * ttl.0.div_ceil(Nanos::millis(100).0));
-        let ends_early = |it: &&&Grant| it.ttl.is_some_and(|ttl| it.end < it.start.1 + Nanos(ttl.0 / 2));
+        let rounded = |ttl: Nanos| {
+            let step = Nanos::millis(if ttl > Nanos::secs(10) { 500 } else { 100 });
+            step * ttl.0.div_ceil(step.0)
+        };
         Lock {
-            is_given_back: grants.iter().filter(ends_early).count() * 2 > grants.len(),
             keys: grants.iter().map(|it| it.key.clone()).collect(),
             ttl: grants.iter().filter_map(|it| it.ttl).max().map(rounded),
             expires: !grants.iter().any(|it| it.is_permanent),
@@ -41,20 +42,20 @@ fn nearly_all(results: impl Iterator<Item = bool>) -> bool {
 }
 
 /// Returns `true` if the lines follow the grants, and no grant lacks its line. The newest line may be under way.
-fn correspond(lines: &[(Nanos, Name)], grants: &[&Grant], now: Nanos, wait: Nanos) -> bool {
-    let has_line = |grant: &&Grant| lines.iter().any(|line| grant.explains_late(*line, wait));
-    let is_due = |grant: &&&Grant| has_line(grant) || grant.start.1 + Nanos::secs(2) + wait < now;
+fn correspond(lines: &[(Nanos, Name)], grants: &[&Grant], now: Nanos) -> bool {
+    let has_line = |grant: &&Grant| lines.iter().any(|line| grant.explains(*line));
+    let is_due = |grant: &&&Grant| has_line(grant) || grant.start.1 + Nanos::secs(2) < now;
     nearly_all(
         lines
             .iter()
-            .map(|line| grants.iter().any(|grant| grant.explains_late(*line, wait))),
+            .map(|line| grants.iter().any(|grant| grant.explains(*line))),
     ) && nearly_all(grants.iter().filter(is_due).map(has_line))
 }
 
 /// Returns the lock whose grants begin the reigns of `signal`.
 pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
     let timeline = Timeline::new(signal, view);
-    if signal.has_keys() || signal.job.is_some() {
+    if signal.has_keys() {
         let named = |reign: &Reign| {
             let mut grants = view.grants();
             grants.find(|it| it.explains((reign.start, reign.host)) && contains_word(&it.key, &reign.key))
@@ -69,22 +70,12 @@ pub(super) fn lock_of(signal: &Signal, view: View) -> Option<Lock> {
     }
     let starts = match (&signal.field, &signal.observe.elected) {
         (None, Some(elected)) => timeline.matches(elected),
-        // A gap in the work of one host needs no new grant.
         _ => Vec::from_iter((timeline.reigns.chunk_by(|a, b| a.host == b.host)).map(|own| (own[0].start, own[0].host))),
     };
     let keys = BTreeSet::from_iter(view.grants().map(|it| &it.key));
     let of_key = |key: &String| Vec::from_iter(view.grants().filter(|it| it.key == *key));
     let locks = keys.into_iter().take(MAX_KEYS).map(of_key);
-    let fitting = locks.filter(|grants| {
-        // An old holder that works on is a bug of the program, and its successor then only seems to begin again.
-        let is_late = |&(time, host): &(Nanos, Name)| {
-            let has_held = grants.iter().any(|it| it.holder == Some(host) && it.start.0 < time);
-            let is_new = grants.iter().any(|it| it.explains_late((time, host), signal.idle()));
-            signal.idle() > Nanos::ZERO && has_held && !is_new
-        };
-        let starts = Vec::from_iter(starts.iter().copied().filter(|start| !is_late(start)));
-        correspond(&starts, grants, view.now(), signal.idle())
-    });
+    let fitting = locks.filter(|grants| correspond(&starts, grants, view.now()));
     fitting.map(|grants| Lock::of(&grants)).min_by_key(|lock| !lock.expires)
 }
 
@@ -93,11 +84,11 @@ fn unnamed_locks(timeline: &Timeline, keys: usize) -> Option<Lock> {
     let starts = Vec::from_iter(timeline.reigns.iter().map(|reign| (reign.start, reign.host)));
     let grants = Vec::from_iter(timeline.view.grants());
     let is_alike = grants.len().abs_diff(starts.len()) * 10 <= starts.len();
-    let fits = timeline.signal.has_keys() && is_alike && correspond(&starts, &grants, timeline.view.now(), Nanos::ZERO);
+    let fits = timeline.signal.has_keys() && is_alike && correspond(&starts, &grants, timeline.view.now());
     Some(Lock::of(&grants)).filter(|lock| fits && lock.keys.len() == keys)
 }
 
-fn contains_word(key: &str, word: &str) -> bool {
+pub(super) fn contains_word(key: &str, word: &str) -> bool {
     let is_edge = |next: Option<char>, own: Option<char>| {
         (next.zip(own)).is_none_or(|(a, b)| !a.is_alphanumeric() || a.is_numeric() != b.is_numeric())
     };
@@ -115,16 +106,7 @@ pub(super) fn signals(
 ) -> Vec<Signal> {
     let lasting = view.recording.grants.lasting_keys(view.hosts, view.now());
     let mut found = Vec::new();
-    for (example, lines) in statements.after_grants() {
-        let of_job = |form| statements.job_patterns(example, form);
-        let jobs = [TIME, WORD].into_iter().flat_map(of_job).filter_map(|pattern| {
-            let job = Signal::of_jobs(pattern, Rank::Stated);
-            let lock = lock_of(&job, view)?;
-            // The lock of a shard comes back, and that of a job does not.
-            let is_growing = view.grants().filter(|it| it.start.0 > lines[0].0 + Nanos::secs(2));
-            let is_new = |it: &&Grant| lock.keys.contains(&it.key) && is_first_of_key(it, view);
-            (is_growing.filter(is_new).count() >= TURNS - 1 && lock.keys.len() > view.hosts.len()).then_some(job)
-        });
+    for example in statements.after_grants() {
         let shards = shard_patterns(example, &|_| true).into_iter().filter_map(|pattern| {
             let signal = Signal::of_lines(pattern, None, Rank::Stated);
             let is_lasting = |key: &&String| lasting.contains(key.as_str());
@@ -137,14 +119,9 @@ pub(super) fn signals(
             let is_kept = lock.keys.iter().all(|key| lasting.contains(key.as_str()));
             complete(&signal).or(is_kept.then_some(signal))
         });
-        found.extend(jobs.chain(shards).chain(single).next());
+        found.extend(shards.chain(single).next());
     }
     found
-}
-
-fn is_first_of_key(grant: &Grant, view: View) -> bool {
-    view.grants()
-        .all(|other| other.key != grant.key || other.start.0 + Nanos::secs(2) > grant.start.0)
 }
 
 /// Orders the signals by what the server confirms: all of its locks, then one of them, then none.
@@ -152,14 +129,13 @@ pub(super) fn confirm(signals: &mut [Signal], view: View) {
     for signal in signals.iter_mut() {
         signal.lock = lock_of(signal, view);
     }
-    let released = signals.iter().filter(|it| it.is_released && it.job.is_none());
+    let released = signals.iter().filter(|it| it.is_released);
     let passed = BTreeSet::from_iter(released.flat_map(|it| &it.lock).flat_map(|lock| lock.keys.clone()));
     signals.sort_by_key(|signal| {
         let is_asked = signal.library.is_some() && signal.field.is_some();
         let is_stated = signal.rank >= Rank::Stated;
-        let has_line = signal.idle() == Nanos::ZERO;
         let locks = signal.lock.as_ref().map_or(0, |lock| lock.keys.len().min(2));
-        let kind = (locks > 0).then_some((has_line, is_stated, signal.field.is_some()));
+        let kind = (locks > 0).then_some((is_stated, signal.field.is_some()));
         // If a lock is released, a signal without the release is worse.
         let is_kept = |lock: &Lock| lock.keys.is_disjoint(&passed);
         let kind = kind.map(|kind| (signal.is_released || signal.lock.as_ref().is_some_and(is_kept), kind));

@@ -28,14 +28,9 @@ pub(super) struct Grant {
 
 impl Grant {
     /// Returns `true` if a line can be the reaction of the holder to this grant.
-    pub fn explains(&self, line: (Nanos, Name)) -> bool {
-        self.explains_late(line, Nanos::ZERO)
-    }
-
-    /// Like [`Grant::explains`], for work that may wait this long for its next turn.
-    pub fn explains_late(&self, (time, host): (Nanos, Name), wait: Nanos) -> bool {
+    pub fn explains(&self, (time, host): (Nanos, Name)) -> bool {
         self.holder.is_none_or(|holder| holder == host)
-            && (self.start.0 - LINE_LEAD..self.start.1 + LINE_DELAY + wait).contains(&time)
+            && (self.start.0 - LINE_LEAD..self.start.1 + LINE_DELAY).contains(&time)
     }
 
     pub fn is_held_at(&self, time: Nanos) -> bool {

@@ -1,7 +1,7 @@
-//! Proposes signals for a service, and completes them with what its faults have shown.
+//! Proposes the signal of an election, and completes them with what its faults have shown.
 use super::proof::{TOLERANCE, Timeline};
 use super::recording::{Episode, View};
-use super::shapes::{Statements, TURNS, gaps, is_counter};
+use super::shapes::Statements;
 use super::signal::Signal;
 use super::{addresses, correlation, turns};
 use splitbrain_core::deploy::Selector;
@@ -42,8 +42,8 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
     let stated = statements.election_patterns();
     for mut signal in clues(&view.survey(Nanos::ZERO..Nanos::MAX, None))
         .iter()
-        .filter(|clue| !clue.is_error())
-        .map(|clue| of_clue(clue, view))
+        .filter(|clue| !clue.is_error() && !clue.is_work)
+        .map(of_clue)
     {
         let is_new =
             |known: &Signal| known.observe.elected.is_none() || known.observe.elected != signal.observe.elected;
@@ -55,28 +55,10 @@ pub(super) fn guesses(view: View) -> Vec<Signal> {
             found.push(signal);
         }
     }
-    let is_repeated = |it: &Signal| it.is_released || it.idle() > Nanos::ZERO;
-    found[asked..].sort_by_key(|it| Reverse((it.rank, it.field.is_some(), is_repeated(it))));
+    found[asked..].sort_by_key(|it| Reverse((it.rank, it.field.is_some(), it.is_released)));
     add_correlated(&mut found, view, &statements, &[]);
-    if found.iter().any(|it| it.job.is_some()) {
-        found.retain(|it| turns::unrenewed_grants(it, view).is_none_or(|grants| grants < TURNS));
-    } else if found
-        .iter()
-        .all(|it| it.rank < Rank::Stated && it.lock.is_none() && !it.is_released)
-    {
-        // A leader can create the ids itself, so its work is the better signal.
-        let after_work = found.iter().rposition(is_repeated).map_or(0, |last| last + 1);
-        found.splice(after_work..after_work, statements.jobs_with_ids());
-    }
     found.truncate(MAX_GUESSES);
     found
-}
-
-/// Returns `true` if `signal` is work without a lock, and has too few lines to tell whether they name ticks. One worker
-/// of a queue can get the first jobs.
-pub(super) fn may_become_job(signal: &Signal, view: View) -> bool {
-    let work = signal.observe.work.as_ref().filter(|_| signal.lock.is_none());
-    work.is_some_and(|work| Timeline::new(signal, view).matches(work).len() <= TURNS)
 }
 
 /// Adds the signals that follow the grants, with the step-downs of `episodes`, and puts the confirmed ones first.
@@ -84,31 +66,26 @@ pub(super) fn add_correlated(signals: &mut Vec<Signal>, view: View, statements: 
     for signal in correlation::signals(view, statements, |plain| turns::with_release(plain, view, statements)) {
         let starts = |it: &Signal| Vec::from_iter(it.reigns(view).into_iter().map(|it| (it.start, it.host, it.key)));
         let signal = (episodes.iter()).fold(signal, |signal, episode| with_step_down(&signal, view, episode));
-        let is_known = |known: &Signal| {
-            (known.job.is_some(), known.is_released) == (signal.job.is_some(), signal.is_released)
-                && starts(known) == starts(&signal)
-        };
-        if !signals.iter().any(is_known) {
-            signals.push(signal);
+        let is_known = |known: &Signal| known.is_released == signal.is_released && starts(known) == starts(&signal);
+        match signals.iter().position(is_known) {
+            // The grants show better than the words with which line a lock is released.
+            Some(known) if signal.is_released && episodes.is_empty() => signals[known] = signal,
+            Some(_) => {}
+            None => signals.push(signal),
         }
     }
     correlation::confirm(signals, view);
 }
 
 /// Returns `signal` without the weaknesses that only the faults and the work show.
-pub(super) fn corrected(signal: Signal, view: View) -> Signal {
-    let timeline = Timeline::new(&signal, view);
+pub(super) fn corrected(signal: &Signal, view: View) -> Result<Signal, String> {
+    let timeline = Timeline::new(signal, view);
     let has_leader = !view.recording.grants.lasting_keys(view.hosts, view.now()).is_empty();
     let is_renewal = signal.lock.is_none() && signal.observe.deposed.is_none() && !signal.has_keys();
-    match (&signal.job, &signal.observe.elected) {
-        (Some(job), _) if has_leader && signal.lock.is_none() && is_counter(&timeline.reigns) => {
-            of_work(job.replace("?P<key>", "?:"), view)
-        }
-        (_, Some(line)) if has_leader && is_renewal && timeline.reigns.iter().all(|reign| reign.is_repeated) => {
-            of_work(line.clone(), view)
-        }
-        _ => with_true_step_downs(&timeline),
+    if has_leader && is_renewal && signal.field.is_none() && timeline.reigns.iter().all(|reign| reign.is_repeated) {
+        return Err("each leader repeats it, so it does not show an election".into());
     }
+    with_curator_policy(&with_true_step_downs(&timeline), view)
 }
 
 /// A program that works on after an error has not stepped down there. One that stops at a lost connection has.
@@ -136,26 +113,6 @@ fn with_true_step_downs(timeline: &Timeline) -> Signal {
     kept.extend(disconnection.filter(|line| !timeline.matches(line).iter().any(works_on)));
     signal.observe.deposed = (!kept.is_empty()).then(|| kept.join("|"));
     signal
-}
-
-fn of_work(pattern: String, view: View) -> Signal {
-    let mut signal = Signal::new(Default::default(), Rank::Related);
-    signal.observe.work = Some(pattern);
-    set_idle(&mut signal, view);
-    signal
-}
-
-/// Lets a reign outlast the usual time between two lines of its work.
-fn set_idle(signal: &mut Signal, view: View) {
-    if let Some(work) = &signal.observe.work {
-        let lines = Timeline::new(signal, view).matches(work);
-        let of_one_host = lines.chunk_by(|a, b| a.1 == b.1);
-        let mut gaps = Vec::from_iter(of_one_host.flat_map(|lines| gaps(lines.iter().map(|(time, _)| *time))));
-        gaps.sort_unstable();
-        let usual = gaps.get(gaps.len() * 9 / 10).copied().unwrap_or_default();
-        let idle = Nanos::secs((usual * 2).0.div_ceil(Nanos::secs(1).0));
-        signal.observe.idle = Some(idle).filter(|idle| *idle > Nanos::secs(3));
-    }
 }
 
 fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
@@ -203,11 +160,10 @@ fn of_probe(probe: &Probe, view: View) -> Option<Signal> {
     (signal.client.is_some() || signal.observe.is_sampled()).then_some(signal)
 }
 
-fn of_clue(clue: &Clue, view: View) -> Signal {
+fn of_clue(clue: &Clue) -> Signal {
     let mut signal = Signal::new(clue.observe(), clue.rank);
     signal.library = clue.library.map(String::from);
     signal.field = (clue.field()).map(|(url, place, value)| (url.into(), place.clone(), value.into()));
-    set_idle(&mut signal, view);
     signal
 }
 
@@ -273,17 +229,15 @@ fn without_reason(pattern: &str) -> &str {
     loss.filter(is_stated).unwrap_or(pattern)
 }
 
-/// Adds the most frequent line that only leaders have logged, and that several of them have logged.
-pub(super) fn add_work(signal: &mut Signal, view: View, episodes: &[Episode]) {
-    if signal.has_keys() || signal.job.is_some() || signal.client.is_some() || signal.observe.work.is_some() {
+/// Adds the first of the ranked `lines` that only leaders have logged, and that several of them have logged.
+pub(super) fn add_work(signal: &mut Signal, lines: &[String], view: View, episodes: &[Episode]) {
+    if signal.has_keys() || signal.client.is_some() || signal.observe.work.is_some() {
         return;
     }
     let timeline = Timeline::new(signal, view);
     let own = Vec::from_iter(signal.observe.elected.iter().chain(&signal.observe.deposed));
     let own = Vec::from_iter(own.into_iter().flat_map(|pattern| timeline.matches(pattern)));
-    let mut patterns = Statements::new(view).repeated_patterns();
-    patterns.sort_by_cached_key(|pattern| words::is_about_election(pattern));
-    let work = patterns.into_iter().find(|pattern| {
+    let work = lines.iter().find(|pattern| {
         let all = timeline.matches(pattern);
         let lines = Vec::from_iter(all.iter().copied().filter(|line| timeline.is_of_leader(line)));
         let hosts = BTreeSet::from_iter(lines.iter().map(|(_, host)| host));
@@ -292,19 +246,13 @@ pub(super) fn add_work(signal: &mut Signal, view: View, episodes: &[Episode]) {
         // What a leader logs only in a fault is its reaction to that fault.
         let is_calm = |time: &Nanos| episodes.iter().all(|it| *time < it.start);
         let is_usual = !words::is_about_election(pattern) || lines.iter().filter(|(time, _)| is_calm(time)).count() > 1;
-        is_usual
-            && !words::is_claim(pattern)
-            && !words::is_error_report(pattern)
-            && hosts.len() > 1
-            && is_frequent
-            && !is_own
-            && timeline.is_work(&all, episodes)
+        is_usual && hosts.len() > 1 && is_frequent && !is_own && timeline.is_work(&all, episodes)
     });
-    signal.observe.work = work;
+    signal.observe.work = work.cloned();
 }
 
 /// The error policy of Curator decides whether a suspension ends a reign, and only the work shows the policy.
-pub(super) fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
+fn with_curator_policy(signal: &Signal, view: View) -> Result<Signal, String> {
     if !(signal.observe.deposed.as_ref()).is_some_and(|it| it.contains(CURATOR_STEP_DOWN)) {
         return Ok(signal.clone());
     }

@@ -23,7 +23,7 @@ mod trial_tests;
 mod turns;
 
 pub use hints::{Hints, Told};
-pub use result::{Failover, Finding};
+pub use result::{Bug, Failover, Finding};
 pub use scheduled::TickSurvey;
 pub use services::Member;
 pub use signal::Signal;

@@ -3,7 +3,7 @@ use super::recording::{Episode, View};
 use super::result::Failover;
 use super::signal::{Reign, Signal};
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_definitions::discovery::words::{Rank, names_job};
+use splitbrain_definitions::discovery::words::Rank;
 use splitbrain_definitions::signal::compile;
 use std::ops::Range;
 
@@ -31,9 +31,7 @@ impl<'a> Timeline<'a> {
     }
 
     fn held_at(&self, host: Name, time: Nanos) -> impl Iterator<Item = &Reign> {
-        let idle = self.signal.idle();
-        (self.reigns.iter())
-            .filter(move |it| it.host == host && it.start <= time && (it.is_open() || time <= it.end + idle))
+        (self.reigns.iter()).filter(move |it| it.host == host && it.start <= time && time <= it.end)
     }
 
     /// Returns the first reign that another host began because of the fault.
@@ -66,11 +64,11 @@ impl<'a> Timeline<'a> {
     }
 
     /// Returns hosts that led one key at once for longer than `tolerance`, although they are too many. Only the reigns
-    /// that `counts` at a time are considered. For jobs, returns the hosts that ran the same job.
+    /// that `counts` at a time are considered.
     pub fn crowd(&self, tolerance: Nanos, counts: impl Fn(&Reign, Nanos) -> bool) -> Option<Vec<Name>> {
         self.reigns.iter().enumerate().find_map(|(n, new)| {
             let time = new.start + tolerance;
-            let lasts = |it: &Reign| self.signal.job.is_some() || (it.end > time && time <= self.view.now());
+            let lasts = |it: &Reign| it.end > time && time <= self.view.now();
             let rivals = (self.reigns[..=n].iter()).filter(|it| it.key == new.key && lasts(it) && counts(it, time));
             let hosts = Vec::from_iter(rivals.map(|reign| reign.host));
             (hosts.len() > self.signal.holders).then_some(hosts)
@@ -93,6 +91,12 @@ impl<'a> Timeline<'a> {
     pub fn is_of_leader(&self, &(time, host): &(Nanos, Name)) -> bool {
         let covers = |it: &Reign| it.start <= time + TOLERANCE && (it.is_open() || time < it.end + TOLERANCE);
         self.reigns.iter().any(|reign| reign.host == host && covers(reign))
+    }
+
+    /// Like [`Timeline::is_of_leader`]. If the words state the election, an old leader counts too: its work is a bug.
+    pub fn explains(&self, line: &(Nanos, Name)) -> bool {
+        let has_led = || self.reigns.iter().any(|it| it.host == line.1 && it.start <= line.0);
+        self.is_of_leader(line) || (self.signal.rank >= Rank::Stated && has_led())
     }
 
     /// Returns `true` if only leaders logged `lines`, and old leaders that have run since their fault. An old leader
@@ -121,17 +125,15 @@ impl<'a> Timeline<'a> {
             let is_hit = |it: &Episode| it.leader == host || it.target != it.leader;
             (episodes.iter()).any(|it| is_hit(it) && (it.start..it.end + TOLERANCE).contains(&time))
         };
-        let hosts = self.crowd(TOLERANCE + self.signal.idle(), |reign, time| {
+        let hosts = self.crowd(TOLERANCE, |reign, time| {
             period.contains(&time) && !is_disturbed(reign.host, time)
         })?;
         Some(Vec::from_iter(hosts.iter().map(Name::as_str)).join(" and "))
     }
 
-    /// Returns why the signal does not hold in a period with these episodes. `all` also has the earlier episodes. A job
-    /// that runs twice is a bug, if its words or its locks say that it is a job.
+    /// Returns why the signal does not hold in a period with these episodes. `all` also has the earlier episodes.
     pub fn flaw(&self, period: Range<Nanos>, episodes: &[Episode], all: &[Episode]) -> Option<String> {
-        let is_job = (self.signal.job.as_ref()).is_some_and(|job| self.signal.lock.is_some() || names_job(job));
-        if let Some(hosts) = self.calm_crowd(period, all).filter(|_| !is_job) {
+        if let Some(hosts) = self.calm_crowd(period, all) {
             return Some(format!("{hosts} showed it at once, although neither had a fault"));
         }
         episodes.iter().find_map(|episode| self.flaw_in(episode))

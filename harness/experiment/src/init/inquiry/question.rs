@@ -12,6 +12,9 @@ pub struct Question {
     pub seconds: u64,
     /// The best one is the first.
     pub choices: Vec<Choice>,
+    /// Number of the choice that the dialogue offers first. A weak sign of a bug can precede it.
+    #[serde(default)]
+    pub suggested: usize,
     /// The timeline of each lock. A lock is no choice, because its server never shows two holders.
     pub locks: BTreeMap<String, Lanes>,
 }
@@ -42,7 +45,7 @@ pub enum Source {
     Field,
 }
 
-/// A part of a line or a request that can name a job or a key.
+/// A part of a line or a request that can name a job, a key or a fencing token.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value {
@@ -50,8 +53,11 @@ pub struct Value {
     pub number: usize,
     pub name: String,
     pub examples: Vec<String>,
-    /// Whether each value has a leader. Otherwise, each value is a job.
+    /// Whether each value has a leader. Without this and `token`, each value is a job.
     pub key: bool,
+    /// Whether the value has grown with each takeover.
+    #[serde(default)]
+    pub token: bool,
 }
 
 /// The number of a choice, and that of its value or 0.

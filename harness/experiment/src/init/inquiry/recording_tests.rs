@@ -1,4 +1,5 @@
 //! Repeats the reasoning on the evidence of real programs, which `tests/recordings` holds.
+use super::asking::Asking;
 use super::evidence::Note;
 use super::recording::Recording;
 use super::trial::Trial;
@@ -10,9 +11,9 @@ use splitbrain_definitions::probe;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// Returns the finding of the first service.
-fn replay(evidence: &str) -> Finding {
-    let (mut recording, mut setting, mut trial) = (Recording::default(), None, None);
+/// Returns the finding of the first service, and the history.
+fn replay(evidence: &str) -> (Finding, Vec<Event>) {
+    let (mut recording, mut setting, mut inquiry, mut events) = (Recording::default(), None, None, Vec::new());
     for line in evidence.lines() {
         match serde_json::from_str::<Note<Setting>>(line) {
             Ok(Note::Setting(mut found)) => {
@@ -21,32 +22,82 @@ fn replay(evidence: &str) -> Finding {
                 setting = Some(found);
             }
             Ok(Note::Step(service, step)) => {
-                let trial = trial.get_or_insert_with(|| Trial::new(service, recording.now));
-                if let Some(finding) = trial.follow(&step, &recording, setting.as_ref().unwrap()) {
-                    return finding;
+                let (setting, now) = (setting.as_ref().unwrap(), recording.now);
+                let (trial, asking) =
+                    inquiry.get_or_insert_with(|| (Trial::new(service, now), Asking::new(setting, now)));
+                if let Some(finding) = asking.replay(&step, trial, &recording, setting) {
+                    events.retain(|_| !setting.is_attached);
+                    return (finding, events);
                 }
             }
-            Err(_) => recording.apply_event(&TypedEvent::of(&Event::read_line(line.as_bytes()).unwrap())),
+            Err(_) => {
+                events.push(Event::read_line(line.as_bytes()).unwrap());
+                recording.apply_event(&TypedEvent::of(events.last().unwrap()));
+            }
         }
     }
     panic!("the evidence has no end");
 }
 
-/// `expected.toml` has texts that the plan of each recording must contain, or after a `!` must lack.
+/// Returns the plan without an answer, its verdict, and the choices.
+fn result(file: &Path) -> String {
+    let evidence = zstd::decode_all(std::fs::File::open(file).unwrap()).unwrap();
+    let (finding, events) = replay(&String::from_utf8(evidence).unwrap());
+    let draft = Model::of(&Plan::new("candidate", Environment::Local));
+    let found = Discovery::judged(finding, &draft, &draft, &events);
+    let mut text = found.plan_text_for(&draft, Path::new(""));
+    assert!(
+        found.signal.is_none() || found.is_complete(),
+        "{file:?}: {:?}\n{text}",
+        found.verdict
+    );
+    text.extend(
+        found
+            .verdict
+            .iter()
+            .map(|it| format!("verdict {:?}: {}\n", it.validity, it.summary)),
+    );
+    for choice in &found.question().choices {
+        text += &format!("choice {}: {:.50}\n", choice.number, choice.example);
+        text += &format!("choice {} is {}\n", choice.number, choice.behaviour);
+        text.extend(
+            choice
+                .values
+                .iter()
+                .filter(|it| it.token)
+                .map(|it| format!("token {}\n", it.name)),
+        );
+    }
+    text
+}
+
+/// `expected.toml` has texts that the result of each recording must contain, or after a `!` must lack. Only a row that
+/// names the verdict `Invalid` may have it.
 #[test]
 fn each_recording_gives_its_plan() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/recordings");
     let expected = std::fs::read_to_string(folder.join("expected.toml")).unwrap();
     let expected: BTreeMap<String, Vec<String>> = toml::from_str(&expected).unwrap();
-    let (draft, mut wrong) = (Plan::new("candidate", Environment::Local), String::new());
-    for (name, texts) in &expected {
-        let file = std::fs::File::open(folder.join(format!("{name}.jsonl.zst"))).unwrap();
-        let finding = replay(&String::from_utf8(zstd::decode_all(file).unwrap()).unwrap());
-        let plan = Discovery::new(finding, &Model::of(&draft)).plan_text(&draft, &folder);
-        let holds = |text: &&String| (text.strip_prefix('!')).map_or(plan.contains(*text), |it| !plan.contains(it));
-        if let Some(text) = texts.iter().find(|text| !holds(text)) {
-            wrong += &format!("{name} needs {text}:\n{plan}\n");
-        }
-    }
+    let check = |(name, texts): (&String, &Vec<String>)| {
+        let found = result(&folder.join(format!("{name}.jsonl.zst")));
+        let (plan, _) = found.split_once("\nchoice 1").unwrap_or((&found, ""));
+        let holds = |text: &&str| (text.strip_prefix('!')).map_or(found.contains(*text), |it| !plan.contains(it));
+        let is_accused = texts.iter().any(|it| it.contains("verdict Invalid"));
+        let mut texts = texts
+            .iter()
+            .map(String::as_str)
+            .chain((!is_accused).then_some("!verdict Invalid"));
+        texts
+            .find(|text| !holds(text))
+            .map(|text| format!("{name} needs {text}:\n{found}\n"))
+    };
+    let (all, check) = (Vec::from_iter(&expected), &check);
+    let wrong: String = std::thread::scope(|scope| {
+        let parts = Vec::from_iter(
+            all.chunks(16)
+                .map(|part| scope.spawn(move || String::from_iter(part.iter().copied().filter_map(check)))),
+        );
+        parts.into_iter().map(|part| part.join().unwrap()).collect()
+    });
     assert!(wrong.is_empty() && !expected.is_empty(), "{wrong}");
 }

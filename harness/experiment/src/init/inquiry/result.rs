@@ -46,11 +46,13 @@ pub struct Finding {
     pub has_selected_work: bool,
     /// Time for which the work can pause after a fault that the survey has not tried.
     pub least_timeout: Option<Nanos>,
-    /// Lines about hints that could not be used.
+    /// Lines about hints that could not be used, and about what the plan lacks.
     pub notes: Vec<String>,
     pub question: Question,
     /// The finding for each answer to the question.
     pub answers: Vec<(Pick, Finding)>,
+    /// What can replace this finding if its plan proves nothing, the best one first.
+    pub fallbacks: Vec<Finding>,
 }
 
 /// A failure of the program, and how a run shows it.

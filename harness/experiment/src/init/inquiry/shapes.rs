@@ -1,8 +1,4 @@
-//! Finds signals in lines that several replicas log: locks that are released, semaphores, keys and jobs.
-mod jobs;
-
-pub(super) use jobs::is_counter;
-
+//! Finds signals in lines that several replicas log: locks that are released, semaphores and keys.
 use super::proof::{TOLERANCE, Timeline};
 use super::recording::View;
 use super::signal::Signal;
@@ -18,13 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 pub(super) const TIME: &str = r"(?:\d{4}-\d\d-\d\d[ T])?\d\d:\d\d:\d\d";
-pub(super) const WORD: &str = r"\w(?:[\w.:/-]*\w)?";
+const WORD: &str = r"\w(?:[\w.:/-]*\w)?";
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(&format!(r"{TIME}|{WORD}")).expect("the pattern is valid"));
-/// A number or a time can be a part of a word, as in `report:1700`.
-static PART: LazyLock<Regex> = LazyLock::new(|| Regex::new(&format!(r"{TIME}|\w+")).expect("the pattern is valid"));
 /// Number of words after a key that its pattern contains. It contains twice as many before the key.
 const CONTEXT: usize = 3;
-/// Fewest lines from which turns or jobs follow.
+/// Fewest lines from which turns follow.
 pub(super) const TURNS: usize = 4;
 /// Most statements that are tried for one purpose.
 const TRIES: usize = 8;
@@ -125,15 +119,15 @@ impl<'a> Statements<'a> {
         stated.into_iter().chain(statement.map(|it| self.pattern(it))).collect()
     }
 
-    /// Returns an example and the lines of each statement whose first line follows a grant.
-    pub fn after_grants(&self) -> impl Iterator<Item = (&'a str, &[(Nanos, Name)])> {
+    /// Returns an example of each statement whose first line follows a grant.
+    pub fn after_grants(&self) -> impl Iterator<Item = &'a str> {
         let follows = |it: &&Statement| self.view.grants().any(|grant| grant.explains(it.lines[0]));
         let found = self
             .all
             .iter()
             .filter(follows)
             .filter(|it| known::lines(it.example).is_none());
-        found.take(TRIES * 3).map(|it| (it.example, &it.lines[..]))
+        found.take(TRIES * 3).map(|it| it.example)
     }
 
     /// Returns the patterns of the statements that `host` was the first to log, from `start` to `end`.
@@ -150,15 +144,6 @@ impl<'a> Statements<'a> {
         found.sort_by_key(|statement| Reverse(statement.lines.len()));
         found.truncate(TRIES * 3);
         found
-    }
-
-    /// Returns the patterns of the repeated statements, the most frequent one first.
-    pub fn repeated_patterns(&self) -> Vec<String> {
-        let statements = self
-            .repeated(3)
-            .into_iter()
-            .filter(|it| !words::is_error_report(it.example));
-        statements.map(|it| self.pattern(it)).collect()
     }
 
     /// Returns the signals that fit the recording.
@@ -182,7 +167,6 @@ impl<'a> Statements<'a> {
             if !found.iter().any(|signal| signal.is_released) {
                 found.extend(self.turns(&plain, statement));
             }
-            found.extend(self.jobs(statement));
         }
         let mut known = Vec::new();
         found.retain(|signal| {
@@ -320,19 +304,13 @@ pub(super) fn shard_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<
             .find(|variant| matches(variant, line))
             .unwrap_or(pattern.clone())
     };
-    key_patterns(line, WORD, accepts)
-        .into_iter()
-        .map(with_message)
-        .collect()
+    key_patterns(line, accepts).into_iter().map(with_message).collect()
 }
 
-/// Returns a pattern for each word of the message that matches `key`, and that follows a constant word.
-fn key_patterns(line: &str, key: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
-    let (message, form) = (
-        message(line),
-        Regex::new(&format!("^(?:{key})$")).expect("the pattern is valid"),
-    );
-    let tokens = Vec::from_iter(if key == WORD { &TOKEN } else { &PART }.find_iter(&message));
+/// Returns a pattern for each word of the message that follows a constant word.
+fn key_patterns(line: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<String> {
+    let message = message(line);
+    let tokens = Vec::from_iter(TOKEN.find_iter(&message));
     let is_constant = |from: usize, to: usize| !message[from..to].contains(|c: char| c == '\t' || c.is_ascii_digit());
     let pattern = |(n, token): (usize, &regex::Match)| {
         let mut before = tokens[n.saturating_sub(CONTEXT * 2)..n].iter().map(|it| it.start());
@@ -343,10 +321,9 @@ fn key_patterns(line: &str, key: &str, accepts: &dyn Fn(&str) -> bool) -> Vec<St
             &line[start..token.start()],
             &line[token.end()..end.unwrap_or(token.end())],
         );
-        let is_epoch = key == WORD && words::names_epoch(tokens[n - 1].as_str());
-        let is_key =
-            accepts(token.as_str()) && !is_epoch && form.is_match(token.as_str()) && !words::is_no_key(token.as_str());
-        is_key.then(|| format!("{}(?P<key>{key}){}", escape(left), escape(right)))
+        let is_epoch = words::names_epoch(tokens[n - 1].as_str());
+        let is_key = accepts(token.as_str()) && !is_epoch && !words::is_no_key(token.as_str());
+        is_key.then(|| format!("{}(?P<key>{WORD}){}", escape(left), escape(right)))
     };
     tokens.iter().enumerate().rev().filter_map(pattern).collect()
 }

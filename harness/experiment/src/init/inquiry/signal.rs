@@ -4,8 +4,8 @@ use splitbrain_core::added::KeySelector;
 use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::discovery::known;
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::signal::{LinePatterns, compile};
+use splitbrain_definitions::discovery::words::{Rank, rank_election};
+use splitbrain_definitions::signal::LinePatterns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -38,7 +38,7 @@ pub struct Signal {
     pub lock: Option<Lock>,
     pub(super) rank: Rank,
     /// Page, place and value of the sightings that show a leader. Without them, the lines show it.
-    pub(super) field: Option<(String, Selector, String)>,
+    pub field: Option<(String, Selector, String)>,
 }
 
 /// The locks that a signal follows.
@@ -47,13 +47,11 @@ pub struct Lock {
     pub keys: BTreeSet<String>,
     /// Longest time to live.
     pub ttl: Option<Nanos>,
-    /// Whether most grants end in the first half of their time to live.
-    pub is_given_back: bool,
     /// Whether each grant of a key has the time to live or the session of a lease.
     pub expires: bool,
 }
 
-/// A time in which a host led according to a signal. A job is a reign without duration.
+/// A time in which a host led according to a signal.
 #[derive(Clone, Debug)]
 pub(super) struct Reign {
     pub host: Name,
@@ -80,7 +78,7 @@ impl Replay {
         self.0.iter_mut().filter(move |it| it.host == host && it.is_open())
     }
 
-    fn begin(&mut self, host: Name, key: &str, start: Nanos, end: Nanos) {
+    fn begin(&mut self, host: Name, key: &str, start: Nanos) {
         if let Some(reign) = self.open_reigns(host).find(|it| it.key == key) {
             return reign.is_repeated = true;
         }
@@ -89,7 +87,7 @@ impl Replay {
             host,
             key,
             start,
-            end,
+            end: Nanos::MAX,
             is_repeated,
         });
     }
@@ -99,7 +97,7 @@ impl Replay {
         let mut new = BTreeSet::from_iter(keys);
         let ended = self.open_reigns(host).filter(|reign| !new.remove(reign.key.as_str()));
         ended.for_each(|reign| reign.end = time);
-        new.into_iter().for_each(|key| self.begin(host, key, time, Nanos::MAX));
+        new.into_iter().for_each(|key| self.begin(host, key, time));
     }
 
     fn end(&mut self, host: Name, key: Option<&str>, time: Nanos) {
@@ -135,14 +133,21 @@ impl Signal {
     }
 
     pub(super) fn of_jobs(job: String, rank: Rank) -> Signal {
-        let mut signal = Signal::new(Observe::default(), rank);
-        (signal.job, signal.is_released) = (Some(job), true);
-        signal
+        Signal {
+            job: Some(job),
+            ..Signal::new(Observe::default(), rank)
+        }
     }
 
     /// Returns `true` if each reign has a key.
     pub fn has_keys(&self) -> bool {
         self.key.is_some() || self.observe.elected.as_ref().is_some_and(|it| it.contains("(?P<key>"))
+    }
+
+    /// Returns `true` if its own words say that the signal shows a leader.
+    pub(super) fn is_stated(&self) -> bool {
+        let line = self.observe.elected.as_ref().filter(|_| self.library.is_none());
+        self.rank >= Rank::Stated && line.is_none_or(|line| rank_election(line) >= Rank::Stated)
     }
 
     /// Returns `true` if the signal is known to show each change, so that no fault can add to it.
@@ -181,27 +186,15 @@ impl Signal {
         }
     }
 
-    /// Returns the reigns in the order of their starts.
+    /// Returns the reigns in the order of their starts. Work and jobs begin none.
     pub(super) fn reigns(&self, view: View) -> Vec<Reign> {
         let mut replay = Replay::default();
-        match (&self.field, &self.job, LinePatterns::new(&self.observe)) {
-            (Some(field), ..) => replay_field(field, self.key.is_some(), view, &mut replay),
-            (_, Some(job), _) => replay_jobs(job, view, &mut replay),
-            (.., Ok(patterns)) if self.observe.elected.is_some() => self.replay_lines(&patterns, view, &mut replay),
-            (.., Ok(patterns)) => replay_work(&patterns, self.idle(), view, &mut replay),
-            (.., Err(_)) => {}
+        match (&self.field, LinePatterns::new(&self.observe)) {
+            (Some(field), _) => replay_field(field, self.key.is_some(), view, &mut replay),
+            (_, Ok(patterns)) => self.replay_lines(&patterns, view, &mut replay),
+            (_, Err(_)) => {}
         }
         replay.0
-    }
-
-    /// Returns how long a reign may have lasted after its last evidence.
-    pub(super) fn idle(&self) -> Nanos {
-        let is_work = self.field.is_none() && self.job.is_none() && self.observe.elected.is_none();
-        if is_work {
-            self.observe.idle.unwrap_or(Nanos::secs(2))
-        } else {
-            Nanos::ZERO
-        }
     }
 
     fn replay_lines(&self, patterns: &LinePatterns, view: View, replay: &mut Replay) {
@@ -228,7 +221,7 @@ impl Signal {
             } else if read.is_deposed {
                 (keys(SignalKey::Deposed).iter()).for_each(|key| replay.end(host, Some(key), time));
             } else if read.elected.is_some() {
-                (keys(SignalKey::Elected).iter()).for_each(|key| replay.begin(host, key, time, Nanos::MAX));
+                (keys(SignalKey::Elected).iter()).for_each(|key| replay.begin(host, key, time));
             }
         }
     }
@@ -239,39 +232,9 @@ fn replay_field(field: &(String, Selector, String), has_keys: bool, view: View, 
         match entry {
             Some(Sighting::Field { url, place, .. }) if (url, place) != (&field.0, &field.1) => {}
             Some(Sighting::Field { value, .. }) if has_keys => replay.lead_only(host, value.lines().skip(1), time),
-            Some(Sighting::Field { value, .. }) if *value == field.2 => replay.begin(host, "", time, Nanos::MAX),
+            Some(Sighting::Field { value, .. }) if *value == field.2 => replay.begin(host, "", time),
             Some(Sighting::Field { .. }) | None => replay.end(host, None, time),
             Some(Sighting::Line(_)) => {}
         }
-    }
-}
-
-fn replay_jobs(pattern: &str, view: View, replay: &mut Replay) {
-    let Ok(regex) = compile("job", pattern) else { return };
-    for (time, host, line) in view.lines() {
-        if let Some(found) = regex.captures(line) {
-            replay.begin(host, &found["key"], time, time);
-        }
-    }
-}
-
-/// A reign ends with its last line.
-fn replay_work(patterns: &LinePatterns, idle: Nanos, view: View, replay: &mut Replay) {
-    let mut last = BTreeMap::new();
-    for &(time, host, ref entry) in view.entries() {
-        let is_work = matches!(entry, Some(Sighting::Line(line)) if patterns.read(line).is_work);
-        if let Some(&worked) = last
-            .get(&host)
-            .filter(|worked| entry.is_none() || time > **worked + idle)
-        {
-            replay.end(host, None, worked);
-        }
-        if is_work {
-            last.insert(host, time);
-            replay.begin(host, "", time, Nanos::MAX);
-        }
-    }
-    for (host, worked) in last.into_iter().filter(|(_, worked)| view.now() > *worked + idle) {
-        replay.end(host, None, worked);
     }
 }

@@ -1,13 +1,11 @@
-//! Chooses the faults for one service. The first faults suggest its signals, and the later ones must prove them.
+//! Chooses the faults for the election of one service. The first faults suggest its signals, and the later ones must
+//! prove them.
 mod conclusion;
 #[cfg(test)]
 mod replay;
 
 use super::correlation::confirm;
-use super::guesses::{
-    add_correlated, add_epochs, add_work, corrected, guesses, may_become_job, of_known_server, with_curator_policy,
-    with_step_down,
-};
+use super::guesses::{add_correlated, add_epochs, add_work, corrected, guesses, of_known_server, with_step_down};
 use super::hints::Told;
 use super::proof::{TOLERANCE, Timeline};
 use super::question::Question;
@@ -26,7 +24,7 @@ use std::collections::VecDeque;
 
 /// Time without anything new after which the replicas have settled.
 const QUIET: Nanos = Nanos::millis(1500);
-/// Times without anything new after which a repeated line, any other guess, or the lack of a guess is all there is.
+/// Times without anything new after which a plausible line, any other guess, or the lack of a guess is all there is.
 const QUIET_FOR_TURNS: Nanos = Nanos::secs(5);
 const QUIET_FOR_ANY: Nanos = Nanos::secs(10);
 const QUIET_FOR_NONE: Nanos = Nanos::secs(20);
@@ -95,6 +93,8 @@ enum Stage {
 
 pub(super) struct Trial {
     pub service: Service,
+    /// Patterns of the lines that can be work, in the order of the ranking.
+    pub work: Vec<String>,
     stage: Stage,
     /// Start of the stage.
     since: Nanos,
@@ -117,6 +117,7 @@ impl Trial {
     pub fn new(service: Service, since: Nanos) -> Trial {
         Trial {
             service,
+            work: Vec::new(),
             stage: Stage::Looking,
             since,
             tasks: VecDeque::new(),
@@ -149,6 +150,24 @@ impl Trial {
     pub fn abandon(&mut self, view: View, setting: &Setting) -> Finding {
         self.drop_all("it was not tried");
         self.conclude(view, setting)
+    }
+
+    /// Returns `true` if the next call of [`Trial::advance`] can read [`Trial::work`].
+    pub fn needs_work(&self) -> bool {
+        self.tasks.front() == Some(&Task::BeginProof) || matches!(self.stage, Stage::Recovering(_))
+    }
+
+    /// Returns `true` if the replicas have shown no signal, and none is to be expected.
+    pub fn is_hopeless(&self, view: View, setting: &Setting) -> bool {
+        let (quiet, waited) = (view.quiet_time(), view.now() - self.since);
+        // A known server has an election, and may need minutes for its start. A silent scheduler awaits its first tick.
+        let limit = if self.service.kind != Kind::Application || view.lines().next().is_none() {
+            setting.patience * 2
+        } else {
+            // A program that was slow with its first lines is also slow with the rest of its start.
+            QUIET_FOR_NONE.max((waited - quiet.min(waited)) * 3)
+        };
+        quiet > limit && self.signals.is_empty()
     }
 
     /// Says what the trial waits for.
@@ -199,16 +218,7 @@ impl Trial {
             return None;
         }
         self.guess(view, setting);
-        // A known server has an election, and may need minutes for its start. A silent scheduler awaits its first tick.
-        let is_server = self.service.kind != Kind::Application;
-        let is_empty = quiet
-            > if is_server || view.lines().next().is_none() {
-                setting.patience * 2
-            } else {
-                // A program that was slow with its first lines is also slow with the rest of its start.
-                QUIET_FOR_NONE.max((waited - quiet.min(waited)) * 3)
-            }
-            && self.signals.is_empty();
+        let (is_server, is_empty) = (self.service.kind != Kind::Application, self.is_hopeless(view, setting));
         let is_over = is_empty || waited > setting.patience * if is_server || quiet < LATE { 4 } else { 2 };
         let is_crowded = |it: &Signal| Timeline::new(it, view).is_crowded();
         let is_over = is_over || (self.is_told && waited > LATE && self.signals.iter().any(is_crowded));
@@ -225,14 +235,7 @@ impl Trial {
             _ if unrenewed_grants(signal, view).is_some_and(|it| it <= TURNS) && waited < setting.patience * 2 => false,
             Rank::Known | Rank::Stated if !signal.has_keys() && signal.holders == 1 => true,
             _ if waited > setting.patience => true,
-            _ if may_become_job(signal, view) => false,
-            _ if signal.rank >= Rank::Stated
-                || signal.lock.is_some()
-                || signal.is_released
-                || signal.idle() > Nanos::ZERO =>
-            {
-                quiet > QUIET_FOR_TURNS
-            }
+            _ if signal.rank >= Rank::Stated || signal.lock.is_some() || signal.is_released => quiet > QUIET_FOR_TURNS,
             _ => quiet > QUIET_FOR_ANY,
         };
         let best = self.signals.first();
@@ -286,9 +289,9 @@ impl Trial {
             self.tasks = [Terminate, Kill, Partition].map(Task::Fault).into();
             return self.tasks.push_back(Task::BeginProof);
         }
-        self.tasks = match (&best.field, &best.job) {
+        self.tasks = match best.field {
             _ if best.is_complete() => vec![Task::BeginProof],
-            (Some(_), _) | (_, Some(_)) => vec![Task::Fault(Terminate), Task::BeginProof],
+            Some(_) => vec![Task::Fault(Terminate), Task::BeginProof],
             _ => Vec::from_iter(
                 [Terminate, Partition, Pause]
                     .map(Task::Fault)
@@ -355,10 +358,9 @@ impl Trial {
         }
         for mut signal in std::mem::take(&mut self.signals) {
             if !setting.are_servers && self.service.kind == Kind::Application && !self.tests.is_empty() {
-                add_work(&mut signal, view, &self.episodes);
+                add_work(&mut signal, &self.work, view, &self.episodes);
             }
-            let signal = corrected(signal, view);
-            match with_curator_policy(&signal, view) {
+            match corrected(&signal, view) {
                 Ok(signal) => self.signals.push(signal),
                 Err(why) => self.dropped.push((signal, why)),
             }
@@ -394,7 +396,7 @@ impl Trial {
                     .failovers(&self.tests)
                     .into_iter()
                     .filter(|it| it.fault != Terminate);
-                let lease = best.lock.as_ref().filter(|_| best.job.is_none());
+                let lease = best.lock.as_ref();
                 let ttl = lease.and_then(|lock| lock.ttl).filter(|ttl| *ttl <= MAX_LEASE);
                 let limit = match (kind, slowest.map(|failover| failover.time).max()) {
                     _ if lease.is_some_and(|lock| !lock.expires) => LATE * 2,
@@ -529,11 +531,7 @@ impl Trial {
 
     /// Ends the trial if the server confirms that nobody has taken the lock of a leader that has ended.
     fn has_no_failover(&mut self, episode: &Episode, view: View, setting: &Setting) -> bool {
-        let Some(best) = self
-            .signals
-            .first_mut()
-            .filter(|best| best.job.is_none() && !best.has_keys())
-        else {
+        let Some(best) = self.signals.first_mut().filter(|best| !best.has_keys()) else {
             return false;
         };
         // Each replica can have a key of its own, which never moves.
@@ -561,7 +559,7 @@ impl Trial {
         let what = format!("No replica took over within {seconds:.0} s after the {fault} of {host}. {why}");
         self.bug = Some(Bug { what, arguments });
         if !setting.are_servers {
-            add_work(best, view, &self.episodes);
+            add_work(best, &self.work, view, &self.episodes);
         }
         self.signals.truncate(1);
         self.tasks.clear();

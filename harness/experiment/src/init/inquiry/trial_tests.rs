@@ -318,7 +318,7 @@ fn numbers_that_continue_on_another_host_are_jobs() {
             ..silent
         })
         .0[3],
-        r"ran tick (?P<key>\d+\b)"
+        r"ran tick (?P<key>[\w.@-]+)"
     );
     assert_eq!(
         keys(Program {
@@ -354,7 +354,7 @@ fn a_tick_can_be_a_part_of_a_word() {
             ..PLAIN
         })
         .0[3],
-        r"ran report:(?P<key>\d+\b)"
+        r"ran report:(?P<key>[\w.@-]+)"
     );
 }
 
@@ -370,7 +370,7 @@ fn the_first_runs_of_a_slow_job_are_no_work_of_a_leader() {
             ..PLAIN
         })
         .0[3],
-        r"ran tick (?P<key>\d+\b)"
+        r"ran tick (?P<key>[\w.@-]+)"
     );
 }
 

@@ -30,7 +30,7 @@ pub(super) fn lacks_release(signal: &Signal, view: View) -> bool {
 /// Returns the grants without a fault, if they can be those of a job whose lock stays until it expires: the words of
 /// `signal` state no election, and no grant has outlived its time to live.
 pub(super) fn unrenewed_grants(signal: &Signal, view: View) -> Option<usize> {
-    let is_plain = signal.rank < Rank::Stated && signal.job.is_none() && !signal.is_released && !signal.has_keys();
+    let is_plain = signal.rank < Rank::Stated && !signal.is_released && !signal.has_keys();
     let lock = signal.lock.as_ref().filter(|_| is_plain)?;
     let (grants, ttl) = (calm_grants(lock, view), lock.ttl?);
     let is_renewed = |it: &&Grant| it.end.min(view.now()) > it.start.1 + ttl + TOLERANCE;

@@ -1,4 +1,6 @@
 //! Ranks the tracks by how the replicas share them. Words only break ties.
+//!
+//! The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
 use super::scene::{Scene, ends_leader, family};
 use super::stems::regex;
 use super::tracks::{Sample, Track};
@@ -14,8 +16,6 @@ use std::sync::LazyLock;
 
 /// Samples within this time can be one action, such as the steps of a start.
 const BURST: Nanos = Nanos::millis(1500);
-/// Requests whose repetition adds something.
-static ADDS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(insert|copy|post|mail|[lr]push|xadd|publish)\b"));
 static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
 /// Requests with which the lock servers keep a lock or a session.
 static UPKEEP: LazyLock<Regex> = LazyLock::new(|| {
@@ -32,6 +32,8 @@ pub(super) enum Behaviour {
     Keyed,
     /// One replica repeats it, and another one after the fault.
     Moves,
+    /// Several replicas do it, and some jobs more than once.
+    Twice,
     /// Several replicas do it, but once for each job.
     Pool,
     /// One replica repeats it, and no other one has done it.
@@ -56,7 +58,8 @@ pub(super) struct Activity<'a> {
     /// Longest time between two samples without a fault.
     pub period: Nanos,
     pub values: Vec<Values<'a>>,
-    /// Whether it takes or renews a lock. It then stays exclusive even if the work does not.
+    /// Whether it takes or renews a lock, or the server lets only one replica win it. It then stays exclusive even if
+    /// the work does not.
     pub is_locking: bool,
     pub is_error: bool,
 }
@@ -90,8 +93,15 @@ pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
             track.is_line,
             track.is_variant,
         );
-        let words = (words::is_about_election(track.regex.as_str()), !it.adds());
-        (tier, it.is_locking, source, it.behaviour, words, it.samples[0].time)
+        let pattern = track.regex.as_str();
+        // A job that was queued once can still run twice.
+        let words = (
+            words::is_about_election(pattern),
+            track.is_line && words::names_queueing(pattern),
+        );
+        let kind = (it.twice().is_none(), tier, it.is_locking, source, !track.adds());
+        let is_single = it.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
+        (kind, it.behaviour, is_single, words, it.samples[0].time)
     });
     all
 }
@@ -129,22 +139,31 @@ impl<'a> Activity<'a> {
             values: Vec::new(),
             is_locking: match track.is_line {
                 true => words::is_claim(track.regex.as_str()),
-                false => {
-                    is_contested || UPKEEP.is_match(track.example()) || locks.iter().any(|name| acts_on(track, name))
-                }
+                false if is_contested || track.is_conditional() || UPKEEP.is_match(track.example()) => true,
+                false => locks.iter().any(|name| acts_on(track, name)),
             },
             is_error: track.is_line && words::is_error_report(track.example()),
         };
         let goes_on = activity.goes_on(scene);
-        if goes_on || track.is_told {
+        if goes_on || track.is_told || track.adds() {
             activity.values = values::of(track, &hits, scene);
         }
-        activity.behaviour = activity.classify(goes_on, scene);
+        let has_new_jobs = activity.twice().is_none_or(|jobs| activity.has_new_jobs(jobs, scene));
+        activity.behaviour = activity.classify(goes_on && has_new_jobs, scene);
         Some(activity)
     }
 
-    pub fn adds(&self) -> bool {
-        !self.track.is_line && ADDS.is_match(self.track.example())
+    /// Returns the jobs, if several replicas have done one of them before any fault.
+    pub fn twice(&self) -> Option<&Values<'a>> {
+        let best = self.values.first().filter(|_| !self.is_locking && !self.is_error);
+        best.filter(|it| it.meaning == Meaning::Twice)
+    }
+
+    /// Returns `false` if the replicas only repeat the same jobs one after the other, as they can do with migrations.
+    fn has_new_jobs(&self, jobs: &Values, scene: Scene) -> bool {
+        let firsts = BTreeSet::from_iter(jobs.calm_users(scene).into_values().map(|own| own[0].time));
+        let span = firsts.last().zip(firsts.first()).map(|(last, first)| *last - *first);
+        span.is_some_and(|span| span * 10 >= self.period * 9)
     }
 
     pub fn hosts(&self) -> BTreeSet<Name> {
@@ -187,6 +206,8 @@ impl<'a> Activity<'a> {
             () if !goes_on && is_exclusive && began_calm && hosts > 1 => Behaviour::Once,
             () if !goes_on => Behaviour::Passing,
             () if best == Some(Meaning::Key) => Behaviour::Keyed,
+            () if self.twice().is_some_and(|jobs| self.is_routine(jobs, scene)) => Behaviour::Everyone,
+            () if self.twice().is_some() => Behaviour::Twice,
             () if hosts == 1 => Behaviour::Alone,
             () if is_exclusive => Behaviour::Moves,
             () if self.has_own_timers(scene, best == Some(Meaning::Job)) => Behaviour::Everyone,
@@ -196,6 +217,13 @@ impl<'a> Activity<'a> {
             }
             () => Behaviour::Everyone,
         }
+    }
+
+    /// Returns `true` if each replica goes through all values on its own timer, as it does with a heartbeat.
+    fn is_routine(&self, jobs: &Values, scene: Scene) -> bool {
+        let is_of_one_host = |own: &Vec<&Sample>| own.iter().all(|it| it.host == own[0].host);
+        let users = jobs.calm_users(scene);
+        self.has_own_timers(scene, false) && users.values().filter(|own| is_of_one_host(own)).count() * 2 < users.len()
     }
 
     /// Returns `true` if each replica keeps its own rhythm. The workers of a queue can have one too, but they get
@@ -219,6 +247,10 @@ impl<'a> Activity<'a> {
 
     fn is_steady(&self, scene: Scene) -> bool {
         is_regular(self.calm(scene).iter().map(|it| it.time))
+    }
+
+    pub fn is_pooled(&self) -> bool {
+        matches!(self.behaviour, Behaviour::Twice | Behaviour::Pool)
     }
 
     /// Returns `true` if the behaviour alone justifies a plan.
@@ -280,9 +312,10 @@ impl<'a> Activity<'a> {
         };
         let competes = || scene.view.grants().any(|it| scene.recurs(it)) || all.iter().any(is_claim);
         let is_proposed = match self.behaviour {
+            _ if self.twice().is_some() => true,
             Behaviour::Keyed | Behaviour::Pool => true,
             Behaviour::Moves | Behaviour::Alone => {
-                best.meaning == Meaning::Job && self.locks(scene).is_empty() && competes()
+                best.meaning == Meaning::Job && self.locks(scene).is_empty() && (self.track.is_line || competes())
             }
             Behaviour::Turns => best.meaning <= Meaning::Repeated,
             _ => matches!(best.meaning, Meaning::Job | Meaning::Repeated),

@@ -1,9 +1,8 @@
 //! Turns an answer into a finding. The answer is taken as true, so behaviour that contradicts it is a bug.
-use super::activity::Activity;
-use super::list::{example_of, is_election};
+use super::activity::{Activity, Behaviour};
+use super::list::example_of;
 use super::scene::{Scene, ends_leader};
 use super::tracks::Sample;
-use super::values::bare;
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::recording::Episode;
@@ -24,6 +23,7 @@ pub(super) enum Capture {
     Nothing,
     Key(usize),
     Job(usize),
+    Token(usize),
 }
 
 fn without_fault(what: String) -> Bug {
@@ -107,13 +107,15 @@ pub(super) fn with_election(base: &Finding, signal: &Signal, scene: Scene) -> Fi
 /// Returns `true` if the work belongs to the leaders of `signal`. With several locks, it could belong to another one.
 pub(super) fn belongs_to(signal: &Signal, own: &Activity, capture: Capture, scene: Scene) -> bool {
     let timeline = Timeline::new(signal, scene.view);
-    let is_covered = || own.samples.iter().all(|it| timeline.is_of_leader(&(it.time, it.host)));
+    let is_covered = || own.samples.iter().all(|it| timeline.explains(&(it.time, it.host)));
     match capture {
         Capture::Job(_) => {
             let shows_end = signal.field.is_some() || signal.observe.deposed.is_some();
             shows_end && !signal.is_released && signal.rank >= Rank::Stated
         }
-        Capture::Nothing => !signal.has_keys() && (signal.holders > 1 || own.locks(scene).len() < 2) && is_covered(),
+        Capture::Nothing | Capture::Token(_) => {
+            !signal.has_keys() && (signal.holders > 1 || own.locks(scene).len() < 2) && is_covered()
+        }
         Capture::Key(slot) => {
             let keys = BTreeSet::from_iter(timeline.reigns.iter().map(|it| it.key.as_str()));
             let mut values = own.values.iter().filter(|it| it.slot == slot).flat_map(|it| &it.seen);
@@ -131,10 +133,8 @@ pub(super) fn with_work(
     scene: Scene,
 ) -> Finding {
     let (track, is_job) = (own.track, matches!(capture, Capture::Job(_)));
-    let fits = |it: &&Signal| match is_election(it) {
-        true => (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, scene),
-        false => is_job && it.job.is_some(),
-    };
+    let fits =
+        |it: &&Signal| (it.rank >= Rank::Stated || it.observe.deposed.is_some()) && belongs_to(it, own, capture, scene);
     let kept = base.proven.first().filter(|it| keeps || fits(it));
     let mut signal = kept
         .cloned()
@@ -147,6 +147,7 @@ pub(super) fn with_work(
     match (capture, track.is_line) {
         (Capture::Nothing, true) => signal.observe.work = Some(track.regex.as_str().replace("?P<key>", "?:")),
         (Capture::Nothing, false) => signal.writes.push(track.regex.as_str().replace("?P<key>", "?:")),
+        (Capture::Token(slot), _) => signal.writes.push(track.slots()[slot].token_pattern()),
         (Capture::Key(slot), true) => signal.observe.work = Some(track.slots()[slot].regex.to_string()),
         (Capture::Key(slot), false) => signal.writes.push(track.slots()[slot].regex.to_string()),
         (Capture::Job(slot), true) => {
@@ -158,11 +159,7 @@ pub(super) fn with_work(
     }
     if kept.is_none() {
         let locks = if is_job { Vec::new() } else { own.locks(scene) };
-        let period = if capture == Capture::Nothing {
-            own.period
-        } else {
-            period_of_keys(own, capture, scene)
-        };
+        let period = period_of_keys(own, capture, scene);
         signal.lock = (!locks.is_empty()).then(|| Lock::of(&locks));
         signal.observe.idle = Some(whole_seconds(period * 3)).filter(|idle| !is_job && *idle > Nanos::secs(2));
         let witness = locks
@@ -185,7 +182,8 @@ pub(super) fn with_work(
         .filter(|_| is_job || signal.lock.is_none())
         .filter(can_block);
     let longest = leases.filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
-    let period = Some(own.period).filter(|it| *it > Nanos::secs(1) && (is_job || kept.is_none()));
+    let has_rhythm = own.behaviour != Behaviour::Passing && (is_job || kept.is_none());
+    let period = Some(own.period).filter(|it| *it > Nanos::secs(1) && has_rhythm);
     finding.least_timeout = base.least_timeout.max(longest.max(period).map(whole_seconds));
     finding.start = if kept.is_some() {
         base.start
@@ -196,7 +194,9 @@ pub(super) fn with_work(
     if !is_job && own.period > RARE {
         finding.start = finding.start.max(own.period * 6);
     }
-    finding.bug = finding.bug.or_else(|| bug_of_work(own, capture, &signal, scene));
+    finding.bug = overlap(own, capture, &signal, scene)
+        .or(finding.bug)
+        .or_else(|| stop(own, scene));
     (finding.proven, finding.has_selected_work) = (vec![signal], true);
     finding
 }
@@ -220,12 +220,8 @@ fn calm_groups<'a>(own: &Activity<'a>, capture: Capture, scene: Scene) -> BTreeM
     let (Capture::Key(slot) | Capture::Job(slot)) = capture else {
         return BTreeMap::from([("", own.calm(scene).to_vec())]);
     };
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    let seen = own.values.iter().filter(|it| it.slot == slot).flat_map(|it| &it.seen);
-    for &(sample, value) in seen.filter(|it| it.0.time < scene.calm_until()) {
-        groups.entry(bare(value)).or_default().push(sample);
-    }
-    groups
+    let values = own.values.iter().find(|it| it.slot == slot);
+    values.map(|it| it.calm_users(scene)).unwrap_or_default()
 }
 
 fn period_of_keys(own: &Activity, capture: Capture, scene: Scene) -> Nanos {
@@ -236,25 +232,40 @@ fn period_of_keys(own: &Activity, capture: Capture, scene: Scene) -> Nanos {
         .fold(own.period, Nanos::max)
 }
 
-fn bug_of_work(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) -> Option<Bug> {
-    let overlap = calm_groups(own, capture, scene)
-        .into_iter()
-        .find_map(|(value, samples)| {
-            let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
-            match (capture, &turns[..]) {
-                (Capture::Job(_), [a, b, ..]) => {
-                    Some(without_fault(format!("{a} and {b} both ran the job {value:.40}")))
-                }
-                (_, [a, b, _, _, ..]) if !signal.is_released && signal.holders == 1 => {
-                    let mut bug = without_fault(format!("{a} and {b} both did the work"));
-                    bug.what += ". If replicas may take turns, this plan gives false violations: select a value that \
-                                 names the job, or give the lines of the lock with --elected and --deposed";
-                    Some(bug)
-                }
-                _ => None,
-            }
-        });
-    overlap.or_else(|| Some(no_failover(own.stopped_by(scene)?, scene)))
+/// Returns the work that several replicas have done before any fault.
+fn overlap(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) -> Option<Bug> {
+    if let Capture::Job(slot) = capture {
+        let jobs = own.values.iter().find(|it| it.slot == slot)?;
+        return jobs.repetitions(scene).map(without_fault);
+    }
+    calm_groups(own, capture, scene).into_values().find_map(|samples| {
+        let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
+        let [a, b, _, _, ..] = turns[..] else { return None };
+        let mut bug = without_fault(format!("{a} and {b} both did the work"));
+        bug.what += ". If replicas may take turns, this plan gives false violations: select a value that names the \
+                     job, or give the lines of the lock with --elected and --deposed";
+        (!signal.is_released && signal.holders == 1).then_some(bug)
+    })
+}
+
+/// Returns the fault after which nobody has continued the work.
+fn stop(own: &Activity, scene: Scene) -> Option<Bug> {
+    let episode = own.stopped_by(scene).filter(|_| own.behaviour != Behaviour::Passing)?;
+    let mut bug = no_failover(episode, scene);
+    let locks = own.locks(scene);
+    let has_moved = |it: &&Grant| it.start.1 > episode.start && locks.iter().any(|own| own.key == it.key);
+    if let Some(Grant { key, .. }) = scene
+        .view
+        .grants()
+        .filter(has_moved)
+        .find(|it| it.holder != Some(episode.leader))
+    {
+        bug.what = format!(
+            "After the end of {}, another replica got the lock '{key}', but none did the work",
+            episode.leader
+        );
+    }
+    Some(bug)
 }
 
 /// Returns the pattern of a line that follows the start of each job on its replica, and says that it has ended.

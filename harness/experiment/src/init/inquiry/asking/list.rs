@@ -2,6 +2,7 @@
 use super::activity::{Activity, Behaviour};
 use super::scene::Scene;
 use super::values::{Meaning, Values, bare};
+use crate::init::inquiry::addresses;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::{Choice, Lanes, Question, Source, Value};
 use crate::init::inquiry::signal::Signal;
@@ -36,7 +37,7 @@ impl List {
         let (work, elections) = (distinct_work(all), elections(all, signals, scene));
         let good = work
             .iter()
-            .take_while(|it| it.behaviour <= Behaviour::Turns && !it.is_locking);
+            .take_while(|it| it.twice().is_some() || (it.behaviour <= Behaviour::Turns && !it.is_locking));
         let (first, rest) = work.split_at(good.count().min(BEFORE_ELECTIONS));
         let of_work = |it: &&Activity| work_choice(it, all, scene);
         let elections = elections.into_iter().map(|it| election_choice(it, scene));
@@ -45,7 +46,7 @@ impl List {
             .map(of_work)
             .chain(elections)
             .chain(rest.iter().map(of_work));
-        let (mut choices, subjects): (Vec<Choice>, _) = entries.take(MAX_CHOICES).unzip();
+        let (mut choices, subjects): (Vec<Choice>, Vec<Subject>) = entries.take(MAX_CHOICES).unzip();
         choices
             .iter_mut()
             .zip(1..)
@@ -55,7 +56,14 @@ impl List {
             let held = grants.filter_map(|it| Some((it.holder?, it.start.1, it.end)));
             (lock.key.clone(), lanes(held, scene))
         });
+        let is_doubtful = |it: &&&Activity| it.twice().is_some() && !it.is_convincing();
+        let doubtful = first.iter().take_while(is_doubtful).count();
+        let has_better = match subjects.get(doubtful) {
+            Some(Subject::Work(..)) => work[doubtful].is_convincing(),
+            other => other.is_some(),
+        };
         let question = Question {
+            suggested: if has_better { doubtful + 1 } else { 1 },
             service: service.into(),
             seconds: scene.view.now().0 / Nanos::secs(1).0,
             choices,
@@ -69,7 +77,7 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>]) -> Vec<&'l Activity<'a>> {
     let (mut listed, mut covered) = (Vec::new(), BTreeSet::new());
     for own in all
         .iter()
-        .filter(|it| it.behaviour != Behaviour::Passing && !it.is_error)
+        .filter(|it| (it.behaviour != Behaviour::Passing || it.twice().is_some()) && !it.is_error)
     {
         let samples = Vec::from_iter(own.samples.iter().map(|it| std::ptr::from_ref(*it)));
         let known = samples.iter().filter(|it| covered.contains(*it)).count();
@@ -82,6 +90,7 @@ fn distinct_work<'l, 'a>(all: &'l [Activity<'a>]) -> Vec<&'l Activity<'a>> {
     // A framework sends many writes of one sort, which must leave room for the other sorts.
     let mut promote = |is_wanted: fn(&Activity) -> bool, place: usize| {
         let best = listed.iter().position(|it| is_wanted(it) && it.is_convincing());
+        let place = place.max(listed.iter().take_while(|it| it.twice().is_some()).count());
         if let Some(best) = best.filter(|best| *best > place) {
             listed[place..=best].rotate_right(1);
         }
@@ -119,11 +128,18 @@ fn elections(all: &[Activity], signals: &[Signal], scene: Scene) -> Vec<Signal> 
         (it.behaviour == Behaviour::Once || is_claim_of_several).then(|| Signal::of_lines(pattern.into(), None, rank))
     });
     let mut examples = BTreeSet::new();
-    let found = signals.iter().filter(is_plausible).cloned().chain(lines);
+    // Among several addresses, only the failover shows the one that moves.
+    let known = addresses::signal(scene.view).into_iter().chain(signals.iter().cloned());
+    let found = known.filter(|it| is_plausible(&it)).chain(lines);
     // If the work has one leader, a line of all replicas belongs to their start, as the lock of a migration does.
     let has_leader = all.iter().any(Activity::is_convincing);
+    let is_job = |signal: &Signal| {
+        let example = example_of(signal, scene);
+        (all.iter()).any(|it| it.is_pooled() && it.track.is_line && it.track.regex.is_match(&example))
+    };
     found
         .filter(|it| !(has_leader && is_crowded(it, scene)))
+        .filter(|it| it.is_stated() || !is_job(it))
         .filter(|it| examples.insert(example_of(it, scene)))
         .take(MAX_ELECTIONS)
         .collect()
@@ -139,7 +155,7 @@ pub(super) fn example_of(signal: &Signal, scene: Scene) -> String {
     let line = regex.and_then(|regex| scene.view.lines().find(|it| regex.is_match(it.2)));
     match (line, &signal.field) {
         (Some((.., line)), _) => line.into(),
-        (_, Some((.., value))) => format!("{} is {value}", signal.describe()),
+        (_, Some((.., value))) if signal.address.is_none() => format!("{} is {value}", signal.describe()),
         _ => signal.describe(),
     }
 }
@@ -176,7 +192,7 @@ fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subje
     let values = Vec::from_iter(
         own.values
             .iter()
-            .filter(|it| it.meaning != Meaning::Other)
+            .filter(|it| it.meaning != Meaning::Other && !(it.meaning == Meaning::Token && own.track.is_line))
             .take(MAX_VALUES),
     );
     let describe = |(values, number): (&&Values, usize)| {
@@ -187,15 +203,18 @@ fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subje
             name: own.track.slots()[values.slot].name.clone(),
             examples: distinct.take(3).map(|it| format!("{it:.40}")).collect(),
             key: values.meaning == Meaning::Key,
+            token: values.meaning == Meaning::Token,
         }
     };
     let hosts = |joint| names(own.samples.iter().map(|it| it.host), joint);
+    let repetitions = own.twice().and_then(|jobs| jobs.repetitions(scene));
     let behaviour = match own.behaviour {
+        _ if repetitions.is_some() => format!("possible bug: {}", repetitions.unwrap_or_default()),
         Behaviour::Keyed => "one replica for each key".into(),
         Behaviour::Moves => format!("repeated by {}", hosts(", then by ")),
         Behaviour::Pool => "any replica, once for each value".into(),
         Behaviour::Alone => format!("repeated only by {}", hosts("")),
-        Behaviour::Turns => format!("shared by {}", hosts(", ")),
+        Behaviour::Twice | Behaviour::Turns => format!("shared by {}", hosts(", ")),
         Behaviour::Once => format!("once by {}", hosts(", then by ")),
         Behaviour::Everyone | Behaviour::Passing => "all replicas".into(),
     };

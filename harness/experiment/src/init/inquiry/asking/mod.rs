@@ -1,11 +1,14 @@
 //! Finds what only one replica of an application does, and lets the user decide.
 //!
-//! The first fault waits until an activity has shown its rhythm. If the program also shows an election, the [`Trial`]
-//! chooses the faults, and goes on while the user reads the question. Otherwise, one kill is the only fault.
+//! All work and all jobs come from one ranking. The first fault waits until an activity has shown its rhythm. If the
+//! program also shows an election, the [`Trial`] chooses the faults that prove it, and goes on while the user reads the
+//! question. Otherwise, one kill is the only fault.
 mod activity;
 mod answer;
 mod list;
 mod outcome;
+#[cfg(test)]
+mod replay;
 mod scene;
 mod slots;
 mod stems;
@@ -21,9 +24,9 @@ use super::recording::{Episode, Recording, View};
 use super::result::Finding;
 use super::signal::Signal;
 use super::trial::{MAX_LEASE, Setting, Step, Trial};
-use super::turns::lacks_release;
+use super::turns::{lacks_release, unrenewed_grants};
 use activity::{Activity, Behaviour, ranked};
-use list::{List, is_election};
+use list::List;
 use outcome::Outcome;
 use scene::Scene;
 use splitbrain_core::{FaultKind, Nanos};
@@ -41,6 +44,8 @@ const LONG_WATCH: Nanos = Nanos::secs(12);
 const SLOW: Nanos = Nanos::secs(32);
 /// Longest time from the fault to the question.
 const QUESTION_DELAY: Nanos = Nanos::secs(25);
+/// Most lines that the trial compares with the reigns of a signal.
+const MAX_LINES: usize = 24;
 
 enum Course {
     Watching,
@@ -107,6 +112,9 @@ impl Asking {
         if view.now() >= self.next_ranking {
             self.next_ranking = view.now() + PACE;
             self.tracks.update(view);
+            if trial.needs_work() {
+                trial.work = self.lines_of_work(trial, view);
+            }
             match self.course {
                 Course::Watching => self.watch(trial, view, setting, steps),
                 Course::Trial if self.list.is_some() && !self.holds_trial => {}
@@ -114,26 +122,33 @@ impl Asking {
             }
         }
         let is_healed = |it: &Episode| it.healed != Nanos::MAX && recording.healed > it.start;
-        let (tried, signals) = match &self.course {
+        let tried = match &self.course {
             Course::Trial if self.holds_trial && trial.episodes().first().is_some_and(is_healed) => return None,
-            Course::Trial => {
-                let tried = trial.advance(recording, setting, steps)?;
-                let signals = tried.proven.iter().chain(tried.dropped.iter().map(|(it, _)| it));
-                let signals = Vec::from_iter(signals.cloned());
-                (tried, signals)
-            }
-            Course::Kill(episode) if is_healed(episode) => {
-                let signals = trial.signals().to_vec();
-                (trial.abandon(view, setting), signals)
-            }
+            Course::Trial => trial.advance(recording, setting, steps)?,
+            Course::Kill(episode) if is_healed(episode) => trial.abandon(view, setting),
             _ => return None,
         };
+        Some(self.conclude(tried, trial, view, setting))
+    }
+
+    /// Returns the patterns of the lines that can be work, the best one first.
+    fn lines_of_work(&self, trial: &Trial, view: View) -> Vec<String> {
+        let all = ranked(self.scene(trial, view)).into_iter();
+        let lines = all.filter(|it| it.track.is_line && !it.track.is_told && !it.is_locking && !it.is_error);
+        let plain = lines.filter(|it| it.track.regex.captures_len() == 1 && it.samples.len() > 2);
+        plain.take(MAX_LINES).map(|it| it.track.regex.to_string()).collect()
+    }
+
+    /// Completes what the trial has found with the work and the answers.
+    fn conclude(&mut self, tried: Finding, trial: &Trial, view: View, setting: &Setting) -> Finding {
+        let signals = tried.proven.iter().chain(tried.dropped.iter().map(|(it, _)| it));
+        let signals = Vec::from_iter(signals.cloned());
         self.tracks.update(view);
         let list = self.list.take();
         let scene = self.scene(trial, view);
         let all = &ranked(scene);
         let list = list.unwrap_or_else(|| List::new(&trial.service.name, all, &signals, scene));
-        Some(Outcome { scene, all, setting }.complete(tried, list, &self.wishes))
+        Outcome { scene, all, setting }.complete(tried, list, &self.wishes)
     }
 
     fn scene<'a>(&'a self, trial: &'a Trial, view: View<'a>) -> Scene<'a> {
@@ -166,7 +181,7 @@ impl Asking {
             let (span, needed) = (it.last().time - it.samples[0].time, if waited > SLOW { 1 } else { 3 });
             let watch = match () {
                 () if !has_writes || !self.wishes.is_empty() => WATCH,
-                () if is_busy && !it.adds() => LONG_WATCH * 2,
+                () if is_busy && !it.track.adds() => LONG_WATCH * 2,
                 () => LONG_WATCH,
             };
             let is_watched = view.now() > it.samples[0].time + watch;
@@ -174,16 +189,12 @@ impl Asking {
         };
         let is_over = waited > setting.patience + Nanos::secs(20);
         let wished = self.wishes.first().and_then(|wish| wish.find(&all));
-        // The end of a leader also tests a pool, but the end of any worker does not test a leader.
-        let convincing = all.iter().filter(|it| it.is_convincing());
         let ripe = match self.wishes.is_empty() || (wished.is_none() && waited > setting.patience) {
-            true => convincing
-                .min_by_key(|it| it.behaviour == Behaviour::Pool)
-                .filter(is_ripe),
+            true => best_work(&all).filter(is_ripe),
             false => wished.filter(is_ripe),
         };
         let is_told = !self.wishes.is_empty() || setting.told.names_election();
-        if !is_told && (setting.is_attached || of_known_server(view, &setting.probes).is_some()) {
+        if !is_told && of_known_server(view, &setting.probes).is_some() {
             return self.course = Course::Trial;
         }
         let awaits_work =
@@ -194,12 +205,13 @@ impl Asking {
             return;
         }
         trial.guess(view, setting);
-        let best = trial.signals().first();
-        let has_trial = setting.told.names_election() || best.is_some_and(|it| deserves_trial(it, ripe, view));
-        if ripe.is_none() && !has_trial && has_writes && !is_over {
+        let has_trial = has_trial(trial, ripe, view, setting);
+        let has_nothing = trial.signals().is_empty() && !trial.is_hopeless(view, setting);
+        let may_ripen = has_writes || best_work(&all).is_some() || has_nothing;
+        if ripe.is_none() && !has_trial && may_ripen && !is_over {
             return;
         }
-        let fallback = wished.or(ongoing.next().filter(|_| has_writes && !has_trial));
+        let fallback = wished.or(ongoing.find(|it| !has_trial && (has_writes || it.is_convincing())));
         let followed = ripe.or(fallback).map(|it| (it.id, it.last().host));
         self.followed = followed.map(|(id, _)| id);
         self.holds_trial = followed.is_some();
@@ -242,18 +254,31 @@ impl Asking {
     }
 }
 
+/// The end of a leader also tests a pool, but the end of any worker does not test a leader.
+fn best_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
+    let convincing = all.iter().filter(|it| it.is_convincing());
+    convincing.min_by_key(|it| it.is_pooled())
+}
+
+/// Returns `true` if the trial must choose the faults. It restarts attached programs, so that they show an election.
+fn has_trial(trial: &Trial, work: Option<&Activity>, view: View, setting: &Setting) -> bool {
+    setting.told.names_election()
+        || (setting.is_attached && work.is_none())
+        || trial.signals().first().is_some_and(|it| deserves_trial(it, work, view))
+}
+
 /// Returns `true` if further faults can add something to the plan of `work`, such as the line of a step-down.
 fn deserves_trial(best: &Signal, work: Option<&Activity>, view: View) -> bool {
     let is_stated = best.rank >= Rank::Stated;
-    let is_plausible = is_stated || best.lock.is_some() || best.is_released || !is_election(best);
-    let leads = |it: &Activity| Timeline::new(best, view).is_of_leader(&(it.last().time, it.last().host));
+    let is_plausible = is_stated || best.lock.is_some() || best.is_released;
+    let leads = |it: &Activity| Timeline::new(best, view).explains(&(it.last().time, it.last().host));
     match work {
         _ if lacks_release(best, view) => false,
         None => is_plausible,
-        Some(work) if best.job.is_some() => work.track.is_line || work.behaviour == Behaviour::Pool,
-        Some(work) if work.behaviour == Behaviour::Pool => work.track.is_line && best.is_released,
+        Some(_) if unrenewed_grants(best, view).is_some_and(|grants| grants > 1) => false,
+        Some(work) if work.is_pooled() => work.track.is_line && best.is_released,
         Some(work) if work.track.is_line => is_plausible && leads(work),
-        Some(work) => is_election(best) && (is_stated || best.is_released) && leads(work),
+        Some(work) => (is_stated || best.is_released) && leads(work),
     }
 }
 

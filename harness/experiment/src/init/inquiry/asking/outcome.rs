@@ -12,6 +12,8 @@ use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::trial::Setting;
 use splitbrain_definitions::discovery::words::Rank;
 
+const MAX_PROPOSALS: usize = 3;
+
 pub(super) struct Outcome<'a> {
     pub scene: Scene<'a>,
     pub all: &'a [Activity<'a>],
@@ -22,6 +24,7 @@ fn capture(values: Option<&Values>) -> Capture {
     match values {
         None => Capture::Nothing,
         Some(values) if values.meaning == Meaning::Key => Capture::Key(values.slot),
+        Some(values) if values.meaning == Meaning::Token => Capture::Token(values.slot),
         Some(values) => Capture::Job(values.slot),
     }
 }
@@ -40,7 +43,7 @@ impl Outcome<'_> {
         notes.extend(is_unseen.then(|| "The pattern elected of the draft matches no line.".to_string()));
         let is_missed = is_missed || is_unseen;
         let mut finding = match wished.filter(|_| !is_unseen) {
-            Some(_) if wishes.is_empty() => self.proposed(&base),
+            Some(_) if wishes.is_empty() => self.proposed(&base, &list),
             Some(wished) => wished,
             None => {
                 let why =
@@ -56,7 +59,7 @@ impl Outcome<'_> {
         if told.hints.deposed.is_some() && finding.proven.first().is_some_and(|it| it.observe.elected.is_none()) {
             notes.push("--deposed is not used, because the plan has no line of an election: add --elected.".into());
         }
-        finding.notes = notes;
+        finding.notes.splice(..0, notes);
         if !told.drafts_work() {
             (finding.answers, finding.question) = (self.answers(&base, &list), list.question);
         }
@@ -103,19 +106,42 @@ impl Outcome<'_> {
     fn with_work(&self, base: &Finding, own: &Activity, capture: Capture) -> Finding {
         // A plan cannot have keys in only one of the two.
         let is_valid =
-            |it: &Signal| matches!(capture, Capture::Job(_)) || it.has_keys() == (capture != Capture::Nothing);
+            |it: &Signal| matches!(capture, Capture::Job(_)) || it.has_keys() == matches!(capture, Capture::Key(_));
         let is_told = self
             .setting
             .told
             .election(self.scene.view)
             .is_some_and(|it| is_valid(&it));
-        with_work(
+        let mut finding = with_work(
             base,
             is_told || base.has_selected_work,
             (own, capture),
             self.all,
             self.scene,
-        )
+        );
+        if !base.has_selected_work {
+            finding.notes = self.omissions(base, own, &finding.proven[0]);
+        }
+        finding
+    }
+
+    /// Names the election and the line of work that `base` has found, if `signal` lacks them.
+    fn omissions(&self, base: &Finding, own: &Activity, signal: &Signal) -> Vec<String> {
+        let proven = base.proven.first().map(|it| (it, "its leaders do not fit this work"));
+        let stated = base.dropped.iter().find(|(it, _)| it.is_stated());
+        let election = proven.or(stated.map(|(it, why)| (it, why.as_str())));
+        let election = election.filter(|_| !is_election(signal) && !self.setting.told.draft.is_sampled());
+        let work = base.proven.first().and_then(|it| it.observe.work.as_ref());
+        let work = work.filter(|work| *work != own.track.regex.as_str());
+        let of_election = election.map(|(it, why)| {
+            let remedy = match it.field {
+                Some(_) => "put it into the table observe of a draft",
+                None => "give --elected and --deposed",
+            };
+            format!("The plan lacks {}: {why}. To add it, {remedy}.", it.describe())
+        });
+        let of_work = work.map(|it| format!("Only leaders logged '{it}'. To check this line too, add the key work."));
+        of_election.into_iter().chain(of_work).collect()
     }
 
     fn wished(&self, base: &Finding, wishes: &[Wish]) -> Option<Finding> {
@@ -129,8 +155,8 @@ impl Outcome<'_> {
         })
     }
 
-    /// Returns the finding for the best work that all faults have confirmed.
-    fn proposed(&self, base: &Finding) -> Finding {
+    /// Returns the finding for the best work that all faults have confirmed, with its fallbacks.
+    fn proposed(&self, base: &Finding, list: &List) -> Finding {
         let (scene, best, told) = (self.scene, base.proven.first(), &self.setting.told);
         let is_usable = |own: &&Activity| {
             let capture = capture(own.proposed_value(self.all, scene));
@@ -145,20 +171,54 @@ impl Outcome<'_> {
             // The trial has tested its own lines with more faults, and servers repeat many lines that are no work.
             let has_lines = |it: &Signal| {
                 let is_single = own.locks(scene).len() < 2 && own.behaviour != Behaviour::Keyed;
-                self.setting.are_servers
-                    || it.job.is_some()
-                    || it.is_released
-                    || (it.observe.work.is_some() && is_single)
+                self.setting.are_servers || it.is_released || (it.observe.work.is_some() && is_single)
             };
             own.is_convincing()
                 && is_tested
                 && (fits || !is_fixed)
                 && !(own.track.is_line && best.is_some_and(has_lines))
         };
-        let Some(own) = self.all.iter().find(is_usable) else {
-            return base.clone();
+        // Replicas also repeat each other in harmless ways, and the line of a renewal is a weak sign of work.
+        let is_last_resort = |own: &&Activity| match own.twice() {
+            _ if best.is_some() || told.names_election() || own.is_convincing() => false,
+            Some(jobs) => !own.track.slots()[jobs.slot].is_whole,
+            None => own.track.is_line && own.behaviour == Behaviour::Moves && !own.is_error,
         };
-        self.with_work(base, own, capture(own.proposed_value(self.all, scene)))
+        let of_work = |own: &Activity| {
+            let finding = self.with_work(base, own, capture(own.proposed_value(self.all, scene)));
+            (Some(own.id), finding)
+        };
+        let usable = self
+            .all
+            .iter()
+            .filter(is_usable)
+            .chain(self.all.iter().filter(is_last_resort));
+        let found = usable.take(MAX_PROPOSALS).map(of_work);
+        let mut found = found
+            .chain(best.map(|_| (None, base.clone())))
+            .map(|(id, mut finding)| {
+                finding.notes.extend(self.untested_repetition(id, list));
+                finding
+            });
+        match found.next() {
+            Some(first) => Finding {
+                fallbacks: found.collect(),
+                ..first
+            },
+            None => base.clone(),
+        }
+    }
+
+    /// Names the first choice if it is a possible bug, and not the track `selected`.
+    fn untested_repetition(&self, selected: Option<usize>, list: &List) -> Option<String> {
+        let Subject::Work(id, _) = list.subjects.first()? else {
+            return None;
+        };
+        let own = self.all.iter().find(|it| it.id == *id && selected != Some(*id))?;
+        let what = own.twice()?.repetitions(self.scene)?;
+        Some(format!(
+            "Possible bug: {what}. This plan does not check that, and `splitbrain init --pick 1` does."
+        ))
     }
 
     fn answers(&self, base: &Finding, list: &List) -> Vec<(Pick, Finding)> {
@@ -176,10 +236,10 @@ impl Outcome<'_> {
                     };
                     answers.push((pick(0), self.with_work(base, own, Capture::Nothing)));
                     for (value, slot) in choice.values.iter().zip(slots) {
-                        let capture = if value.key {
-                            Capture::Key(*slot)
-                        } else {
-                            Capture::Job(*slot)
+                        let capture = match (value.key, value.token) {
+                            (true, _) => Capture::Key(*slot),
+                            (_, true) => Capture::Token(*slot),
+                            _ => Capture::Job(*slot),
                         };
                         answers.push((pick(value.number), self.with_work(base, own, capture)));
                     }

@@ -3,6 +3,7 @@ use super::stems::regex;
 use crate::init::inquiry::shapes::TIME;
 use regex::{Match, Regex, escape};
 use splitbrain_definitions::discovery::message::message;
+use splitbrain_definitions::discovery::tokens::without_tokens;
 use std::sync::LazyLock;
 
 pub(super) const VALUE: &str = r"[\w.@-]+";
@@ -13,6 +14,8 @@ const MAX_SLOTS: usize = 16;
 const MAX_CONTEXT: usize = 200;
 
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| regex(&format!(r"{TIME}[.\d]*|{VALUE}")));
+static STRING: LazyLock<Regex> = LazyLock::new(|| regex("'[^']*'"));
+static SPACES: LazyLock<Regex> = LazyLock::new(|| regex(" +"));
 static COLUMNS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^insert [^(]*?(?:\(([^)]*)\) ?)?(values ?\()"));
 
 /// The place of a value.
@@ -22,6 +25,8 @@ pub(super) struct Slot {
     pub regex: Regex,
     /// The two slots of which this one consists.
     pub parts: Option<[usize; 2]>,
+    /// Whether the slot has the whole statement.
+    pub is_whole: bool,
 }
 
 impl Slot {
@@ -30,7 +35,14 @@ impl Slot {
             name: name.trim().into(),
             regex: Regex::new(pattern).ok()?,
             parts: None,
+            is_whole: false,
         })
+    }
+
+    /// Returns the pattern that captures the value as a fencing token. A driver can put the number in quotes.
+    pub fn token_pattern(&self) -> String {
+        let before = self.regex.as_str().split("(?P<key>").next().unwrap_or_default();
+        format!(r"{before}'?(?P<token>\d+)")
     }
 
     pub fn find<'a>(&self, text: &'a str) -> Option<Match<'a>> {
@@ -50,7 +62,9 @@ pub(super) fn slots(stem: &Regex, example: &str, is_line: bool) -> Vec<Slot> {
     let values = tokens.windows(2).filter(|pair| is_value(example, pair[1]));
     // A column can hold JSON.
     let values = values.filter(|pair| !has_columns || example[pair[0].end()..].starts_with("\":"));
-    found.extend((values.take(MAX_SLOTS)).filter_map(|pair| of_token(stem, example, pair[0], pair[1])));
+    found.extend((values.take(MAX_SLOTS)).filter_map(|pair| of_token(stem, example, pair, is_line)));
+    let whole = Slot::new("the statement", &format!("(?P<key>{stem}.*)")).filter(|_| !is_line);
+    found.extend(whole.map(|it| Slot { is_whole: true, ..it }));
     found
 }
 
@@ -69,7 +83,19 @@ fn form(value: &str) -> String {
 }
 
 /// Returns a pattern for `text` with any values.
-fn skeleton(text: &str) -> String {
+fn skeleton(text: &str, is_line: bool) -> String {
+    match is_line {
+        true => without_values(text),
+        false => Vec::from_iter(STRING.split(text).map(|it| spaced(&without_values(it)))).join(STRING.as_str()),
+    }
+}
+
+/// A driver can put a further space before a negative number.
+fn spaced(pattern: &str) -> String {
+    SPACES.replace_all(pattern, " +").into()
+}
+
+fn without_values(text: &str) -> String {
     let (mut pattern, mut end) = (String::new(), 0);
     for value in TOKEN.find_iter(text).filter(|token| is_value(text, *token)) {
         pattern += &(escape(&text[end..value.start()]) + &form(value.as_str()));
@@ -78,9 +104,17 @@ fn skeleton(text: &str) -> String {
     pattern + &escape(&text[end..])
 }
 
-fn of_token(stem: &Regex, text: &str, previous: Match, token: Match) -> Option<Slot> {
-    let (own, group) = (stem.find(text)?, format!("(?P<key>{})", form(token.as_str())));
+/// `pair` is the value, after the token that precedes it.
+fn of_token(stem: &Regex, text: &str, pair: &[Match], is_line: bool) -> Option<Slot> {
+    let (previous, token) = (pair[0], pair[1]);
+    // The start of a string would make two jobs equal.
+    let value = match text[..token.start()].chars().next_back() {
+        Some(quote @ ('\'' | '"')) if !is_line => format!("[^{quote}]+"),
+        _ => form(token.as_str()),
+    };
+    let (own, group) = (stem.find(text)?, format!("(?P<key>{value})"));
     let label = (!is_value(text, previous)).then(|| escape(&text[previous.start()..token.start()]));
+    let label = label.map(|label| if is_line { label } else { spaced(&label) });
     let labelled = label.as_ref().map(|label| match token.end() <= own.start() {
         true => format!(r"\b{label}{group}.*{stem}"),
         false => format!(r"{stem}.*?\b{label}{group}"),
@@ -91,14 +125,21 @@ fn of_token(stem: &Regex, text: &str, previous: Match, token: Match) -> Option<S
     let literal = before.map(|before| {
         let anchor = if stem.as_str().starts_with('^') { "^" } else { "" };
         let after = text.get(token.end()..own.end()).unwrap_or_default();
-        format!("{anchor}{}{group}{}", skeleton(before), skeleton(after))
+        format!(
+            "{anchor}{}{group}{}",
+            skeleton(before, is_line),
+            skeleton(after, is_line)
+        )
     });
     let name = label.map_or("value", |_| previous.as_str());
     let mut slots = labelled
         .into_iter()
         .chain(literal)
-        .filter_map(|it| Slot::new(name, &it));
-    slots.find(|slot| slot.find(text).is_some_and(|found| found.range() == token.range()))
+        .filter_map(|it| Slot::new(name, &without_tokens(&it, text)));
+    slots.find(|slot| {
+        slot.find(text)
+            .is_some_and(|found| found.start() == token.start() && found.end() >= token.end())
+    })
 }
 
 /// Returns the columns of the first row of an `INSERT`, and then each two neighbours, such as a customer and a month.

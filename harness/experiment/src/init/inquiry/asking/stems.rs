@@ -4,6 +4,7 @@ use regex::{Regex, escape};
 use splitbrain_core::added::{SampledRequest, WriteProtocol};
 use splitbrain_definitions::discovery::message::{message, message_field};
 use splitbrain_definitions::discovery::phrases::Phrase;
+use splitbrain_definitions::discovery::tokens::{tokens, without_tokens};
 use std::sync::LazyLock;
 
 pub(super) fn regex(pattern: &str) -> Regex {
@@ -14,6 +15,8 @@ pub(super) fn regex(pattern: &str) -> Regex {
 static LINE_VALUE: LazyLock<Regex> = LazyLock::new(|| regex(r#"="[^"]*"|=\S+|\S+@\S+|'[^' ]*'"#));
 /// Values in a key of Redis, or in a path.
 static SEGMENT: LazyLock<Regex> = LazyLock::new(|| regex(&format!(r"{TIME}|[^:/]*[\d@][^:/]*")));
+/// The start of a value in SQL or in a script.
+static LITERAL: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)\b[enx]'|'|[-+.]*\d|\b(null|true|false)\b"));
 /// A version of an API.
 static FIXED: LazyLock<Regex> = LazyLock::new(|| regex(r"^v\d$"));
 /// A value that can tell the uses of one table or queue apart.
@@ -40,11 +43,8 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
             escape(String::from_iter(text.chars().take(MAX_PREFIX)).trim_end())
         )
     };
-    let constant = prefix(
-        line.split(|c: char| c == '\'' || c.is_ascii_digit())
-            .next()
-            .unwrap_or(line),
-    );
+    let values = LITERAL.find(line).map(|it| it.range()).into_iter().chain(tokens(line));
+    let constant = prefix(&line[..values.map(|it| it.start).min().unwrap_or(line.len())]);
     let mut stems = match (request.protocol, &words[..]) {
         (WriteProtocol::Redis, ["EVALSHA", hash, _, key]) => {
             vec![
@@ -76,7 +76,7 @@ pub(super) fn of_request(request: &SampledRequest) -> Vec<String> {
     let usual = stems[0].clone();
     let tags = TAG.find_iter(line).take(MAX_TAGS);
     stems.extend(tags.map(|tag| format!("{usual}.*{}", escape(tag.as_str()))));
-    stems
+    stems.iter().map(|stem| without_tokens(stem, line)).collect()
 }
 
 /// Returns the pattern of a key or a path. It does not match a longer name.

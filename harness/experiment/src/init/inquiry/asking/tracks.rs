@@ -3,7 +3,7 @@ use super::slots::{Slot, slots};
 use super::stems::{self, regex};
 use crate::init::inquiry::recording::View;
 use regex::{Regex, escape};
-use splitbrain_core::added::WriteOutcome;
+use splitbrain_core::added::{SampledRequest, WriteChange, WriteOutcome};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::signal::line_shape;
 use std::cell::OnceCell;
@@ -25,6 +25,7 @@ pub(super) struct Sample {
     pub text: String,
     pub is_line: bool,
     pub is_refused: bool,
+    pub change: Option<WriteChange>,
 }
 
 pub(super) struct Hit {
@@ -51,6 +52,19 @@ pub(super) struct Track {
 impl Track {
     pub fn example(&self) -> &str {
         self.hits.first().map_or("", |hit| &hit.sample.text)
+    }
+
+    /// Returns `true` if each request adds something without a condition, so that a repetition does harm.
+    pub fn adds(&self) -> bool {
+        self.hits
+            .iter()
+            .all(|hit| hit.sample.change == Some(WriteChange::Addition))
+    }
+
+    /// Returns `true` if the server lets only one replica win most of the requests.
+    pub fn is_conditional(&self) -> bool {
+        let is_conditional = |hit: &&Hit| hit.sample.change.is_some_and(WriteChange::is_conditional);
+        self.hits.iter().filter(is_conditional).count() * 2 > self.hits.len()
     }
 
     /// The track must have a hit.
@@ -97,12 +111,13 @@ pub(super) struct Tracks {
 impl Tracks {
     /// Reads what is new in the recording.
     pub fn update(&mut self, view: View) {
-        let sample = |time, host, text: &str, outcome: Option<WriteOutcome>| Sample {
+        let sample = |time, host, text: &str, request: Option<&SampledRequest>| Sample {
             time,
             host,
             text: text.into(),
-            is_line: outcome.is_none(),
-            is_refused: outcome == Some(WriteOutcome::Fail),
+            is_line: request.is_none(),
+            is_refused: request.is_some_and(|it| it.outcome == WriteOutcome::Fail),
+            change: request.and_then(|it| it.change),
         };
         for (time, host, line) in view.lines().skip(self.read.0) {
             self.read.0 += 1;
@@ -125,7 +140,7 @@ impl Tracks {
                     false => stem,
                 };
                 let stems = stems::of_request(request).into_iter().map(without_name).collect();
-                self.add(sample(*time, *host, &request.line, Some(request.outcome)), stems);
+                self.add(sample(*time, *host, &request.line, Some(request)), stems);
             }
         }
         self.read.1 = view.recording.requests.len();

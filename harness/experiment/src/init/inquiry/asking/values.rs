@@ -1,7 +1,10 @@
-//! Judges by its values whether a slot names a job or a key.
+//! Judges by its values whether a slot names a job, a key or a fencing token.
 use super::scene::Scene;
 use super::tracks::{Hit, Sample, Track};
+use crate::init::inquiry::correlation::contains_word;
 use splitbrain_core::Nanos;
+use splitbrain_definitions::discovery::message::message;
+use splitbrain_definitions::discovery::words::{names_job, precedes_job_id};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most hits whose values are read before the first fault, and after it.
@@ -16,12 +19,17 @@ const MIN_ID_BYTES: usize = 8;
 pub(super) enum Meaning {
     /// Each value belongs to one replica at a time, and names a lock or has moved.
     Key,
-    /// Each value occurs once, and the replicas agree on it: it continues a sequence, or another replica knew it.
+    /// The values look like jobs, and several replicas have done one of them before any fault.
+    Twice,
+    /// Each value occurs once, and the replicas agree on it: it continues a sequence, names a lock, or another replica
+    /// knew it.
     Job,
     /// Each value occurs once. A random id does so even if the job runs twice.
     Unique,
     /// Several replicas have used one value, but none of them twice.
     Repeated,
+    /// A number that a leader keeps, and that has grown with each takeover.
+    Token,
     /// A reading of the clock, or a value that one replica repeats.
     Other,
 }
@@ -44,11 +52,19 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
             hits.iter()
                 .filter_map(|&hit| Some((&*hit.sample, track.value(hit, slot)?))),
         );
+        let is_marked = track.is_told && track.regex.as_str() == place.regex.as_str();
         let differs = seen.len() == 1 || seen.iter().any(|(_, value)| *value != seen[0].1);
-        if !differs || seen.len() * 10 < hits.len() * 9 {
+        // A pattern that misses some requests of its kind would hide their repetitions.
+        let misses = seen.len() * 10 < hits.len() * if track.is_line { 9 } else { 10 };
+        if place.is_whole && !misses && track.adds() && !differs && is_repetition(&seen, scene) {
+            let meaning = Meaning::Twice;
+            found.push(Values { slot, meaning, seen });
+            continue;
+        } else if place.is_whole || misses || !(differs || is_marked) {
             continue;
         }
-        let meaning = meaning(&seen, scene);
+        let before = place.regex.as_str().split("(?P<key>").next().unwrap_or_default();
+        let meaning = meaning(&seen, track.is_line && precedes_job_id(before), scene);
         let is_needed = |part: &usize| {
             let is_partial = |it: &Values| !matches!(it.meaning, Meaning::Job | Meaning::Unique) && !is_clock(&it.seen);
             found
@@ -56,12 +72,119 @@ pub(super) fn of<'a>(track: &'a Track, hits: &[&'a Hit], scene: Scene) -> Vec<Va
                 .any(|it| it.slot == *part && is_partial(it) && !names_host(&it.seen))
         };
         let is_unique = matches!(meaning, Meaning::Job | Meaning::Unique);
-        if !names_host(&seen) && place.parts.is_none_or(|parts| is_unique && parts.iter().all(is_needed)) {
+        if (is_marked || !names_host(&seen)) && place.parts.is_none_or(|parts| is_unique && parts.iter().all(is_needed))
+        {
             found.push(Values { slot, meaning, seen });
         }
     }
-    found.sort_by_key(|values| values.meaning);
+    for n in 0..found.len() {
+        if found[n].meaning >= Meaning::Repeated && ran_twice(&found[n], &found, track, calm, scene) {
+            found[n].meaning = Meaning::Twice;
+        }
+    }
+    // A tick that was queued twice has two serial numbers.
+    let is_tick = |it: &Values| usual_step(it.seen.iter().map(|it| bare(it.1))).is_some_and(|step| step > 1);
+    found.sort_by_cached_key(|it| (it.meaning, !is_tick(it)));
     found
+}
+
+impl<'a> Values<'a> {
+    /// Returns the samples before the first fault, by their values.
+    pub fn calm_users(&self, scene: Scene) -> BTreeMap<&'a str, Vec<&'a Sample>> {
+        users(&self.seen[..self.seen.partition_point(|it| it.0.time < scene.calm_until())])
+    }
+
+    /// Says which jobs several replicas have done before any fault.
+    pub fn repetitions(&self, scene: Scene) -> Option<String> {
+        let users = self.calm_users(scene);
+        let repeated = Vec::from_iter(users.iter().filter(|(_, own)| hosts(own) > 1));
+        let (value, own) = repeated.iter().min_by_key(|(_, own)| own[0].time)?;
+        let names = splitbrain_core::name::format_list(BTreeSet::from_iter(own.iter().map(|it| it.host)));
+        Some(match repeated.len() {
+            1 => format!("{names} ran the same job {value:.40}"),
+            count => format!(
+                "{names} ran the same job {value:.40}, and {count} of {} jobs ran on several replicas",
+                users.len()
+            ),
+        })
+    }
+}
+
+fn users<'a>(seen: &[(&'a Sample, &'a str)]) -> BTreeMap<&'a str, Vec<&'a Sample>> {
+    let mut users = BTreeMap::<&str, Vec<&Sample>>::new();
+    for &(sample, value) in seen {
+        users.entry(bare(value)).or_default().push(sample);
+    }
+    users
+}
+
+fn hosts(samples: &[&Sample]) -> usize {
+    BTreeSet::from_iter(samples.iter().map(|it| it.host)).len()
+}
+
+/// Returns `true` if several replicas have sent the requests before any fault, and none of them twice.
+fn is_repetition(seen: &[(&Sample, &str)], scene: Scene) -> bool {
+    let calm = Vec::from_iter(seen.iter().map(|it| it.0).filter(|it| it.time < scene.calm_until()));
+    calm.len() > 1 && hosts(&calm) == calm.len()
+}
+
+/// Returns `true` if the values of `own` are jobs, although some occur on several replicas. A customer or a status
+/// occurs more often than there are replicas.
+fn ran_twice(own: &Values, all: &[Values], track: &Track, calm: &[&Hit], scene: Scene) -> bool {
+    let users = own.calm_users(scene);
+    let (values, has) = (users.keys().copied(), |meaning| {
+        all.iter().any(|it| it.meaning == meaning)
+    });
+    // Where a lock decides each job, the replicas that do not get it can log the job too.
+    let has_lock = |&(own, value): &(&Sample, &str)| {
+        (scene.view.grants()).any(|it| contains_word(&it.key, value) && it.explains((own.time, own.host)))
+    };
+    let is_job_line = || match scene.view.grants().any(|it| scene.recurs(it)) {
+        true => own.seen.iter().filter(|it| has_lock(it)).count() * 2 > own.seen.len(),
+        false => names_job(&message(track.example())),
+    };
+    let is_work = || track.adds() || (track.is_line && is_job_line());
+    if users.len() < 2 || users.values().all(|it| hosts(it) == 1) || is_clock(&own.seen) || !is_work() {
+        return false;
+    }
+    let is_once_each = users.values().all(|it| hosts(it) == it.len());
+    let are_numbered = values.clone().all(|it| it.contains(|c: char| c.is_ascii_digit()));
+    let is_named = match usual_step(values.clone()) {
+        // The jobs of one second share their time.
+        Some(1) if values.clone().all(|it| it.contains(':')) => !has(Meaning::Job) && !has(Meaning::Unique),
+        Some(_) => true,
+        None if is_once_each && users.values().all(|it| it.len() > 1) => are_numbered,
+        None => are_numbered && values.clone().all(is_id),
+    };
+    let mut counts = BTreeMap::<_, usize>::new();
+    let is_rare = |hit: &&Hit| {
+        let count = counts.entry(track.value(hit, own.slot).map(String::from)).or_default();
+        *count += 1;
+        *count <= scene.view.hosts.len()
+    };
+    // Beside the number of an item, that of its batch is no job.
+    is_named && (is_once_each || !has(Meaning::Job)) && calm.iter().all(is_rare)
+}
+
+/// The capitals of a time do not make it an id.
+fn is_id(value: &str) -> bool {
+    value.len() >= MIN_ID_BYTES && value.contains(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'T' | 'Z'))
+}
+
+fn names_lock(value: &str, scene: Scene) -> bool {
+    scene.view.grants().any(|it| contains_word(&it.key, value))
+}
+
+/// Returns `true` if each leader has repeated one number, and each successor has a higher one.
+fn is_token(seen: &[(&Sample, &str)]) -> bool {
+    let number = |it: &(&Sample, &str)| bare(it.1).trim().parse::<u64>().ok();
+    let fits = |pair: &[(&Sample, &str)]| match (number(&pair[0]), number(&pair[1])) {
+        (Some(old), Some(new)) if pair[0].0.host != pair[1].0.host => old < new,
+        (Some(old), Some(new)) => old <= new,
+        _ => false,
+    };
+    let reigns = seen.chunk_by(|a, b| a.0.host == b.0.host).count();
+    reigns > 1 && users(seen).len() < reigns * 2 && seen.len() > reigns * 2 && seen.windows(2).all(fits)
 }
 
 fn names_host(seen: &[(&Sample, &str)]) -> bool {
@@ -81,11 +204,9 @@ pub(super) fn bare(value: &str) -> &str {
     }
 }
 
-fn meaning(seen: &[(&Sample, &str)], scene: Scene) -> Meaning {
-    let mut users = BTreeMap::<&str, Vec<&Sample>>::new();
-    for &(sample, value) in seen {
-        users.entry(bare(value)).or_default().push(sample);
-    }
+/// `is_job_id` says that the words before the value call it the id of a job.
+fn meaning(seen: &[(&Sample, &str)], is_job_id: bool, scene: Scene) -> Meaning {
+    let users = users(seen);
     let is_calm = |it: &&&Sample| it.time < scene.calm_until();
     // The job that a fault interrupts can run again. A counter of each process repeats more values.
     let is_unique = users.values().all(|it| it.iter().filter(is_calm).count() < 2)
@@ -94,20 +215,24 @@ fn meaning(seen: &[(&Sample, &str)], scene: Scene) -> Meaning {
     // The producer of a queue creates each id, so it would not repeat one even without a lock.
     let is_known_elsewhere = |&(own, value): &(&Sample, &str)| {
         let (id, mut all) = (bare(value), scene.tracks.samples.iter());
-        // The capitals of a time do not make it an id.
-        let is_id =
-            id.len() >= MIN_ID_BYTES && id.contains(|c: char| c.is_ascii_alphabetic() && !matches!(c, 'T' | 'Z'));
-        is_id && all.any(|it| it.host != own.host && it.time < own.time && it.text.contains(id))
+        is_id(id) && all.any(|it| it.host != own.host && it.time < own.time && it.text.contains(id))
     };
     // Of frequent work, only the first samples are complete.
     let first_values = || seen.iter().take(MAX_HITS / 2).map(|it| bare(it.1));
-    let is_once_each = |it: &Vec<&Sample>| BTreeSet::from_iter(it.iter().map(|it| it.host)).len() == it.len();
+    let is_once_each = |it: &Vec<&Sample>| hosts(it) == it.len();
+    let is_sequence = usual_step(users.keys().copied())
+        .or_else(|| usual_step(first_values()))
+        .is_some();
+    // A leader can create the ids itself.
+    let is_shared = !scene.is_exclusive(&Vec::from_iter(seen.iter().map(|it| it.0)));
+    let has_locks = || users.len() > 2 && first_values().all(|it| names_lock(it, scene));
     match () {
         () if is_clock(seen) => Meaning::Other,
-        () if is_unique && (is_sequence(users.keys().copied()) || is_sequence(first_values())) => Meaning::Job,
+        () if is_unique && (is_sequence || (is_job_id && is_shared) || has_locks()) => Meaning::Job,
         () if is_unique && seen.iter().take(8).any(is_known_elsewhere) => Meaning::Job,
         () if is_unique => Meaning::Unique,
         () if seen.len() >= users.len() * 2 && are_keys(&users, scene) => Meaning::Key,
+        () if !is_shared && is_token(seen) => Meaning::Token,
         () if users.values().all(is_once_each) => Meaning::Repeated,
         () => Meaning::Other,
     }
@@ -116,7 +241,7 @@ fn meaning(seen: &[(&Sample, &str)], scene: Scene) -> Meaning {
 fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, scene: Scene) -> bool {
     let owner = |own: &Vec<&Sample>| own.first().filter(|it| it.time < scene.calm_until()).map(|it| it.host);
     let locks = scene.lasting_locks();
-    let names_lock = |value: &&str| {
+    let is_in_name = |value: &&str| {
         locks
             .iter()
             .any(|it| words(value).all(|own| words(&it.key).any(|it| it == own)))
@@ -126,7 +251,7 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, scene: Scene) -> bool {
     let lasts = |own: &Vec<&Sample>| own[own.len() - 1].time > own[0].time + Nanos::secs(1);
     // Locks can have only numbers.
     let has_locks =
-        users.keys().all(names_lock) || (users.len() == locks.len() && users.len() != scene.view.hosts.len());
+        users.keys().all(is_in_name) || (users.len() == locks.len() && users.len() != scene.view.hosts.len());
     users
         .values()
         .all(|own| scene.is_exclusive(own) && lasts(own) && owner(own).is_some())
@@ -134,27 +259,29 @@ fn are_keys(users: &BTreeMap<&str, Vec<&Sample>>, scene: Scene) -> bool {
             || (is_spread && has_moved && users.values().flatten().count() >= MIN_KEY_HITS))
 }
 
-/// Returns `true` for fractions, as in times and durations, and for milliseconds since 1970.
+/// Returns `true` for fractions, as in times and durations, and for milliseconds since 1970. The times of a schedule
+/// are whole seconds apart.
 fn is_clock(seen: &[(&Sample, &str)]) -> bool {
+    let is_planned = usual_step(seen.iter().map(|it| bare(it.1))).is_some_and(|step| step.is_multiple_of(1000));
     let is_reading = |value: &str| match value.split_once('.') {
         Some((whole, rest)) if whole.ends_with(|c: char| c.is_ascii_digit()) => {
             rest.chars().take_while(char::is_ascii_digit).any(|digit| digit != '0')
         }
-        _ => value.len() == 13 && value.parse::<u64>().is_ok_and(|it| !it.is_multiple_of(100)),
+        _ => value.len() == 13 && !is_planned && value.parse::<u64>().is_ok_and(|it| !it.is_multiple_of(100)),
     };
     seen.iter().filter(|(_, value)| is_reading(bare(value))).count() * 2 > seen.len()
 }
 
-/// Returns `true` if most values follow each other at one step.
-fn is_sequence<'a>(values: impl Iterator<Item = &'a str>) -> bool {
-    let Some(numbers) = values.map(position).collect::<Option<BTreeSet<u128>>>() else {
-        return false;
-    };
+/// Returns the step at which most values follow each other, if they do.
+fn usual_step<'a>(values: impl Iterator<Item = &'a str>) -> Option<u128> {
+    let numbers = values.map(position).collect::<Option<BTreeSet<u128>>>()?;
     let steps = Vec::from_iter(numbers.iter().zip(numbers.iter().skip(1)).map(|(a, b)| b - a));
     let shortest = steps.iter().min();
     let usual = steps.iter().filter(|step| Some(*step) == shortest).count();
     // The failover can leave one gap.
-    usual >= 2 && usual * 4 >= (steps.len() - 1) * 3
+    shortest
+        .copied()
+        .filter(|_| usual >= 2 && usual * 4 >= (steps.len() - 1) * 3)
 }
 
 /// Returns the second of the day for a time, and otherwise the number that the digits form.

@@ -87,11 +87,11 @@ impl Wish {
         usable.min_by_key(|it| {
             let is_named = it.track.regex.as_str().to_lowercase().contains(&self.word) && !it.track.is_told;
             let is_repeated = self.is_job
-                && self
-                    .job(it)
-                    .is_some_and(|job| job.meaning > Meaning::Unique || repeats_later(it, job));
+                && self.job(it).is_some_and(|job| {
+                    it.twice().is_none() && (job.meaning > Meaning::Unique || repeats_later(it, job))
+                });
             (
-                it.behaviour == Behaviour::Passing,
+                it.behaviour == Behaviour::Passing && it.twice().is_none(),
                 it.is_error || it.is_locking,
                 is_repeated,
                 !it.is_convincing(),
@@ -114,9 +114,11 @@ impl Wish {
         let mut plausible = activity
             .values
             .iter()
-            .filter(|it| !matches!(it.meaning, Meaning::Key | Meaning::Other));
+            .filter(|it| !matches!(it.meaning, Meaning::Key | Meaning::Token | Meaning::Other));
         let marked = activity.values.iter().find(is_marked);
-        marked.or(plausible.clone().find(is_named)).or(plausible.next())
+        let best = marked.or(plausible.clone().find(is_named)).or(plausible.next());
+        // The user has said that it is a job, whatever its values look like.
+        best.or(activity.values.first())
     }
 
     /// Returns the value that the plan captures. Work on all replicas at once is a bug, and no pool.
@@ -126,6 +128,7 @@ impl Wish {
             false => own.proposed_value(all, scene).filter(|it| match self.drafted {
                 Some(_) => it.meaning == Meaning::Key,
                 None if own.behaviour == Behaviour::Turns => own.locks(scene).is_empty(),
+                None if own.behaviour == Behaviour::Passing => own.twice().is_some(),
                 None => own.behaviour <= Behaviour::Alone,
             }),
         }

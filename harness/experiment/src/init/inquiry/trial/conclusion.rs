@@ -3,11 +3,11 @@ use super::{Setting, Trial};
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::recording::{Episode, View};
-use crate::init::inquiry::result::{Bug, Finding};
-use crate::init::inquiry::signal::{Lock, Reign, Signal};
-use splitbrain_core::FaultKind::{Partition, Terminate};
+use crate::init::inquiry::result::Finding;
+use crate::init::inquiry::signal::Signal;
+use splitbrain_core::FaultKind::Partition;
+use splitbrain_core::Name;
 use splitbrain_core::added::LockServer;
-use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::discovery::words::{self, Rank};
 use splitbrain_definitions::probe::{Fact, Probe};
 use splitbrain_definitions::signal::line_shape;
@@ -21,21 +21,10 @@ impl Trial {
             let why = "neither its name nor a second signal says that it shows a leader";
             self.dropped.push((proven.remove(0), why.into()));
         }
-        if proven.is_empty()
-            && let Some((signal, bug)) = self.dropped.iter().find_map(|(it, _)| self.stalled_job(it, view))
-        {
-            (proven, self.bug) = (vec![signal], Some(bug));
-        }
-        for signal in proven
-            .iter_mut()
-            .filter(|it| it.field.is_some() || it.observe.elected.is_some())
-        {
+        for signal in &mut proven {
             let timeline = Timeline::new(signal, view);
             let work = signal.observe.work.clone();
             signal.observe.work = work.filter(|work| timeline.is_work(&timeline.matches(work), &self.episodes));
-        }
-        if let Some((best, others)) = proven.split_first_mut() {
-            best.finished = others.iter().find_map(|other| end_of_jobs(best, other, view));
         }
         let refusal = |probe: &Probe| {
             let host = view
@@ -74,10 +63,7 @@ impl Trial {
                 .proxies
                 .iter()
                 .find_map(|host| address_of(*host, view, setting)),
-            bug: self
-                .bug
-                .take()
-                .or_else(|| repeated_job(proven.first()?, view, &self.episodes)),
+            bug: self.bug.take(),
             other_locks: other_locks(proven.first(), view),
             revoking: proven.first().and_then(|best| self.revoking(best, view)),
             obstacle: obstacle(view, &dropped),
@@ -88,29 +74,9 @@ impl Trial {
         }
     }
 
-    /// Returns the line of a job that only the holder of a lock ran, and that none of its successors has resumed.
-    fn stalled_job(&self, signal: &Signal, view: View) -> Option<(Signal, Bug)> {
-        let first = self.episodes.first().filter(|it| it.kind == Terminate)?;
-        let work = (signal.observe.work.as_ref()).filter(|it| signal.idle() > Nanos::ZERO && words::names_job(it))?;
-        let [reign] = &signal.reigns(view)[..] else { return None };
-        let ran_until_fault = reign.host == first.leader && first.start.0.abs_diff(reign.end.0) < signal.idle().0;
-        let is_own = |it: &&Grant| it.holder == Some(reign.host) && it.explains((reign.start, reign.host));
-        let key = &view.grants().filter(is_own).find(|it| it.is_held_at(first.start))?.key;
-        let grants = Vec::from_iter(view.grants().filter(|it| it.key == *key));
-        let had_time =
-            |it: &&&Grant| it.start.1 > first.start && it.end.min(view.now()) > it.start.1 + signal.idle() * 2;
-        let what = format!(
-            "After the termination of {}, other replicas got the lock '{key}', but none logged '{work}' again",
-            first.leader
-        );
-        let (lock, arguments) = (Some(Lock::of(&grants)), "--scenario leader-is-redeployed");
-        let is_stalled = ran_until_fault && grants.iter().filter(had_time).count() > 1;
-        is_stalled.then(|| (Signal { lock, ..signal.clone() }, Bug { what, arguments }))
-    }
-
     /// The fault needs a lock that the leader keeps. The recipes of ZooKeeper do not watch their own nodes.
     fn revoking(&self, best: &Signal, view: View) -> Option<LockServer> {
-        let is_kept = best.job.is_none() && best.client.is_none() && !best.is_released;
+        let is_kept = best.client.is_none() && !best.is_released;
         let lock = best.lock.as_ref().filter(|_| is_kept)?;
         let lasting = view
             .recording
@@ -122,34 +88,14 @@ impl Trial {
     }
 }
 
-/// Returns the line of `other` if its words say that a job has ended, and if it follows the jobs of `best`.
-fn end_of_jobs(best: &Signal, other: &Signal, view: View) -> Option<String> {
-    let is_end = |signal: &Signal| signal.job.as_deref().map(words::names_end);
-    let starts = best.reigns(view);
-    let has_start =
-        |end: &Reign| (starts.iter()).any(|it| (it.host, &it.key) == (end.host, &end.key) && it.start <= end.start);
-    let fits = is_end(best) == Some(false) && is_end(other)? && other.reigns(view).iter().all(has_start);
-    other.job.clone().filter(|_| fits)
-}
-
 fn address_of(host: Name, view: View, setting: &Setting) -> Option<String> {
     let mut databases = setting.probes.iter().filter(|probe| probe.query.is_some());
     let address = databases.find_map(|probe| view.recording.fact(host, probe, Fact::Address))?;
     Some(format!("{host}:{}", address.rsplit_once(':')?.1))
 }
 
-fn repeated_job(signal: &Signal, view: View, episodes: &[Episode]) -> Option<Bug> {
-    signal.job.as_ref()?;
-    let before_faults = Nanos::ZERO..episodes.first().map_or(view.now(), |first| first.start);
-    let hosts = Timeline::new(signal, view).calm_crowd(before_faults, &[])?;
-    Some(Bug {
-        what: format!("{hosts} ran the same job, without any fault"),
-        arguments: "--faults none",
-    })
-}
-
 fn other_locks(best: Option<&Signal>, view: View) -> Vec<String> {
-    let Some(lock) = best.filter(|it| it.job.is_none()).and_then(|it| it.lock.as_ref()) else {
+    let Some(lock) = best.and_then(|it| it.lock.as_ref()) else {
         return Vec::new();
     };
     // The lock of an election moves, and a key for each replica does not.

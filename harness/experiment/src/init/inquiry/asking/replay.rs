@@ -1,0 +1,49 @@
+//! Lets the inquiry of a service follow the faults of a recorded run, instead of choosing them.
+use super::{Asking, Course, best_work, has_trial, ranked};
+use crate::init::inquiry::recording::{Episode, Recording, View};
+use crate::init::inquiry::result::Finding;
+use crate::init::inquiry::trial::{Setting, Step, Trial};
+use splitbrain_core::Nanos;
+use splitbrain_definitions::probe::Kind;
+
+impl Asking {
+    /// Like [`Trial::follow`]. Without an election, only the first fault counts.
+    pub fn replay(
+        &mut self,
+        step: &Step,
+        trial: &mut Trial,
+        recording: &Recording,
+        setting: &Setting,
+    ) -> Option<Finding> {
+        if trial.service.kind != Kind::Application {
+            return trial.follow(step, recording, setting);
+        }
+        let hosts = &trial.service.hosts.clone();
+        let view = View { recording, hosts };
+        self.tracks.update(view);
+        if let Course::Watching = self.course {
+            trial.guess(view, setting);
+            let all = ranked(self.scene(trial, view));
+            let is_tried = has_trial(trial, best_work(&all), view, setting);
+            let has_activity =
+                best_work(&all).is_some() || trial.signals().is_empty() || !recording.requests.is_empty();
+            self.course = Course::Trial;
+            if let (&Step::Inject(kind, host), false, true) = (step, is_tried, has_activity) {
+                self.course = Course::Kill(Episode::new(kind, host, host, view.now()));
+                return None;
+            }
+        }
+        let tried = match &mut self.course {
+            Course::Kill(episode) if episode.healed == Nanos::MAX && *step == Step::Heal => {
+                episode.healed = view.now();
+                return None;
+            }
+            Course::Kill(_) => trial.abandon(view, setting),
+            _ => {
+                trial.work = self.lines_of_work(trial, view);
+                trial.follow(step, recording, setting)?
+            }
+        };
+        Some(self.conclude(tried, trial, view, setting))
+    }
+}

@@ -1,0 +1,300 @@
+//! Judges the recording of a survey with a plan, as if a run of this plan had produced it.
+//!
+//! The parser of plans, the rules of the observer and the checkers are those of a run. Only the part before the first
+//! fault counts: a survey keeps too few lines and requests to tell what a fault excuses. For the same reason, each
+//! write and each answer is taken to last for [`DELAY`], so that no order is certain that a run would not have seen.
+use super::inquiry::Signal;
+use crate::harness::registry::Registry;
+use crate::plan_file;
+use crate::runs::event_loop::create_history_header;
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+use splitbrain_core::added::{AddedEvent, SampledRequest, TickStep, WriteEvent};
+use splitbrain_core::deploy::{SYSTEM_NAME, Sighting};
+use splitbrain_core::event::{Process, RunPhase};
+use splitbrain_core::model::{Deploy, Model, TypedEvent, TypedHeader};
+use splitbrain_core::secrets::Secrets;
+use splitbrain_core::{Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, Validity, Verdict};
+use splitbrain_definitions::observer::Replay;
+use splitbrain_definitions::signal;
+use splitbrain_elections::Judge;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Longest time from a line or a request to its event.
+const DELAY: Nanos = Nanos::millis(700);
+/// The checker that says whether the patterns fit the program.
+const SIGNALS: &str = "signals";
+
+/// What the checkers say about the time without faults.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Judgement {
+    pub validity: Validity,
+    pub summary: String,
+    /// Length of the judged part.
+    pub seconds: u64,
+}
+
+/// Returns the events before the first fault, unless this fault was part of the trial of another service.
+pub(super) fn calm_part<'a>(events: &'a [Event], hosts: &[Name]) -> Option<&'a [Event]> {
+    let first = events.iter().enumerate().find_map(|(n, event)| match &event.body {
+        Body::Fault(step) => Some((n, step.targets.iter().any(|host| hosts.contains(host)))),
+        _ => None,
+    });
+    let (end, is_own) = first.unwrap_or((events.len(), true));
+    (is_own && end > 0).then(|| &events[..end])
+}
+
+/// Returns the verdict of the plan `text`, or `None` if a survey does not record what this plan observes.
+pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) -> Option<Judgement> {
+    let (validity, summary) = match decode(text, hosts) {
+        Ok(header) => {
+            let observe = header.plan.deploy.judged_signal()?;
+            let is_own_page = found.field.is_some() && found.key.is_none() && observe.url == found.observe.url;
+            if found.client.is_some() || (observe.is_sampled() && !is_own_page) {
+                return None;
+            }
+            let has_claims = observe.is_sampled() || observe.elected.is_some();
+            summarize(&Transcript::new(&header, found).judge(calm), has_claims)
+        }
+        Err(why) => (Validity::Unknown, format!("the plan is invalid: {why}")),
+    };
+    Some(Judgement {
+        validity,
+        summary,
+        seconds: calm.last().map_or(0, |last| last.time.0 / Nanos::secs(1).0),
+    })
+}
+
+/// Returns the header of a run that has only the replicas of the plan, so that it needs no file and no server.
+fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
+    let written = Model::decode(&plan_file::parse(text)?)?;
+    let mut observe = written.deploy.judged_signal().cloned();
+    if let Some(observe) = &mut observe {
+        signal::check_with_keys(
+            &observe.released(),
+            &observe.further_keys(),
+            written.deploy.effects.is_some(),
+        )?;
+        // The recording has no secrets, but a pattern of the draft can.
+        let masked = Secrets::from_plan(&written).mask(&toml::to_string(observe).map_err(|it| it.to_string())?);
+        *observe = toml::from_str(&masked).unwrap_or(observe.clone());
+    }
+    let mut deploy = Deploy {
+        failure_timeout: written.deploy.failure_timeout,
+        holders: written.deploy.holders,
+        promises: written.deploy.promises.clone(),
+        schedule: written.deploy.schedule.clone(),
+        ..Deploy::default()
+    };
+    deploy.server.get_or_insert_default().observe = observe;
+    let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
+    (plan.nodes, plan.deploy) = (hosts.len() as u32, deploy.encode());
+    let plan = Model::decode(&plan)?;
+    let system = Registry::new().system_of(&plan).map_err(|it| it.to_string())?;
+    let mut header = Header::clone(&create_history_header(&plan, 0, system.as_ref()));
+    header.hosts.truncate(hosts.len());
+    (header.hosts.iter_mut().zip(hosts)).for_each(|(host, name)| host.name = *name);
+    Ok(TypedHeader::new(header, plan))
+}
+
+/// Returns the worst verdict of the checkers that need no complete run. A recording can be too short for a proof of
+/// double work, so only doubts about the patterns count.
+fn summarize(verdicts: &[Verdict], has_claims: bool) -> (Validity, String) {
+    use Guarantee::{ExactlyOnce, Exclusion, ExclusiveWork, OrderedEffects};
+    let patterns = [ExactlyOnce.name(), SIGNALS];
+    let claims = has_claims.then_some(Exclusion.name());
+    let names = [patterns[0], ExclusiveWork.name(), OrderedEffects.name()].into_iter();
+    let counts = |it: &&Verdict| it.validity != Validity::Unknown || patterns.contains(&it.checker.as_str());
+    let found = (names.chain(claims).chain([SIGNALS])).flat_map(|name| verdicts.iter().find(|it| it.checker == name));
+    // A pattern that matches nothing explains the other doubts.
+    let order = |it: &&Verdict| (it.validity, it.validity == Validity::Unknown && it.checker == SIGNALS);
+    let Some(worst) = found.filter(counts).rev().max_by_key(order) else {
+        return (Validity::Unknown, "no checker applies".into());
+    };
+    let title = worst.anomalies.first().map(|it| &it.title);
+    (worst.validity, title.unwrap_or(&worst.summary).clone())
+}
+
+/// A process of a replica.
+struct Observed {
+    observer: Replay,
+    /// Time of the request for its status that has no answer yet.
+    asked: Option<Nanos>,
+    is_ready: bool,
+}
+
+/// Turns the events of a survey into those of a run.
+struct Transcript<'a> {
+    header: &'a TypedHeader,
+    found: &'a Signal,
+    writes: Vec<Regex>,
+    processes: BTreeMap<Name, Observed>,
+    /// Number of the ticks of the schedule so far.
+    ticks: usize,
+    events: Vec<Event>,
+    now: Nanos,
+}
+
+impl<'a> Transcript<'a> {
+    fn new(header: &'a TypedHeader, found: &'a Signal) -> Transcript<'a> {
+        let patterns = header.plan.deploy.write_patterns().iter();
+        Transcript {
+            header,
+            found,
+            writes: patterns.filter_map(|it| Regex::new(it).ok()).collect(),
+            processes: BTreeMap::new(),
+            ticks: 0,
+            events: Vec::new(),
+            now: Nanos::ZERO,
+        }
+    }
+
+    fn judge(mut self, calm: &[Event]) -> Vec<Verdict> {
+        let phase = |own: &mut Transcript, phase| own.add(Process::Control, Kind::Info, Body::Phase { phase });
+        phase(&mut self, RunPhase::Setup);
+        phase(&mut self, RunPhase::Faults);
+        for event in calm {
+            self.now = event.time;
+            self.ask();
+            self.read(&TypedEvent::of(event));
+        }
+        phase(&mut self, RunPhase::End);
+        let mut judge = Judge::of(self.header.clone());
+        self.events.iter().for_each(|event| judge.process_event(event));
+        judge.finish()
+    }
+
+    fn add(&mut self, process: Process, kind: Kind, body: Body) {
+        self.events.push(Event {
+            index: self.events.len() as u64,
+            time: self.now,
+            process,
+            kind,
+            body,
+            error: None,
+        });
+    }
+
+    /// Lets the time pass for each observer, and asks for its status when this is due.
+    fn ask(&mut self) {
+        for (client, host) in (0..).zip(self.header.hosts.iter().map(|it| it.name)) {
+            let now = self.now;
+            self.tell(host, |observer| observer.advance(now));
+            let is_due = |it: &&mut Observed| it.is_ready && it.asked.is_none_or(|asked| now >= asked + DELAY);
+            let Some(process) = self.processes.get_mut(&host).filter(is_due) else {
+                continue;
+            };
+            if let answer @ Some(_) = process.asked.replace(now).map(|_| process.observer.answer()) {
+                self.add(Process::Client(client), Kind::Ok, Body::Observe { host, answer });
+            }
+            self.add(
+                Process::Client(client),
+                Kind::Invoke,
+                Body::Observe { host, answer: None },
+            );
+        }
+    }
+
+    /// Lets the observer of `host` act, and records what it reports.
+    fn tell(&mut self, host: Name, act: impl FnOnce(&mut Replay)) {
+        let Some(process) = self.processes.get_mut(&host) else {
+            return;
+        };
+        act(&mut process.observer);
+        for mut what in Vec::from_iter(std::iter::from_fn(|| process.observer.take_event())) {
+            if let Some(mut added) = what.added()
+                && let AddedEvent::Job { key, .. } | AddedEvent::JobFinished { key } = &mut added
+                && key.is_empty()
+            {
+                *key = format!("of tick {}", self.ticks);
+                what = added.into();
+            }
+            self.add(
+                Process::Host(host),
+                Kind::Info,
+                splitbrain_runner::candidate_event(host, what),
+            );
+        }
+    }
+
+    fn read(&mut self, event: &TypedEvent) {
+        let header = self.header;
+        let is_replica = |host: &Name| header.hosts.iter().any(|it| it.name == *host);
+        match (event.added(), &event.body) {
+            (Some((_, AddedEvent::Tick(tick))), _) => return self.ticks += usize::from(tick.step == TickStep::Due),
+            (Some((host, AddedEvent::Sampled(request))), _) if is_replica(&host) => return self.write(host, request),
+            (Some((host, AddedEvent::Requested { .. })), _) if is_replica(&host) => {}
+            (None, Body::Surveyed { host, sighting }) => return self.show(*host, sighting),
+            (_, Body::Started { host, .. }) if is_replica(host) => {
+                let Ok(observer) = Replay::new(&header.plan, self.now) else {
+                    return;
+                };
+                let (asked, is_ready) = (None, false);
+                self.processes.insert(
+                    *host,
+                    Observed {
+                        observer,
+                        asked,
+                        is_ready,
+                    },
+                );
+            }
+            (_, Body::Ready { host }) if is_replica(host) => {
+                self.processes.entry(*host).and_modify(|it| it.is_ready = true);
+            }
+            (_, Body::Exited { host, .. }) if is_replica(host) => _ = self.processes.remove(host),
+            _ => return,
+        }
+        self.add(event.process, event.kind, event.body.clone());
+    }
+
+    fn show(&mut self, host: Name, sighting: &Sighting) {
+        let is_sampled = self
+            .header
+            .plan
+            .deploy
+            .judged_signal()
+            .is_some_and(|it| it.is_sampled());
+        match (sighting, self.found.field.as_ref().filter(|_| is_sampled)) {
+            (Sighting::Line(line), _) => self.tell(host, |observer| observer.read_line(line)),
+            (Sighting::Field { url, place, value }, Some(own)) if (url, place) == (&own.0, &own.1) => {
+                self.tell(host, |observer| observer.read_page(*value == own.2));
+            }
+            (Sighting::Field { .. }, _) => {}
+        }
+    }
+
+    /// Records a write for each distinct match of the first pattern that matches, as the tap does.
+    fn write(&mut self, host: Name, request: &SampledRequest) {
+        let Some(pattern) = self.writes.iter().position(|it| it.is_match(&request.line)) else {
+            return;
+        };
+        let matches = self.writes[pattern].captures_iter(&request.line).map(|found| {
+            WriteEvent::GROUPS.map(|group| Some(found.name(group)?.as_str().to_string()).filter(|it| !it.is_empty()))
+        });
+        for [key, job, token] in BTreeSet::from_iter(matches) {
+            let write = WriteEvent {
+                kind: request.kind.clone(),
+                protocol: request.protocol,
+                to: request.to,
+                pattern,
+                outcome: request.outcome,
+                sent: self.now - DELAY,
+                ended: self.now,
+                key,
+                job,
+                token: token.and_then(|it| it.parse().ok()).map(Token),
+                change: request.change,
+                repeats: 0,
+                fault: None,
+                unacknowledged: false,
+            };
+            self.add(
+                Process::Host(host),
+                Kind::Info,
+                AddedEvent::Wrote(write).into_body(host),
+            );
+        }
+    }
+}

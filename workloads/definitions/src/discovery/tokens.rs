@@ -1,0 +1,71 @@
+//! Finds the secrets in a line or a request, which must not enter a pattern.
+//!
+//! The plan names only some secrets, and these are masked. Others are known by their place, or by letters that are no
+//! word. A part with a digit counts as a value anyway.
+use regex::Regex;
+use splitbrain_core::secrets::{SECRET_PLACEHOLDER, is_secret_name};
+use std::ops::Range;
+use std::sync::LazyLock;
+
+fn regex(pattern: &str) -> Regex {
+    Regex::new(pattern).expect("the pattern is valid")
+}
+
+/// The path of a request or of a URL.
+static PATH: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:^[A-Z]+ |://)[^ /]+(/\S*)"));
+static LETTERS: LazyLock<Regex> = LazyLock::new(|| regex("[A-Za-z]{8,}"));
+static NAMED: LazyLock<Regex> = LazyLock::new(|| regex(r#"([\w-]+)["']? ?[:=] ?["']?([\w+/=.-]{8,})"#));
+static WORDS: LazyLock<Regex> = LazyLock::new(|| regex("^[A-Za-z][a-z]{1,15}([A-Z][a-z]{1,15})*$"));
+static CONSONANTS: LazyLock<Regex> = LazyLock::new(|| regex("[a-z&&[^aeiouy]]{6}|([A-Z][a-z&&[^aeiouy]]+){2}"));
+
+/// Returns the places of the secrets in `text`.
+pub fn tokens(text: &str) -> Vec<Range<usize>> {
+    let masked = text.match_indices(SECRET_PLACEHOLDER);
+    let mut found = Vec::from_iter(masked.map(|(at, own)| at..at + own.len()));
+    for path in PATH.captures_iter(text).filter_map(|it| it.get(1)) {
+        let odd = LETTERS.find_iter(path.as_str());
+        let odd = odd.filter(|it| !WORDS.is_match(it.as_str()) || CONSONANTS.is_match(it.as_str()));
+        found.extend(odd.map(|it| path.start() + it.start()..path.start() + it.end()));
+    }
+    // A field that is only called `key` names a job or a lock more often than a secret.
+    let is_secret = |name: &str| is_secret_name(name) && !name.eq_ignore_ascii_case("key");
+    let named = NAMED.captures_iter(text).filter(|it| is_secret(&it[1]));
+    found.extend(named.filter_map(|it| Some(it.get(2)?.range())));
+    found
+}
+
+/// Returns `pattern`, which matches `example`, with a wildcard for each secret.
+pub fn without_tokens(pattern: &str, example: &str) -> String {
+    tokens(example).into_iter().fold(pattern.into(), |pattern, token| {
+        pattern.replace(&regex::escape(&example[token]), "[^ ]+")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_are_no_tokens() {
+        let found = |text: &'static str| Vec::from_iter(tokens(text).into_iter().map(|it| &text[it]));
+        for (text, token) in [
+            ("POST chat.test/services/T01/MADEUPMADEUP {}", "MADEUPMADEUP"),
+            (
+                "calling https://chat.test/hook/madeupmadeupmadeup now",
+                "madeupmadeupmadeup",
+            ),
+            ("POST chat.test/bot1:mAdEupXq/sendMessage", "mAdEupXq"),
+            (r#"LPUSH mail {"token": "madeupword"}"#, "madeupword"),
+            ("RPUSH <secret>:invoices due", "<secret>"),
+        ] {
+            assert_eq!(found(text), [token]);
+        }
+        for text in [
+            "POST pay.test/v1/subscriptions/payment_intents/healthcheck",
+            "INSERT INTO DATABASECHANGELOGLOCK VALUES (1)",
+            "acquired key=scheduler",
+        ] {
+            assert!(found(text).is_empty(), "{text}");
+        }
+    }
+}
