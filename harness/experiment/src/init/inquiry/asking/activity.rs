@@ -101,7 +101,9 @@ pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
         );
         let kind = (it.twice().is_none(), tier, it.is_locking, source, !track.adds());
         let is_single = it.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
-        (kind, it.behaviour, is_single, words, it.samples[0].time)
+        // Without a lasting lock, the replica whose timer is first can look like a leader.
+        let is_doubtful = it.behaviour == Behaviour::Moves && it.locks(scene).is_empty();
+        (kind, is_doubtful, it.behaviour, is_single, words, it.samples[0].time)
     });
     all
 }
