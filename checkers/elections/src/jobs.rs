@@ -42,11 +42,6 @@ pub(crate) const ALONE: CheckerInfo = CheckerInfo {
 /// Number of runs that an anomaly quotes.
 const QUOTED_RUNS: usize = 4;
 
-/// First words of the kinds of write that add something each time.
-const ADDING: &str = "INSERT COPY POST MAIL LPUSH RPUSH XADD APPEND PUBLISH INCR INCRBY DECR DECRBY HINCRBY ZINCRBY";
-/// Ends of the kinds that may be idempotent despite their first word.
-const REPEATABLE: [&str; 2] = [" (upsert)", " (idempotency key)"];
-
 fn title(key: &str, hosts: &[Name], runs: u64) -> String {
     let times = if runs == 2 {
         "twice".into()
@@ -77,11 +72,6 @@ fn repetitions(runs: &[JobRun]) -> impl Iterator<Item = Part<'static>> {
     })
 }
 
-fn adds_each_time(kind: &str) -> bool {
-    let verb = kind.split(' ').next().unwrap_or_default();
-    ADDING.split(' ').any(|it| it.eq_ignore_ascii_case(verb)) && !REPEATABLE.iter().any(|it| kind.ends_with(*it))
-}
-
 /// Returns `true` if `runs` are writes that may be idempotent, and a fault can have caused each repetition.
 fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
     let is_retry = |pair: &[JobRun]| {
@@ -92,7 +82,7 @@ fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
         // Even an insertion can be a safe retry, if its receiver recognises the job.
         pair[0].is_unacknowledged
             || (pair[1].is_write
-                && !adds_each_time(&pair[1].line)
+                && !pair[1].adds
                 && state.fault_log.faults().iter().any(|it| it.is_active_in(from, to)))
     };
     let promises = &state.header.plan.deploy.promises;
@@ -308,9 +298,16 @@ fn once(log: &JobLog, state: &State) -> Verdict {
             (jobs.len(), repeated.len())
         }
     };
+    // Rows show what became of each write.
+    let writes = Some(&state.writes).filter(|_| !state.shape.has_job_rows());
+    let doubt = writes.and_then(|it| it.doubt_about_jobs(&state.header.plan, &state.fault_log));
+    if let Some(why) = doubt.filter(|_| of_runs.is_empty()) {
+        return unknown(&why);
+    }
+    let caveats = writes.map(|it| it.caveats_of_jobs()).unwrap_or_default();
     let (missed, gaps) = missed_ticks(log, state);
     let summary = format!(
-        "{repeated} of {} ran more than once{gaps}",
+        "{repeated} of {} ran more than once{caveats}{gaps}",
         count(jobs as u64, "job", "jobs")
     );
     let mut verdict = verdict(ONCE.name, summary, of_rows.into_iter().chain(of_runs).collect());

@@ -166,7 +166,7 @@ impl Checker for Signals {
             _ if !state.shape.has_leaders() => "the program showed its jobs",
             _ => "the program showed every signal of the plan",
         };
-        let caveat = state.writes.caveat().map_or(String::new(), |it| format!("; {it}"));
+        let caveat = state.writes.caveats();
         Verdict::new(CHECKER.name, format!("{summary}{caveat}"), Vec::new())
     }
 }

@@ -1,14 +1,16 @@
 //! Records what the tap has seen and missed, and says whether the writes of a run can be judged.
+use crate::findings::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
-use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteEvent};
+use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::{Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 const QUOTED_KINDS: usize = 3;
 /// Time beyond the failure timeout for which a fault can still move the leadership.
 const REACTION: Nanos = Nanos::secs(1);
+const REMEDY: &str = "judge the data with [deploy.effects], or see `splitbrain man writes`";
 
 #[derive(Clone, Default)]
 pub(crate) struct WriteLog {
@@ -18,6 +20,13 @@ pub(crate) struct WriteLog {
     /// The first traffic that the tap has lost, and the first one that it cannot read.
     lost: Option<(Name, UnreadTraffic)>,
     unreadable: Option<(Name, UnreadTraffic)>,
+    /// The first traffic that the tap cannot read, for each peer and sender.
+    unread_peers: BTreeMap<String, BTreeMap<Name, UnreadTraffic>>,
+    receivers: BTreeSet<Name>,
+    /// The writes of each pattern and job that were not refused.
+    attempts: BTreeMap<(usize, String), Vec<Attempt>>,
+    /// Number of writes that were neither accepted nor refused.
+    unjudged: u64,
     /// Time of the last event of a write of each host, whatever its outcome.
     pub last: BTreeMap<Name, Nanos>,
     /// Only if writes show the leaders: when each host sent its last accepted write for each key.
@@ -29,8 +38,21 @@ pub(crate) struct WriteLog {
 #[derive(Clone, Default)]
 struct Matches {
     is_accepted: bool,
+    is_undecided: bool,
     /// The groups that have captured a value.
     groups: BTreeSet<&'static str>,
+}
+
+/// A write of a job that has taken effect, or that may have.
+#[derive(Clone)]
+struct Attempt {
+    host: Name,
+    sent: Nanos,
+    ended: Nanos,
+    adds: bool,
+    is_undecided: bool,
+    /// The kind of the write, unless it was accepted.
+    unjudged_kind: Option<String>,
 }
 
 fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
@@ -49,6 +71,8 @@ impl WriteLog {
                     &mut self.unreadable
                 };
                 first.get_or_insert_with(|| (host, traffic.clone()));
+                let senders = self.unread_peers.entry(traffic.peer.clone()).or_default();
+                senders.entry(host).or_insert_with(|| traffic.clone());
             }
             _ => {}
         }
@@ -56,8 +80,22 @@ impl WriteLog {
 
     fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Model) {
         self.last.insert(host, time);
+        self.receivers.extend(write.to);
+        let is_unjudged = write.outcome == WriteOutcome::Info;
+        self.unjudged += if is_unjudged { write.count() } else { 0 };
+        if let Some(job) = write.job.as_ref().filter(|_| write.outcome != WriteOutcome::Fail) {
+            (self.attempts.entry((write.pattern, job.clone())).or_default()).push(Attempt {
+                host,
+                sent: write.sent,
+                ended: write.ended,
+                adds: write.adds(),
+                is_undecided: write.undecided,
+                unjudged_kind: is_unjudged.then(|| write.kind.clone()),
+            });
+        }
         let matches = self.matches.entry(write.pattern).or_default();
         matches.is_accepted |= write.is_accepted();
+        matches.is_undecided |= write.undecided;
         matches.groups.extend(write.key.as_ref().map(|_| "key"));
         matches.groups.extend(write.job.as_ref().map(|_| "job"));
         matches.groups.extend(write.token.map(|_| "token"));
@@ -71,9 +109,66 @@ impl WriteLog {
         }
     }
 
-    /// Names a connection that may have had further writes.
-    pub fn caveat(&self) -> Option<String> {
-        self.unreadable.as_ref().map(describe)
+    /// Names the writes without an outcome, and a connection that may have had further writes. Each clause begins
+    /// with a semicolon.
+    pub fn caveats(&self) -> String {
+        let unjudged =
+            (self.unjudged > 0).then(|| count(self.unjudged, "write has", "writes have") + " no known outcome");
+        let unread = self.lost.as_ref().or(self.unreadable.as_ref()).map(describe);
+        String::from_iter(unjudged.iter().chain(&unread).map(|it| format!("; {it}")))
+    }
+
+    /// The same, after the number of jobs that ran twice if these writes took effect.
+    pub fn caveats_of_jobs(&self) -> String {
+        match BTreeSet::from_iter(self.doubtful_jobs().map(|(job, _)| job)).len() as u64 {
+            0 => self.caveats(),
+            jobs => format!(
+                "; {} have run twice{}",
+                count(jobs, "job may", "jobs may"),
+                self.caveats()
+            ),
+        }
+    }
+
+    fn doubtful_jobs(&self) -> impl Iterator<Item = (&str, &[Attempt])> {
+        let accepted = |all: &[Attempt]| all.iter().filter(|it| it.unjudged_kind.is_none()).count();
+        let all = self.attempts.iter().map(|((_, job), all)| (job.as_str(), &all[..]));
+        all.filter(move |(_, all)| all.len() > 1 && accepted(all) < 2)
+    }
+
+    /// Returns the reason why a job may have run twice. A fault explains that an answer is missing, and that a write
+    /// is repeated which adds nothing. Each correct program has these, so they are only caveats.
+    pub fn doubt_about_jobs(&self, plan: &Model, faults: &FaultLog) -> Option<String> {
+        let has_fault_before = |time| faults.faults().iter().any(|fault| fault.from <= time);
+        let is_strict = plan.deploy.promises.contains_key(&Guarantee::ExactlyOnce.into());
+        self.doubtful_jobs().find_map(|(job, all)| {
+            let counts = |it: &&Attempt| it.unjudged_kind.is_none() || it.is_undecided || !has_fault_before(it.ended);
+            Vec::from_iter(all.iter().filter(counts)).windows(2).find_map(|pair| {
+                let (from, to) = (pair[0].sent - REACTION, pair[1].ended);
+                let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));
+                let (host, kind) = pair.iter().find_map(|it| Some((it.host, it.unjudged_kind.as_ref()?)))?;
+                (is_strict || !is_retry).then(|| {
+                    format!(
+                        "job {job} may have run twice, because no answer shows whether the {kind} of {host} took \
+                         effect for it: {REMEDY}"
+                    )
+                })
+            })
+        })
+    }
+
+    /// Returns traffic to a receiver of writes that is unread only for hosts without any write.
+    fn unread_writer(&self) -> Option<(Name, UnreadTraffic)> {
+        let is_receiver = |peer: &str| {
+            self.receivers
+                .iter()
+                .any(|it| peer.split(':').next() == Some(it.as_str()))
+        };
+        let mut peers = self.unread_peers.iter().filter(|(peer, _)| is_receiver(peer));
+        let (_, senders) = peers.find(|(_, senders)| senders.keys().all(|host| !self.last.contains_key(host)))?;
+        senders
+            .first_key_value()
+            .map(|(host, traffic)| (*host, traffic.clone()))
     }
 
     /// Quotes the kinds that have the most sequences of three letters in common with `pattern`.
@@ -109,6 +204,9 @@ impl WriteLog {
                     "the group {group} of writes = '{pattern}' captured no {value}: correct the pattern"
                 ))
             }
+            None if !matches.is_accepted && matches.is_undecided => Some(format!(
+                "no answer to a request that matched writes = '{pattern}' shows whether it took effect: {REMEDY}"
+            )),
             None => (!matches.is_accepted).then(|| {
                 format!("no request that matched writes = '{pattern}' was accepted: select one that changes something")
             }),
@@ -138,7 +236,7 @@ impl WriteLog {
     /// Returns the reason why a run without an anomaly proves nothing, with a remedy.
     pub fn problem(&self, header: &TypedHeader, faults: &FaultLog) -> Option<String> {
         let mut patterns = header.plan.deploy.write_patterns().iter().enumerate();
-        let loss = |it| {
+        let loss = |it: &(Name, UnreadTraffic)| {
             format!(
                 "{}, so writes may be missing: see `splitbrain man writes`",
                 describe(it)
@@ -146,6 +244,7 @@ impl WriteLog {
         };
         (patterns.find_map(|(position, pattern)| self.problem_of(position, pattern)))
             .or_else(|| self.lost.as_ref().map(loss))
+            .or_else(|| self.unread_writer().as_ref().map(loss))
             .or_else(|| self.rare_writes(header, faults))
     }
 }

@@ -188,7 +188,7 @@ impl Checker for WriteOrder {
         let [accepted, refused, unanswered] = [WriteOutcome::Ok, WriteOutcome::Fail, WriteOutcome::Info]
             .map(|outcome| self.outcomes.get(&outcome).copied().unwrap_or(0));
         let summary = format!(
-            "{} accepted, {refused} refused and {unanswered} not answered",
+            "{} accepted, {refused} refused and {unanswered} not decided",
             count(accepted, "write was", "writes were")
         );
         let mut verdict = findings.verdict(CHECKER.name, state, summary);

@@ -105,11 +105,16 @@ impl Translator {
                 write.to = self.names.get(&to.ip()).copied();
                 self.wrote(write)
             }
-            Finding::Keyed(key, mut write) => {
+            Finding::Keyed(key, to, mut write) => {
                 let request = (self.host, write.ended);
                 let mut first_uses = self.first_uses.lock().unwrap_or_else(PoisonError::into_inner);
-                if *first_uses.entry(key).or_insert(request) != request {
-                    (write.outcome, write.unacknowledged) = (WriteOutcome::Fail, false);
+                let first = *first_uses.entry(key).or_insert(request);
+                write.to = to.and_then(|to| self.names.get(&to.ip()).copied());
+                if to.is_none() && first != request {
+                    (write.outcome, write.undecided, write.unacknowledged) = (WriteOutcome::Fail, false, false);
+                } else if first.0 != self.host {
+                    // A real receiver gives the same answer, whether it honours the key or not.
+                    (write.outcome, write.undecided, write.unacknowledged) = (WriteOutcome::Info, true, false);
                 }
                 self.wrote(write)
             }

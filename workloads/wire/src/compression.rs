@@ -13,6 +13,14 @@ pub enum Compression {
 }
 
 impl Compression {
+    /// Some programs of HTTP send `deflate` without the header of zlib.
+    pub fn expand_body(self, bytes: &[u8]) -> Result<Vec<u8>> {
+        match (self, self.expand(bytes)) {
+            (Self::Zlib, Err(MALFORMED)) => read(flate2::bufread::DeflateDecoder::new(bytes)),
+            (_, result) => result,
+        }
+    }
+
     pub fn expand(self, bytes: &[u8]) -> Result<Vec<u8>> {
         match self {
             Self::Gzip => read(flate2::bufread::MultiGzDecoder::new(bytes)),

@@ -94,7 +94,10 @@ impl Connection {
 
     fn end(&mut self, reason: Option<Unreadable>) -> Vec<Event> {
         let mut events = Vec::new();
-        if let Some((_, mut ledger)) = self.reader.take() {
+        if let Some((mut decoder, mut ledger)) = self.reader.take() {
+            if reason.is_none() {
+                decoder.close(&mut ledger);
+            }
             ledger.abandon_all();
             events = ledger.take_events();
         }

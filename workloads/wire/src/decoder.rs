@@ -1,5 +1,6 @@
 //! What all decoders share: their interface, their limits, and the ledger of open requests.
 
+use crate::batch;
 use crate::event::{Direction, Event, Outcome, Protocol, Request, Settled, Unreadable};
 use crate::line::Line;
 use splitbrain_core::added::WriteChange;
@@ -21,6 +22,9 @@ pub trait Decoder: Send + Sync {
     /// Reads the message at the start of `bytes`, which is not empty. Returns its length, or 0 if it is incomplete.
     /// A length beyond the end of `bytes` skips the rest of the message.
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize>;
+
+    /// Settles the requests whose answer ends with the connection.
+    fn close(&mut self, _: &mut Ledger) {}
 
     /// An estimate of the bytes in the state, apart from one entry for each open request.
     fn held(&self) -> usize;
@@ -60,29 +64,47 @@ impl Ledger {
     }
 
     pub fn send(&mut self, line: Line, kind: String, access: Access) -> Result<u64> {
-        let (id, line) = (self.next, line.finish());
-        self.event_bytes += ENTRY + line.len();
+        self.in_transaction &= access != Access::Commit;
+        let id = self.next;
+        let request = self.request(id, line, kind, access)?;
+        self.next += 1;
+        self.open.insert(id, self.now);
+        self.events.push(Event::Sent(request));
+        Ok(id)
+    }
+
+    /// Gives an open request a line with its rows.
+    pub fn add_rows(&mut self, id: u64, line: Line, kind: String, access: Access) -> Result<()> {
+        if self.open.contains_key(&id) {
+            let request = self.request(id, line, kind, access)?;
+            self.events.push(Event::Continued(request));
+        }
+        Ok(())
+    }
+
+    fn request(&mut self, id: u64, mut line: Line, kind: String, access: Access) -> Result<Request> {
+        self.event_bytes += ENTRY + line.held();
         if self.open.len() >= MAX_OPEN || self.event_bytes > MAX_STATE {
             return Err(Unreadable::Limit);
         }
-        self.next += 1;
-        self.in_transaction &= access != Access::Commit;
-        self.open.insert(id, self.now);
-        let change = match access {
-            Access::Write(change) => change,
-            Access::Read | Access::Commit => None,
-        };
-        self.events.push(Event::Sent(Request {
+        line.batches.retain(|batch| batch::length(batch) > 1);
+        let (is_cut, batches) = (line.is_cut(), std::mem::take(&mut line.batches));
+        Ok(Request {
             id,
             protocol: self.protocol,
-            line,
+            batches: if is_cut { Vec::new() } else { batches },
+            is_cut,
+            idempotency_key: line.idempotency_key,
+            line: line.finish(),
             kind,
             read_only: !matches!(access, Access::Write(_)),
-            change,
+            change: match access {
+                Access::Write(change) => change,
+                Access::Read | Access::Commit => None,
+            },
             commits: access == Access::Commit,
             in_transaction: self.in_transaction,
-        }));
-        Ok(id)
+        })
     }
 
     pub fn settle(&mut self, id: u64, outcome: Outcome) {
@@ -125,7 +147,7 @@ impl Ledger {
 pub fn by_count(changed: u64, wanted: u64) -> Outcome {
     match changed {
         0 => Outcome::Fail,
-        _ if changed < wanted => Outcome::Info,
+        _ if changed < wanted => Outcome::Partial,
         _ => Outcome::Ok,
     }
 }
@@ -136,7 +158,7 @@ pub fn by_result(text: &[u8]) -> Outcome {
         b"f" | b"0" => Outcome::Fail,
         b"t" | b"OK" => Outcome::Ok,
         _ if text.iter().all(u8::is_ascii_digit) => Outcome::Ok,
-        _ => Outcome::Info,
+        _ => Outcome::Undecided,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a connection is fed, and what it yields.
 
+use crate::batch::{self, Batch};
 use splitbrain_core::added::WriteChange;
 use std::fmt;
 
@@ -54,6 +55,8 @@ impl Protocol {
 pub enum Event {
     /// The client has sent the last byte of a request.
     Sent(Request),
+    /// The client has sent the rows of an open request, such as a `COPY`. The line now has them.
+    Continued(Request),
     /// The outcome of a request is final.
     Settled(Settled),
     /// The rest of the connection cannot be read. This is its last event.
@@ -69,6 +72,12 @@ pub struct Request {
     pub protocol: Protocol,
     /// The request with its values, as one line. It can contain secrets, so it must not be stored.
     pub line: String,
+    /// The lists in the line, if the request names several things.
+    pub batches: Vec<Batch>,
+    /// Whether the request has values that its line or its rows lack.
+    pub is_cut: bool,
+    /// The hash of the key by which the receiver can recognise a repetition.
+    pub idempotency_key: Option<u64>,
     /// The request without its values, for example `INSERT INTO invoices`.
     pub kind: String,
     /// Whether the request looks as if it changed no data. This is a hint: a `SELECT` can call a function that writes.
@@ -79,6 +88,15 @@ pub struct Request {
     pub commits: bool,
     /// Whether the request takes effect only with a later one that commits.
     pub in_transaction: bool,
+}
+
+impl Request {
+    /// For each item of each list, the line as if the list had no other item.
+    pub fn rows(&self) -> impl Iterator<Item = String> {
+        let of_batch =
+            move |batch| (0..batch::length(batch)).filter_map(move |index| batch::row(&self.line, batch, index));
+        self.batches.iter().flat_map(of_batch)
+    }
 }
 
 /// The end of a request. If its outcome is `Ok`, it took effect between `sent` and `answered`.
@@ -101,7 +119,11 @@ pub enum Outcome {
     Ok,
     /// The server refused it, it changed nothing, or its transaction was rolled back.
     Fail,
-    /// The bytes do not tell.
+    /// It changed something, but the answer does not say for which of its rows.
+    Partial,
+    /// The server answered without an error, but the answer does not say whether it changed anything.
+    Undecided,
+    /// No answer arrived, or an error that can follow a change.
     Info,
 }
 

@@ -3,12 +3,13 @@
 //! A [`Connection`] recognises its [`Protocol`] from the first bytes. Its user feeds it
 //! the bytes of both sides, from the start of the connection, in the order in which they passed one point. Each
 //! [`Event::Sent`] is followed by exactly one [`Event::Settled`], at the latest when the connection closes or becomes
-//! unreadable. An outcome that the bytes do not prove is [`Outcome::Info`].
+//! unreadable. Only [`Outcome::Ok`] and [`Outcome::Fail`] are proven for all of a request.
 //!
 //! The crate is internal to Splitbrain, and promises no stable interface.
 #![doc(hidden)]
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod batch;
 mod compression;
 mod connection;
 mod cursor;
@@ -29,6 +30,7 @@ mod tests;
 mod transaction;
 mod zookeeper;
 
+pub use batch::Batch;
 pub use connection::Connection;
 pub use event::{Direction, Event, Outcome, Protocol, Request, Settled, Unreadable};
 pub use mail::mail_line;

@@ -1,13 +1,23 @@
 //! Builds the line of a request, and the names in its kind.
 
+use crate::batch::{self, Batch};
 use std::fmt::{Display, Write};
+use std::ops::Range;
 
-pub const MAX_LINE: usize = 64 << 10;
+pub const MAX_LINE: usize = 1 << 20;
+/// The most bytes in all rows of a line. Each row repeats the text around its list.
+const MAX_ROWS: usize = 16 << 20;
 const MAX_NAME: usize = 128;
 
 /// Text of bounded length without control characters.
 #[derive(Default)]
-pub struct Line(String);
+pub struct Line {
+    text: String,
+    pub batches: Vec<Batch>,
+    /// Whether the request has values that are not shown, although the line has room.
+    pub is_partial: bool,
+    pub idempotency_key: Option<u64>,
+}
 
 impl Line {
     pub fn of(text: impl AsRef<[u8]>) -> Self {
@@ -29,17 +39,34 @@ impl Line {
     /// Bytes that are no text become `\xNN`, so that different values stay different.
     pub fn push(&mut self, text: impl AsRef<[u8]>) {
         let text = text.as_ref();
-        let room = (MAX_LINE + 4).saturating_sub(self.0.len());
+        let room = (MAX_LINE + 4).saturating_sub(self.text.len());
         for chunk in text[..text.len().min(room)].utf8_chunks() {
             for character in chunk.valid().chars() {
                 match character {
-                    '\n' | '\r' | '\t' => self.0.push(' '),
+                    '\n' | '\r' | '\t' => self.text.push(' '),
                     _ if character.is_control() => self.escape(character.encode_utf8(&mut [0; 4]).as_bytes()),
-                    _ => self.0.push(character),
+                    _ => self.text.push(character),
                 }
             }
             self.escape(chunk.invalid());
         }
+    }
+
+    /// Appends a text, and returns its place.
+    pub fn push_item(&mut self, text: impl AsRef<[u8]>) -> Range<usize> {
+        let start = self.text.len();
+        self.push(text);
+        start..self.text.len()
+    }
+
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Whether the rows cannot show all values of the request.
+    pub fn is_cut(&self) -> bool {
+        let sizes = self.batches.iter().map(|batch| batch::size(batch, self.text.len()));
+        self.is_partial || self.is_full() || sizes.sum::<usize>() > MAX_ROWS
     }
 
     fn escape(&mut self, bytes: &[u8]) {
@@ -49,7 +76,7 @@ impl Line {
     /// Appends a number, or another short value without control characters.
     pub fn show(&mut self, value: impl Display) {
         if !self.is_full() {
-            let _ = write!(self.0, "{value}");
+            let _ = write!(self.text, "{value}");
         }
     }
 
@@ -81,22 +108,23 @@ impl Line {
     }
 
     pub fn is_full(&self) -> bool {
-        self.0.len() > MAX_LINE
+        self.text.len() > MAX_LINE
     }
 
     pub fn held(&self) -> usize {
-        self.0.capacity()
+        let items = self.batches.iter().flatten().map(Vec::len);
+        self.text.capacity() + items.sum::<usize>() * size_of::<Range<usize>>()
     }
 
     /// A line that is too long ends at a separator, because half of a number would be taken for another token.
     pub fn finish(mut self) -> String {
         if self.is_full() {
-            let end = self.0.as_bytes()[..MAX_LINE]
+            let end = self.text.as_bytes()[..MAX_LINE]
                 .iter()
                 .rposition(|byte| b" ,&".contains(byte));
-            self.0.truncate(end.unwrap_or(0));
+            self.text.truncate(end.unwrap_or(0));
         }
-        self.0
+        self.text
     }
 }
 

@@ -33,6 +33,8 @@ pub struct JobRun {
     pub is_write: bool,
     /// Whether the fault `lost-answer` has hit this write.
     pub is_unacknowledged: bool,
+    /// Whether it is a write that adds something each time.
+    pub adds: bool,
     /// The line or the write.
     pub started: Moment,
     /// The line `finished`.
@@ -189,6 +191,7 @@ impl JobLog {
                     line: line.clone(),
                     is_write: false,
                     is_unacknowledged: false,
+                    adds: false,
                     started: Moment { at, earliest },
                     finished: None,
                     incarnation,
@@ -203,6 +206,7 @@ impl JobLog {
                     line: write.kind.clone(),
                     is_write: true,
                     is_unacknowledged: write.unacknowledged,
+                    adds: write.adds(),
                     started: Moment { at, earliest },
                     finished: None,
                     incarnation,

@@ -26,6 +26,7 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
                 event["ended"] = json!(Nanos::millis(millis + 5));
                 json!(Nanos::millis(millis))
             }
+            ("undecided", _) => json!(true),
             (_, Ok(number)) => json!(number),
             _ => json!(value.replace('_', " ")),
         };
@@ -139,7 +140,7 @@ fn a_job_may_have_one_accepted_write_of_each_pattern() {
     let (once, mut observe) = ("exactly-once", json!({"writes": ["SET (?P<job>.)", "DEL (?P<job>.)"]}));
     let text = |fields| write("n1", 100, "job=a") + &write("n2", 200, fields);
     check(&observe, once, &text("job=a"), Invalid, "job a ran on n1 and n2");
-    for fields in ["job=b", "job=a outcome=fail", "job=a outcome=info", "job=a pattern=1"] {
+    for fields in ["job=b", "job=a outcome=fail", "job=a pattern=1"] {
         check(&observe, once, &text(fields), Valid, "0 of ");
     }
     let retried = |fields| text(fields) + "150..160 fault 1 kill n1";
@@ -163,6 +164,68 @@ fn a_job_may_have_one_accepted_write_of_each_pattern() {
         "logged",
     );
     check(&observe, once, &logged("job=a"), Invalid, "1 of 1 job");
+}
+
+#[test]
+fn the_change_of_a_write_decides_whether_its_retry_is_harm() {
+    let observe = json!({"writes": "SET (?P<job>.)"});
+    for (fields, validity) in [
+        ("kind=UPDATE_t change=addition", Invalid),
+        ("kind=INSERT_INTO_t change=conditional-addition", Invalid),
+        ("kind=INSERT_INTO_t change=overwrite", ValidWithHazards),
+    ] {
+        let text = write("n1", 100, "job=a") + &write("n2", 200, &format!("job=a {fields}"));
+        check(
+            &observe,
+            "exactly-once",
+            &(text + "150..160 fault 1 kill n1"),
+            validity,
+            "",
+        );
+    }
+}
+
+#[test]
+fn a_write_without_a_known_outcome_proves_nothing_about_its_job() {
+    let observe = json!({"writes": "SET (?P<job>.)"});
+    let once = |fields: &str, more: &str, validity, words| {
+        let text = write("n1", 100, "job=a") + &write("n2", 200, &format!("outcome=info {fields}")) + more;
+        check(&observe, "exactly-once", &text, validity, words);
+    };
+    let (fault, note) = (
+        "150..160 fault 1 kill n1",
+        "1 job may have run twice; 1 write has no known outcome",
+    );
+    once("job=a", "", Unknown, "job a may have run twice");
+    once("job=a undecided=yes", "", Unknown, "the SET of n2");
+    once(
+        "job=a undecided=yes change=addition",
+        fault,
+        Unknown,
+        "[deploy.effects]",
+    );
+    once("job=a undecided=yes change=overwrite", fault, Valid, note);
+    once("job=a change=addition", fault, Valid, note);
+    once("job=b undecided=yes", "", Valid, "; 1 write has no known outcome");
+    once("job=b", "300 n2 unread encrypted", Valid, "traffic of n2 was not read");
+    once("job=a undecided=yes", &write("n3", 300, "job=a"), Invalid, "");
+    let all_undecided = write("n1", 100, "job=a outcome=info undecided=yes");
+    check(
+        &observe,
+        "signals",
+        &all_undecided,
+        Unknown,
+        "shows whether it took effect",
+    );
+}
+
+#[test]
+fn a_replica_whose_only_connection_to_the_resource_is_unread_may_have_written() {
+    let observe = json!({"writes": "SET (?P<job>.)"});
+    let text = write("n1", 100, "job=a to=n3") + "200 n2 unread encrypted peer=n3:443;";
+    check(&observe, "signals", &text, Unknown, "writes may be missing");
+    let of_all = text + "300 n1 unread encrypted peer=n3:443";
+    check(&observe, "signals", &of_all, Valid, "was not read");
 }
 
 #[test]

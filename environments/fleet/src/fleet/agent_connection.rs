@@ -97,7 +97,7 @@ impl TapReceiver {
     fn receive(&self, message: &[u8], clock: &ClockBounds) -> Option<()> {
         let mut finding = serde_json::from_slice(message).ok()?;
         if self.has_own_clock
-            && let Finding::Wrote(_, write) | Finding::Keyed(_, write) = &mut finding
+            && let Finding::Wrote(_, write) | Finding::Keyed(_, _, write) = &mut finding
         {
             let bounds = [
                 clock.to_runner_time(write.sent)?.min,

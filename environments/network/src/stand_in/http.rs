@@ -6,7 +6,6 @@ use splitbrain_core::model::Answer;
 use splitbrain_linux::wildcard::matches;
 use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 
 const MAX_HEADERS: usize = 128;
@@ -65,17 +64,18 @@ fn exchange(session: &mut Session, answers: &BTreeMap<String, Answer>) -> io::Re
         answers,
         [method, session.name, target.split('?').next().unwrap_or_default()],
     );
-    let key = header("idempotency-key").or(header("x-idempotency-key"));
     // This mark excuses a repetition whose key is unknown. Here, the keys are compared.
     let kind = request.kind.trim_end_matches(" (idempotency key)").to_string();
     let served = Served {
         read_only: request.read_only,
         change: match method {
-            "POST" if key.is_some() => Some(WriteChange::Addition),
+            "POST" if request.change == Some(WriteChange::Overwrite) => Some(WriteChange::Addition),
             _ => request.change,
         },
         is_accepted: answer.status.is_none_or(|status| status < 300),
-        idempotency_key: key.map(|key| BuildHasherDefault::<DefaultHasher>::new().hash_one((session.name, key))),
+        idempotency_key: request.idempotency_key,
+        batches: request.batches,
+        is_cut: request.is_cut,
         ..session.served(kind, request.line)
     };
     let stays = head.version == Some(1) && header("connection").is_none_or(|it| !it.to_lowercase().contains("close"));

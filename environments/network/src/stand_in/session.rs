@@ -74,6 +74,8 @@ impl<'a> Session<'a> {
             server: self.server,
             is_mail: false,
             line,
+            batches: Vec::new(),
+            is_cut: false,
             kind,
             read_only: false,
             change: Some(WriteChange::Addition),

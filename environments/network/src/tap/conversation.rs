@@ -1,10 +1,11 @@
 //! Turns the bytes of one connection into writes. It knows nothing of packets.
 use super::findings::Findings;
-use super::patterns::Patterns;
+use super::patterns::{Patterns, ProvenBy};
 use splitbrain_core::Nanos;
 use splitbrain_core::added::{WriteEvent, WriteFault, WriteOutcome};
-use splitbrain_wire::{Connection, Direction, Event, Outcome, Unreadable};
+use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 
 /// Estimate of the memory of a write that waits for its outcome.
@@ -18,18 +19,23 @@ pub struct Listener {
     pub findings: Findings,
 }
 
+/// The writes of a request without an outcome.
+#[derive(Default)]
+struct Open {
+    writes: Vec<(WriteEvent, ProvenBy)>,
+    idempotency_key: Option<u64>,
+}
+
 /// The requests of one connection.
 pub struct Conversation {
     server: SocketAddr,
     /// Whether the server is the stand-in.
     pub(super) is_served: bool,
-    /// The key with which the stand-in has accepted the only request.
-    pub(super) idempotency_key: Option<u64>,
     is_joined: bool,
     has_written: bool,
     decoder: Connection,
     /// Writes without an outcome, by the id of their request.
-    open: BTreeMap<u64, Vec<WriteEvent>>,
+    open: BTreeMap<u64, Open>,
     open_writes: usize,
     /// Those of these requests that wait for a commit.
     uncommitted: BTreeSet<u64>,
@@ -43,7 +49,6 @@ impl Conversation {
         Conversation {
             server,
             is_served: false,
-            idempotency_key: None,
             is_joined: false,
             has_written: false,
             decoder: Connection::default(),
@@ -87,37 +92,32 @@ impl Conversation {
             match event {
                 Event::Sent(request) => {
                     findings.add_kind(&request.kind);
-                    let writes = patterns.writes_of(&request);
-                    if !writes.is_empty() {
-                        match request.in_transaction {
-                            true => self.uncommitted.insert(request.id),
-                            false => self.decided.insert(request.id),
-                        };
-                        self.has_written = true;
-                        self.open_writes += writes.len();
-                        self.open.insert(request.id, writes);
-                    }
+                    self.add(&request, patterns, findings);
                     if request.commits {
                         self.decided.append(&mut self.uncommitted);
                     }
                 }
+                // A pattern that matches without the rows does not ask for them.
+                Event::Continued(request) if self.open.contains_key(&request.id) => {}
+                Event::Continued(request) => self.add(&request, patterns, findings),
                 Event::Settled(settled) => {
                     self.uncommitted.remove(&settled.id);
                     self.decided.remove(&settled.id);
-                    for mut write in self.open.remove(&settled.id).unwrap_or_default() {
-                        write.outcome = match settled.outcome {
-                            Outcome::Ok => WriteOutcome::Ok,
-                            Outcome::Fail => WriteOutcome::Fail,
-                            Outcome::Info => WriteOutcome::Info,
-                        };
+                    let open = self.open.remove(&settled.id).unwrap_or_default();
+                    for (mut write, proof) in open.writes {
+                        proof.settle(&mut write, settled.outcome);
                         write.unacknowledged &= write.is_accepted();
                         write.sent = Nanos(settled.sent);
                         write.ended = settled.answered.map_or(now, Nanos).max(write.sent);
                         self.open_writes -= 1;
                         // The stand-in accepts each token, which says nothing about the real service.
                         write.token = write.token.filter(|_| !self.is_served);
-                        match self.idempotency_key {
-                            Some(key) => findings.add_keyed(key, write),
+                        let is_compared = match self.is_served {
+                            true => write.outcome != WriteOutcome::Fail,
+                            false => write.is_accepted() && write.job.is_some(),
+                        };
+                        match open.idempotency_key.filter(|_| is_compared) {
+                            Some(key) => findings.add_keyed(key, (!self.is_served).then_some(self.server), write),
                             None => findings.add_write(self.server, write),
                         }
                     }
@@ -132,6 +132,34 @@ impl Conversation {
         }
     }
 
+    fn add(&mut self, request: &Request, patterns: &Patterns, findings: &mut Findings) {
+        let writes = patterns.writes_of(request);
+        if !patterns.is_survey() {
+            let has_names = writes.iter().any(|(it, _)| it.job.is_some() || it.key.is_some());
+            let is_cut = request.is_cut && (has_names || (writes.is_empty() && !request.read_only));
+            findings.add_reading(self.server, &request.kind, has_names, is_cut);
+        }
+        if writes.is_empty() {
+            return;
+        }
+        match request.in_transaction {
+            true => self.uncommitted.insert(request.id),
+            false => self.decided.insert(request.id),
+        };
+        self.has_written = true;
+        self.open_writes += writes.len();
+        // The kind has the name of the service.
+        let with_service = |key| BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.kind, key));
+        let idempotency_key = request.idempotency_key.map(with_service);
+        self.open.insert(
+            request.id,
+            Open {
+                writes,
+                idempotency_key,
+            },
+        );
+    }
+
     /// Forgets which writes the earlier bytes have decided.
     pub(super) fn begin_packet(&mut self) {
         self.decided.clear();
@@ -141,8 +169,8 @@ impl Conversation {
     pub(super) fn catch(&mut self, fault: u32, kind: WriteFault, findings: &mut Findings) -> bool {
         let mut has_caught = false;
         for id in std::mem::take(&mut self.decided) {
-            let writes = self.open.get_mut(&id).into_iter().flatten();
-            for write in writes.filter(|write| kind == WriteFault::Late || write.job.is_some()) {
+            let writes = self.open.get_mut(&id).into_iter().flat_map(|open| &mut open.writes);
+            for (write, _) in writes.filter(|(write, _)| kind == WriteFault::Late || write.job.is_some()) {
                 (write.fault, write.unacknowledged) = (Some(fault), kind == WriteFault::LostAnswer);
                 findings.add_caught(fault, write);
                 has_caught = true;

@@ -20,8 +20,9 @@ const LOSS_PERIOD: Nanos = Nanos::secs(1);
 pub enum Finding {
     /// A write to this receiver has its outcome.
     Wrote(SocketAddr, WriteEvent),
-    /// The stand-in has accepted a write with this hash of an idempotency key. Any host may have used the key before.
-    Keyed(u64, WriteEvent),
+    /// This receiver, or the stand-in, has accepted a write with this hash of an idempotency key. Any host may have
+    /// used the key before.
+    Keyed(u64, Option<SocketAddr>, WriteEvent),
     /// The host has asked for this outside name.
     Resolved(String),
     /// A fault holds this write.
@@ -78,6 +79,8 @@ pub struct Findings {
     pub(super) caught: BTreeMap<u32, Caught>,
     merging: Vec<(SocketAddr, WriteEvent)>,
     kinds: BTreeSet<String>,
+    /// For a kind, whether a request has had a job or a key, and whether one was not read to its end.
+    readings: BTreeMap<String, (bool, bool)>,
     names: usize,
     unread: BTreeSet<(Option<SocketAddr>, String, bool)>,
     events: Credit<MAX_CREDIT, 1_000>,
@@ -94,6 +97,27 @@ impl Findings {
         if self.kinds.len() < MAX_NOTES && !self.kinds.contains(kind) {
             self.kinds.insert(kind.to_string());
             self.ready.push(Finding::Requested(kind.to_string()));
+        }
+    }
+
+    /// A request that was not read to its end probably hides jobs or keys if others of its kind have some.
+    pub(super) fn add_reading(&mut self, to: SocketAddr, kind: &str, has_names: bool, is_cut: bool) {
+        if !has_names && !is_cut {
+            return;
+        }
+        let (had_names, was_cut) = self.readings.get(kind).copied().unwrap_or_default();
+        let reading = (has_names || had_names, is_cut || was_cut);
+        if reading != (had_names, was_cut) {
+            if self.readings.len() < MAX_NOTES {
+                self.readings.insert(kind.to_string(), reading);
+            }
+            if reading.1 {
+                self.add_unread(
+                    to,
+                    "a request is too long, or its rows are binary or in a file",
+                    reading.0,
+                );
+            }
         }
     }
 
@@ -147,9 +171,9 @@ impl Findings {
         true
     }
 
-    pub(super) fn add_keyed(&mut self, key: u64, write: WriteEvent) {
+    pub(super) fn add_keyed(&mut self, key: u64, to: Option<SocketAddr>, write: WriteEvent) {
         match self.settle_caught(&write) || self.events.spend() {
-            true => self.ready.push(Finding::Keyed(key, write)),
+            true => self.ready.push(Finding::Keyed(key, to, write)),
             false => self.lost_writes += 1,
         }
     }

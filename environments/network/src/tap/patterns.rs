@@ -2,15 +2,40 @@
 //!
 //! The tap of a survey has no patterns. Each request that can be work is then a write, with its whole line as the job.
 use regex::Regex;
-use splitbrain_core::added::{WriteEvent, WriteOutcome, WriteProtocol};
+use splitbrain_core::added::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::{Nanos, Token};
-use splitbrain_wire::{Protocol, Request};
-use std::collections::BTreeSet;
+use splitbrain_wire::{Outcome, Protocol, Request};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
 const MAX_VALUE_BYTES: usize = 200;
 /// Control masks the secrets of a sample before it shortens the line further.
 const MAX_SAMPLE_CHARACTERS: usize = 5000;
+
+/// The position of a pattern, and the texts of its groups `key`, `job` and `token`.
+type Match = (usize, [Option<String>; 3]);
+
+/// Which answers prove that a write has taken effect.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ProvenBy {
+    /// None. The request may have had its effect on something else that it names.
+    Nothing,
+    AllRows,
+    /// The write is in each row, so it does not matter which ones were changed.
+    AnyRow,
+}
+
+impl ProvenBy {
+    /// Gives `write` the outcome that follows from that of its request.
+    pub(super) fn settle(self, write: &mut WriteEvent, outcome: Outcome) {
+        write.outcome = match (outcome, self) {
+            (Outcome::Ok, ProvenBy::AllRows) | (Outcome::Ok | Outcome::Partial, ProvenBy::AnyRow) => WriteOutcome::Ok,
+            (Outcome::Fail, _) => WriteOutcome::Fail,
+            _ => WriteOutcome::Info,
+        };
+        write.undecided = write.outcome == WriteOutcome::Info && outcome != Outcome::Info;
+    }
+}
 
 /// The compiled patterns of a plan.
 pub struct Patterns(Vec<Regex>);
@@ -22,49 +47,95 @@ impl Patterns {
         compiled.collect::<Result<_, _>>().map(Patterns)
     }
 
-    /// Returns one write for each distinct match of the first pattern that matches, without outcome and times.
-    pub(super) fn writes_of(&self, request: &Request) -> Vec<WriteEvent> {
-        let pattern = match self.0.iter().position(|regex| regex.is_match(&request.line)) {
-            Some(pattern) => pattern,
-            None if self.0.is_empty() && can_be_work(request) => 0,
-            None => return Vec::new(),
+    pub(super) fn is_survey(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns one write for each distinct match, without outcome and times.
+    pub(super) fn writes_of(&self, request: &Request) -> Vec<(WriteEvent, ProvenBy)> {
+        if self.is_survey() && can_be_work(request) {
+            let line = request.line.chars().take(MAX_SAMPLE_CHARACTERS).collect();
+            return vec![(write(request, (0, [None, Some(line), None])), ProvenBy::AnyRow)];
+        } else if self.is_survey() {
+            return Vec::new();
+        }
+        let (whole, mut rows) = (self.matches(&request.line), 0);
+        // For each match, the number of its rows, and whether one of them names no other job or key.
+        let mut found = BTreeMap::<Match, (usize, bool)>::new();
+        let mut add = |matches: BTreeSet<Match>| {
+            let is_alone = BTreeSet::from_iter(matches.iter().map(|(_, groups)| &groups[..2])).len() == 1;
+            for one in matches {
+                let (count, was_alone) = found.entry(one).or_default();
+                (*count, *was_alone) = (*count + 1, *was_alone || is_alone);
+            }
         };
-        let write = |[key, job, token]: [Option<&str>; 3]| WriteEvent {
-            kind: request.kind.clone(),
-            protocol: match request.protocol {
-                Protocol::Postgres => WriteProtocol::Postgres,
-                Protocol::Mysql => WriteProtocol::MySql,
-                Protocol::Redis => WriteProtocol::Redis,
-                Protocol::Mongodb => WriteProtocol::MongoDb,
-                Protocol::Etcd => WriteProtocol::Etcd,
-                Protocol::Zookeeper => WriteProtocol::ZooKeeper,
-                Protocol::Http => WriteProtocol::Http,
-                Protocol::Smtp => WriteProtocol::Smtp,
-            },
-            to: None,
-            change: request.change,
-            pattern,
-            outcome: WriteOutcome::Info,
-            sent: Nanos::ZERO,
-            ended: Nanos::ZERO,
-            key: key.map(stored),
-            job: job.map(stored),
-            token: token.and_then(|text| text.parse().ok()).map(Token),
-            repeats: 0,
-            fault: None,
-            unacknowledged: false,
+        for row in request.rows() {
+            add(self.matches(&row));
+            rows += 1;
+        }
+        // The schema of a body is unknown, so its lists may be parts of one thing.
+        let has_guessed_rows = request.protocol == Protocol::Http;
+        if found.is_empty() || has_guessed_rows {
+            for one in &whole {
+                found.entry(one.clone()).or_insert((0, whole.len() == 1));
+            }
+        }
+        let may_choose = request.change.is_none_or(WriteChange::is_conditional);
+        let judge = |(one, (count, is_alone)): (Match, (usize, bool))| {
+            let is_named = one.1[..2].iter().any(Option::is_some);
+            let proof = match () {
+                () if has_guessed_rows && !whole.contains(&one) => ProvenBy::Nothing,
+                () if is_named && may_choose && !is_alone => ProvenBy::Nothing,
+                () if count == rows && (rows > 0 || !is_named) => ProvenBy::AnyRow,
+                () => ProvenBy::AllRows,
+            };
+            (write(request, one), proof)
         };
-        let Some(regex) = self.0.get(pattern) else {
-            let job = Some(request.line.chars().take(MAX_SAMPLE_CHARACTERS).collect());
-            return vec![WriteEvent {
-                job,
-                ..write([None; 3])
-            }];
+        found.into_iter().map(judge).collect()
+    }
+
+    /// Returns the matches of the first pattern that has any.
+    fn matches(&self, line: &str) -> BTreeSet<Match> {
+        let Some(pattern) = self.0.iter().position(|regex| regex.is_match(line)) else {
+            return BTreeSet::new();
         };
-        let matches = regex.captures_iter(&request.line).map(|found| {
-            ["key", "job", "token"].map(|group| Some(found.name(group)?.as_str()).filter(|text| !text.is_empty()))
+        let all = self.0[pattern].captures_iter(line).map(|found| {
+            let text = |group| found.name(group).filter(|it| !it.is_empty());
+            (
+                pattern,
+                WriteEvent::GROUPS.map(|group| Some(stored(text(group)?.as_str()))),
+            )
         });
-        BTreeSet::from_iter(matches).into_iter().map(write).collect()
+        all.collect()
+    }
+}
+
+fn write(request: &Request, (pattern, [key, job, token]): Match) -> WriteEvent {
+    WriteEvent {
+        kind: request.kind.clone(),
+        protocol: match request.protocol {
+            Protocol::Postgres => WriteProtocol::Postgres,
+            Protocol::Mysql => WriteProtocol::MySql,
+            Protocol::Redis => WriteProtocol::Redis,
+            Protocol::Mongodb => WriteProtocol::MongoDb,
+            Protocol::Etcd => WriteProtocol::Etcd,
+            Protocol::Zookeeper => WriteProtocol::ZooKeeper,
+            Protocol::Http => WriteProtocol::Http,
+            Protocol::Smtp => WriteProtocol::Smtp,
+        },
+        to: None,
+        change: request.change,
+        pattern,
+        outcome: WriteOutcome::Info,
+        undecided: false,
+        sent: Nanos::ZERO,
+        ended: Nanos::ZERO,
+        key,
+        job,
+        token: token.and_then(|text| text.parse().ok()).map(Token),
+        repeats: 0,
+        fault: None,
+        unacknowledged: false,
     }
 }
 

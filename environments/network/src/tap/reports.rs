@@ -3,7 +3,7 @@ use super::conversation::{Conversation, Listener};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
 use splitbrain_core::added::{UnreadTraffic, WriteChange, WriteFault};
-use splitbrain_wire::{Event, Outcome, Protocol, Request, Settled};
+use splitbrain_wire::{Batch, Event, Outcome, Protocol, Request, Settled};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -27,11 +27,13 @@ pub struct Served {
     pub(crate) server: SocketAddr,
     pub(crate) is_mail: bool,
     pub(crate) line: String,
+    pub(crate) batches: Vec<Batch>,
+    pub(crate) is_cut: bool,
     pub(crate) kind: String,
     pub(crate) read_only: bool,
     pub(crate) change: Option<WriteChange>,
     pub(crate) is_accepted: bool,
-    /// Hash of the name of the service and of the key.
+    /// Hash of the key.
     pub(crate) idempotency_key: Option<u64>,
     pub(crate) sent: Nanos,
     pub(crate) answered: Nanos,
@@ -50,11 +52,13 @@ pub(super) fn read(report: Report, losing: Option<u32>, listener: &mut Listener)
 fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) -> bool {
     let mut conversation = Conversation::new(served.server);
     conversation.is_served = true;
-    conversation.idempotency_key = served.idempotency_key.filter(|_| served.is_accepted);
     let request = Request {
         id: 0,
         protocol: if served.is_mail { Protocol::Smtp } else { Protocol::Http },
         line: served.line,
+        batches: served.batches,
+        is_cut: served.is_cut,
+        idempotency_key: served.idempotency_key,
         kind: served.kind,
         read_only: served.read_only,
         change: served.change,

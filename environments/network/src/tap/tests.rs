@@ -144,9 +144,58 @@ fn each_job_of_a_request_counts_once() {
     link.ask(&format!("RPUSH q job-a job-a job-{long}1 job-{long}2"));
     let jobs = link.summary();
     assert!(
-        jobs.len() == 3 && jobs[0] == "a Ok" && jobs[1] != jobs[2] && jobs[1].len() < 30,
+        jobs.len() == 3 && jobs[2] == "a Ok" && jobs[0] != jobs[1] && jobs[1].len() < 30,
         "{jobs:?}"
     );
+}
+
+/// Sends one request to a tap with one pattern.
+fn exchange(pattern: &str, request: &str, answer: &str) -> Vec<String> {
+    let mut link = Link::new();
+    link.reader = Reader::new(Patterns::new(&[pattern.into()]).unwrap());
+    link.connect();
+    for part in request.as_bytes().chunks(60_000) {
+        link.send(OUT, ACK, str::from_utf8(part).unwrap());
+    }
+    link.send(IN, ACK, answer);
+    link.summary()
+}
+
+#[test]
+fn each_row_of_a_batch_is_judged_as_far_as_the_count_proves_it() {
+    let add = |pattern, count| exchange(pattern, &command("SADD s7 a b"), &format!(":{count}\r\n"));
+    let member = r"SADD s7 (?P<job>\w)";
+    assert_eq!(add(member, 2), ["a Ok", "b Ok"]);
+    assert_eq!(add(member, 1), ["a Info", "b Info"]);
+    assert_eq!(add(member, 0), ["a Fail", "b Fail"]);
+    assert_eq!(add(r"SADD s(?P<job>\d)", 1), ["7 Ok"]);
+    assert_eq!(add(r"SADD s7 a (?P<job>\w)", 1), ["b Info"]);
+    let script = command("EVALSHA f 0 job-a job-b");
+    assert_eq!(exchange(PATTERNS[0], &script, ":1\r\n"), ["a Info", "b Info"]);
+}
+
+#[test]
+fn an_item_of_a_body_that_the_pattern_misses_is_undecided() {
+    let post = "POST / HTTP/1.1\r\nContent-Length: 17\r\n\r\n[{\"a\":1},{\"a\":2}]";
+    let jobs = |pattern| exchange(pattern, post, "HTTP/1.1 204 OK\r\n\r\n");
+    assert_eq!(jobs(r#"POST .*"a":(?P<job>\d)"#), ["1 Info", "2 Ok"]);
+    assert_eq!(jobs(r#""a":(?P<job>\d)"#), ["1 Ok", "2 Ok"]);
+}
+
+#[test]
+fn a_cut_line_is_a_loss_if_its_kind_has_jobs() {
+    let long = |length| command(&format!("RPUSH q job-a {} job-b", "x".repeat(length)));
+    assert_eq!(exchange(PATTERNS[0], &long(70_000), ":3\r\n"), ["a Ok", "b Ok"]);
+    let (why, long) = (
+        "a request is too long, or its rows are binary or in a file",
+        long(1 << 20),
+    );
+    assert_eq!(
+        exchange(PATTERNS[0], &long, ":3\r\n"),
+        [&format!("lost: {why}"), "a Ok"]
+    );
+    assert_eq!(exchange("SET (?P<job>.)", &long, ":3\r\n"), [why]);
+    assert!(exchange("RPUSH", &long, ":3\r\n").is_empty());
 }
 
 #[test]

@@ -47,6 +47,7 @@ mod tap;
 mod verdicts;
 mod versions;
 mod witness;
+mod write_batches;
 mod write_faults;
 mod write_keys;
 mod write_protocols;

@@ -54,7 +54,7 @@ pub enum WriteOutcome {
     Ok,
     /// It refused the write, or changed nothing.
     Fail,
-    /// The tap saw no answer.
+    /// The tap saw no answer, or one that does not decide.
     Info,
 }
 
@@ -105,6 +105,9 @@ pub struct WriteEvent {
     pub change: Option<WriteChange>,
     /// What the receiver answered.
     pub outcome: WriteOutcome,
+    /// Whether the outcome is `Info` although the receiver has answered without an error.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undecided: bool,
     /// Time at or before which the request had not left the sender.
     pub sent: Nanos,
     /// Time at which the receiver had answered, or at which the tap stopped waiting.

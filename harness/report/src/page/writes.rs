@@ -19,7 +19,7 @@ const STRIP: f64 = 12.0;
 const OUTCOMES: [(WriteOutcome, &str, &str); 3] = [
     (WriteOutcome::Ok, "accepted", "work"),
     (WriteOutcome::Fail, "refused", "repeated"),
-    (WriteOutcome::Info, "not answered", "unanswered"),
+    (WriteOutcome::Info, "not decided", "unanswered"),
 ];
 
 /// The writes of one kind.

@@ -2,7 +2,8 @@
 
 use super::change::{self, only_inserts};
 use super::documents::{array, first, has, number, show};
-use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
+use crate::batch;
+use crate::decoder::{Access, Ledger, MALFORMED, Result, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
 use bson::RawDocument;
@@ -50,6 +51,10 @@ pub struct Command {
     ordered: bool,
     /// Whether one item can change several documents.
     multi: bool,
+    /// Whether an item selects its documents with a list.
+    has_list: bool,
+    /// The length of the list of the only item, if it has ids.
+    listed_ids: Option<u64>,
 }
 
 impl Command {
@@ -75,6 +80,8 @@ impl Command {
             ids: Vec::new(),
             ordered,
             multi: false,
+            has_list: false,
+            listed_ids: None,
         };
         let Some(batch) = batch else {
             let stores = message
@@ -101,6 +108,7 @@ impl Command {
                 true => describe(word, collection, message.body, &hidden)?,
                 false => (Line::of(word), name(word.as_bytes()).into()),
             };
+            command.has_list = has_list(&line);
             command.ids.push(ledger.send(line, kind, access)?);
             return Ok(command);
         };
@@ -111,6 +119,8 @@ impl Command {
                 Verb::BulkWrite => describe_operation(item, &namespaces)?,
                 _ => describe(word, collection, item, &[])?,
             };
+            command.has_list |= has_list(&line);
+            command.listed_ids = listed_ids(item).filter(|_| command.ids.is_empty() && line.batches.len() == 1);
             let change = change::of(if verb == Verb::BulkWrite { first(item)?.0 } else { word }, item);
             command.ids.push(ledger.send(line, kind, Access::Write(Some(change)))?);
         }
@@ -143,13 +153,21 @@ impl Command {
                 break;
             }
         }
-        let rest = match self.changed(reply) {
-            Some(1..) if self.multi && self.ids.len() > 1 => Outcome::Info,
-            Some(changed) => by_count(
-                changed,
-                outcomes.iter().filter(|outcome| outcome.is_none()).count() as u64,
-            ),
-            None => Outcome::Info,
+        // The reply names the items that have inserted a document. Its count then says less about the others.
+        let mut named = 0;
+        for upserted in array(reply, "upserted") {
+            let index = number(upserted, "index").unwrap_or(-1) as usize;
+            if let Some(outcome @ None) = outcomes.get_mut(index).filter(|_| !self.has_list) {
+                (*outcome, named) = (Some(Outcome::Ok), named + 1);
+            }
+        }
+        let wanted = outcomes.iter().filter(|outcome| outcome.is_none()).count() as u64;
+        let rest = match self.changed(reply).map(|changed| changed.saturating_sub(named)) {
+            None => Outcome::Undecided,
+            Some(0) => Outcome::Fail,
+            Some(changed) if changed < wanted || (self.multi && wanted > 1) => Outcome::Undecided,
+            changed if self.has_list && changed != self.listed_ids => Outcome::Partial,
+            Some(_) => Outcome::Ok,
         };
         outcomes.into_iter().map(|outcome| outcome.unwrap_or(rest)).collect()
     }
@@ -168,6 +186,21 @@ impl Command {
             Verb::Commit | Verb::Abort | Verb::Other => Some(1),
         }
     }
+}
+
+fn has_list(line: &Line) -> bool {
+    line.batches.iter().any(|it| batch::length(it) > 1)
+}
+
+fn listed_ids(item: &RawDocument) -> Option<u64> {
+    let ids = item
+        .get_document("q")
+        .ok()?
+        .get_document("_id")
+        .ok()?
+        .get_array("$in")
+        .ok()?;
+    Some(ids.into_iter().count() as u64)
 }
 
 /// The line and the kind of a request.

@@ -4,7 +4,8 @@ use crate::decoder::{MALFORMED, Result};
 use crate::event::Unreadable;
 use crate::line::Line;
 use bson::spec::BinarySubtype;
-use bson::{RawBsonRef, RawDocument};
+use bson::{RawArray, RawBsonRef, RawDocument};
+use std::ops::Range;
 
 /// The server accepts no deeper message.
 const MAX_DEPTH: usize = 200;
@@ -45,7 +46,13 @@ pub fn show(document: &RawDocument, hidden: &[&str], depth: usize, line: &mut Li
             line.push(std::mem::replace(&mut separator, ", "));
             string(key.as_str(), line);
             line.push(": ");
-            show_value(value, depth + 1, line)?;
+            match value {
+                RawBsonRef::Array(items) if key.as_str() == "$in" => {
+                    let places = show_array(items, depth + 1, line)?;
+                    line.batches.push(vec![places]);
+                }
+                _ => show_value(value, depth + 1, line)?,
+            }
         }
     }
     line.push("}");
@@ -56,19 +63,26 @@ fn string(text: &str, line: &mut Line) {
     line.quoted(text.as_bytes(), b'"', "\\\"");
 }
 
+/// Returns the place of each item.
+fn show_array(items: &RawArray, depth: usize, line: &mut Line) -> Result<Vec<Range<usize>>> {
+    let mut places = Vec::new();
+    line.push("[");
+    for item in items {
+        line.push(if places.is_empty() { "" } else { ", " });
+        let start = line.text().len();
+        show_value(item.or(Err(MALFORMED))?, depth + 1, line)?;
+        places.extend((!line.is_full()).then(|| start..line.text().len()));
+    }
+    line.push("]");
+    Ok(places)
+}
+
 fn show_value(value: RawBsonRef, depth: usize, line: &mut Line) -> Result<()> {
     match value {
         _ if line.is_full() => {}
         _ if depth > MAX_DEPTH => return Err(Unreadable::Limit),
         RawBsonRef::Document(document) => show(document, &[], depth, line)?,
-        RawBsonRef::Array(items) => {
-            line.push("[");
-            for (index, item) in items.into_iter().enumerate() {
-                line.push(if index > 0 { ", " } else { "" });
-                show_value(item.or(Err(MALFORMED))?, depth + 1, line)?;
-            }
-            line.push("]");
-        }
+        RawBsonRef::Array(items) => drop(show_array(items, depth, line)?),
         RawBsonRef::String(text) | RawBsonRef::Symbol(text) | RawBsonRef::JavaScriptCode(text) => string(text, line),
         RawBsonRef::RegularExpression(regex) => string(regex.pattern.as_str(), line),
         RawBsonRef::Int32(number) => line.show(number),

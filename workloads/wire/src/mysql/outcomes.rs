@@ -4,10 +4,11 @@
 
 use super::prepared::number;
 use crate::cursor::{Cursor, find};
-use crate::decoder::{Ledger, Result, by_count};
+use crate::decoder::{Ledger, Result};
 use crate::event::Outcome;
 use crate::sql::{Action, Statement};
 use crate::transaction::Transaction;
+use splitbrain_core::added::WriteChange;
 
 pub const STATUS_IN_TRANSACTION: u64 = 1;
 const DEADLOCK: u64 = 1213;
@@ -103,13 +104,21 @@ impl Execution {
         let wanted = statement.rows * self.ids.len() as u64;
         // An upsert counts an updated row twice. With CLIENT_FOUND_ROWS, it counts an unchanged row like a new one.
         let is_proven = done.rows == 2 * wanted || (wanted <= 1 && !found_rows && done.value.is_none());
+        // An upsert that adds to a column leaves no row unchanged.
+        let is_unclear = statement.upserts && !is_proven && statement.change != Some(WriteChange::Addition);
+        let rows = if statement.upserts && wanted > 0 {
+            done.rows.min(wanted)
+        } else {
+            done.rows
+        };
         match statement.action {
-            Action::Call | Action::Opaque if done.rows == 0 => Outcome::Info,
+            Action::Call | Action::Opaque if done.rows == 0 => Outcome::Undecided,
             Action::Change if done.rows == 0 => Outcome::Fail,
-            _ if statement.upserts && !is_proven => Outcome::Info,
-            _ if is_bulk && (wanted == 0 || done.value.is_some()) => Outcome::Info,
-            _ if is_bulk => by_count(done.rows, wanted),
-            _ => statement.outcome(Some(done.rows), done.value.unwrap_or(Outcome::Ok)),
+            _ if is_unclear && !found_rows && !is_bulk && done.value.is_none() => Outcome::Partial,
+            _ if is_unclear => Outcome::Undecided,
+            _ if is_bulk && (wanted == 0 || done.value.is_some() || done.rows < wanted) => Outcome::Undecided,
+            _ if is_bulk => Outcome::Ok,
+            _ => statement.outcome(Some(rows), done.value.unwrap_or(Outcome::Ok)),
         }
     }
 

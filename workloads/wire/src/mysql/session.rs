@@ -166,7 +166,7 @@ impl Session {
                 }
                 let mut executions = VecDeque::new();
                 for text in sql::split(body.0, dialect) {
-                    let statement = Statement::of(text, dialect);
+                    let mut statement = Statement::of(text, dialect);
                     let ids = vec![statement.send(sql::plain_line(text, dialect), ledger)?];
                     executions.push_back(Execution { ids, statement });
                 }
@@ -209,7 +209,7 @@ impl Session {
         };
         let mut executions = VecDeque::new();
         if let Some(mut prepared) = self.prepared.remove(&serial) {
-            let (mut ids, statement) = (Vec::new(), prepared.statement.clone());
+            let (mut ids, mut statement) = (Vec::new(), prepared.statement.clone());
             match command {
                 COM_STMT_CLOSE => {
                     self.serials.remove(&id);
@@ -318,7 +318,7 @@ impl Session {
                     self.complete(
                         Done {
                             rows: 1,
-                            value: Some(Outcome::Info),
+                            value: Some(Outcome::Undecided),
                             ..done
                         },
                         ledger,
@@ -336,7 +336,7 @@ impl Session {
             },
             (Place::Definitions(1), 0 | 3) => self.place = Place::Rows(0, Outcome::Ok),
             (Place::Definitions(_), _) => return Err(MALFORMED),
-            (Place::Rows(rows, _), _) if self.columns > 1 => self.place = Place::Rows(rows + 1, Outcome::Info),
+            (Place::Rows(rows, _), _) if self.columns > 1 => self.place = Place::Rows(rows + 1, Outcome::Undecided),
             (Place::Rows(rows, _), _) => self.place = Place::Rows(rows + 1, meaning_of_row(packet, binary)),
         }
         Ok(())
@@ -395,6 +395,6 @@ fn meaning_of_row(row: &[u8], binary: bool) -> Outcome {
         (true, _) if row.iter().all(|byte| *byte == 0) => Outcome::Fail,
         (true, [0, 0, 1] | [0, 0, .., 0]) => Outcome::Ok,
         (false, [1..0xfb, text @ ..]) | (true, [0, 0, 1..0xfb, text @ ..]) if !text.is_empty() => by_result(text),
-        _ => Outcome::Info,
+        _ => Outcome::Undecided,
     }
 }

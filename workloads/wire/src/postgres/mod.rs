@@ -3,6 +3,7 @@
 //! The server answers in order, so a queue pairs answers with requests. A completed statement is not yet committed:
 //! even without `BEGIN`, a later error before the next ReadyForQuery rolls it back.
 
+mod copy;
 mod values;
 
 use crate::cursor::{Cursor, decimal};
@@ -11,6 +12,7 @@ use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::Line;
 use crate::sql::{self, Action, Dialect, Statement};
 use crate::transaction::Transaction;
+use copy::CopyIn;
 use std::collections::VecDeque;
 use values::{Parameter, field};
 
@@ -68,6 +70,8 @@ pub struct Postgres {
     replaced: Table<u64, Prepared>,
     portals: Table<Name, (Line, Statement)>,
     expected: VecDeque<Expected>,
+    /// The `COPY` that was sent last, until the end of its rows.
+    copy: Option<(CopyIn, Statement)>,
     transaction: Transaction,
     /// What the last row of the current statement says.
     value: Option<Outcome>,
@@ -93,7 +97,8 @@ impl Decoder for Postgres {
         if length < 5 || !tag.is_ascii_alphanumeric() {
             return Err(MALFORMED);
         }
-        if tag == b'd' || (tag == b'D' && direction == Direction::ToClient && length > SHORT_ROW) {
+        let keeps_rows = direction == Direction::ToServer && self.copy.as_ref().is_some_and(|it| !it.0.is_full());
+        if (tag == b'd' && !keeps_rows) || (tag == b'D' && direction == Direction::ToClient && length > SHORT_ROW) {
             return Ok(length);
         }
         let Some(body) = bytes.get(5..length) else { return Ok(0) };
@@ -106,7 +111,8 @@ impl Decoder for Postgres {
 
     fn held(&self) -> usize {
         let statements = self.prepared.held() + self.replaced.held() + self.portals.held();
-        statements + self.expected.len() * ENTRY + self.transaction.held()
+        let rows = self.copy.as_ref().map_or(0, |(copy, _)| copy.held());
+        statements + rows + self.expected.len() * ENTRY + self.transaction.held()
     }
 }
 
@@ -166,10 +172,14 @@ impl Postgres {
             },
             b'S' => self.expected.push_back(Expected::Sync),
             b'F' => self.expected.push_back(Expected::EndOfQuery),
+            b'd' => self.copy.iter_mut().for_each(|(copy, _)| copy.push(body.0)),
             // The server has ignored each Sync between the start of a COPY and this end.
             b'c' | b'f' => {
                 while matches!(self.expected.back(), Some(Expected::Sync)) {
                     self.expected.pop_back();
+                }
+                if let Some((copy, statement)) = self.copy.take() {
+                    statement.send_rows(copy.id, copy.line(), ledger)?;
                 }
             }
             b'H' | b'p' | b'X' => {}
@@ -178,13 +188,17 @@ impl Postgres {
         Ok(())
     }
 
-    fn send(&mut self, line: Line, statement: Statement, simple: bool, ledger: &mut Ledger) -> Result<()> {
+    fn send(&mut self, line: Line, mut statement: Statement, simple: bool, ledger: &mut Ledger) -> Result<()> {
         match &statement.action {
             Action::Deallocate(Some(name)) => drop(self.prepared.remove(&name.as_bytes().to_vec())),
             Action::Deallocate(None) => self.prepared = Table::default(),
             _ => {}
         }
+        let text = statement.copies().then(|| line.text().to_string());
         let id = statement.send(line, ledger)?;
+        if let Some(text) = text {
+            self.copy = Some((CopyIn::new(id, text), statement.clone()));
+        }
         self.expected.push_back(Expected::Statement { id, statement, simple });
         Ok(())
     }
@@ -262,7 +276,7 @@ impl Postgres {
             },
             b'D' if body.big(2)? == 1 => {
                 self.value = Some(match field(&mut body)? {
-                    None => Outcome::Info,
+                    None => Outcome::Undecided,
                     Some([0] | [0, 0] | [0, 0, 0, 0] | [0, 0, 0, 0, 0, 0, 0, 0]) => Outcome::Fail,
                     Some([1] | [0, _] | [0, _, _, _] | [0, _, _, _, _, _, _, _]) => Outcome::Ok,
                     Some(text) => by_result(text),
@@ -300,7 +314,7 @@ impl Postgres {
 
     /// Reads the tag of a completed statement, such as `INSERT 0 1`.
     fn complete(&mut self, tag: &[u8], ledger: &mut Ledger) -> Result<()> {
-        let value = self.value.take().unwrap_or(Outcome::Info);
+        let value = self.value.take().unwrap_or(Outcome::Undecided);
         let (id, statement) = match self.expected.pop_front() {
             Some(Expected::Statement { id, statement, .. }) => (id, statement),
             Some(Expected::MoreRows) => return Ok(()),

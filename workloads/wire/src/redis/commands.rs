@@ -5,6 +5,7 @@ use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
 use splitbrain_core::added::WriteChange;
+use std::ops::Range;
 
 const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME KEYS SCAN DBSIZE DUMP GETBIT \
     BITCOUNT PFCOUNT HGET HMGET HGETALL HEXISTS HKEYS HVALS HLEN HSCAN LINDEX LLEN LPOS LRANGE SCARD SDIFF SINTER \
@@ -13,15 +14,15 @@ const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PE
     AUTH HELLO SELECT CLIENT INFO TIME ROLE COMMAND CONFIG CLUSTER SENTINEL ASKING READONLY QUIT RESET SCRIPT PUBSUB \
     WAIT WAITAOF WATCH UNWATCH MULTI DISCARD";
 /// The commands that have changed nothing if they return 0.
-const COUNTING: &str = "SETNX MSETNX HSETNX RENAMENX DEL DELEX DELIFEQ UNLINK COPY MOVE SMOVE EXPIRE PEXPIRE EXPIREAT \
-    PEXPIREAT PERSIST LPUSHX RPUSHX LINSERT LREM PFADD XACK XTRIM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE";
-const ADDING: &str = "LPUSH RPUSH LPUSHX RPUSHX LINSERT XADD APPEND PUBLISH SPUBLISH INCR INCRBY INCRBYFLOAT DECR DECRBY \
-    HINCRBY HINCRBYFLOAT ZINCRBY";
+const COUNTING: &str = "SETNX MSETNX HSETNX RENAMENX DELEX DELIFEQ COPY MOVE SMOVE EXPIRE PEXPIRE EXPIREAT \
+    PEXPIREAT PERSIST LPUSHX RPUSHX LINSERT LREM XTRIM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE";
+const ADDING: &str = "LPUSH RPUSH LPUSHX RPUSHX LINSERT XADD APPEND PUBLISH SPUBLISH INCR INCRBY INCRBYFLOAT DECR \
+    DECRBY HINCRBY HINCRBYFLOAT ZINCRBY";
 /// The commands that take something away, or that add it only if it is absent.
 const CONDITIONAL: &str = "SETNX MSETNX HSETNX SADD RENAME RENAMENX COPY MOVE SMOVE DEL DELEX DELIFEQ UNLINK GETDEL \
-    HDEL HGETDEL SREM SPOP LREM LTRIM LPOP RPOP BLPOP BRPOP LMPOP BLMPOP RPOPLPUSH BRPOPLPUSH LMOVE BLMOVE ZREM ZPOPMIN \
-    ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP BZMPOP ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE XDEL XTRIM XACK XREADGROUP \
-    XCLAIM XAUTOCLAIM";
+    HDEL HGETDEL SREM SPOP LREM LTRIM LPOP RPOP BLPOP BRPOP LMPOP BLMPOP RPOPLPUSH BRPOPLPUSH LMOVE BLMOVE ZREM \
+    ZPOPMIN ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP BZMPOP ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE XDEL XTRIM XACK \
+    XREADGROUP XCLAIM XAUTOCLAIM";
 const OVERWRITING: &str = "SET SETEX PSETEX MSET GETSET GETEX SETBIT SETRANGE HSET HMSET LSET ZADD PFADD GEOADD EXPIRE \
     PEXPIRE EXPIREAT PEXPIREAT PERSIST";
 const OPTIONS: [&str; 12] = [
@@ -57,11 +58,11 @@ impl Rule {
             (_, Value::Error { .. }) | (Self::Script, Value::Integer(0)) => Outcome::Fail,
             (Self::Script, Value::Integer(1..)) => Outcome::Ok,
             (Self::Script, Value::Text(outcome)) => outcome,
-            (Self::Script | Self::Undecidable, _) => Outcome::Info,
+            (Self::Script | Self::Undecidable, _) => Outcome::Undecided,
             (Self::Always, _) | (Self::IfNil, Value::Nil) => Outcome::Ok,
             (Self::IfNil, _) | (_, Value::Nil | Value::List(0)) => Outcome::Fail,
             (Self::Counts(wanted), Value::Integer(count)) => by_count(count.max(0) as u64, wanted),
-            (Self::CountsNew(wanted), Value::Integer(count)) if count as u64 != wanted => Outcome::Info,
+            (Self::CountsNew(wanted), Value::Integer(count)) if count as u64 != wanted => Outcome::Undecided,
             _ => Outcome::Ok,
         }
     }
@@ -76,6 +77,8 @@ pub struct Command {
     /// What the text of a script shows.
     script: Option<WriteChange>,
     line: Line,
+    /// The place of each word after the name.
+    places: Vec<Range<usize>>,
 }
 
 impl Command {
@@ -85,7 +88,8 @@ impl Command {
             self.line.push(&self.name);
         } else if !matches!(self.name.as_str(), "AUTH" | "HELLO") {
             self.line.push(" ");
-            self.line.push(if word.is_empty() { b"\"\"" } else { word });
+            let place = self.line.push_item(if word.is_empty() { b"\"\"" } else { word });
+            self.places.extend((!self.line.is_full()).then_some(place));
         }
         if self.words == 1 && self.name == "EVAL" {
             self.script = change_of_script(word);
@@ -106,7 +110,7 @@ impl Command {
         self.words += 1;
     }
 
-    pub fn send(self, ledger: &mut Ledger) -> Result<(u64, Rule)> {
+    pub fn send(mut self, ledger: &mut Ledger) -> Result<(u64, Rule)> {
         let rule = self.rule()?;
         let access = match rule {
             Rule::Exec => Access::Commit,
@@ -117,7 +121,24 @@ impl Command {
         if matches!(rule, Rule::Multi | Rule::Discard) {
             ledger.in_transaction = rule == Rule::Multi;
         }
+        if let Some((head, width)) = self.layout() {
+            let items = self.places.get(head..).unwrap_or_default().chunks_exact(width);
+            let places = items.map(|words| words[0].start..words[width - 1].end);
+            self.line.batches.push(vec![places.collect()]);
+        }
         Ok((ledger.send(self.line, self.name, access)?, rule))
+    }
+
+    /// For a command with a list, the number of arguments before it, and of words in each item.
+    fn layout(&self) -> Option<(usize, usize)> {
+        Some(match self.name.as_str() {
+            "DEL" | "UNLINK" => (0, 1),
+            "MSET" | "MSETNX" => (0, 2),
+            "HSET" | "HMSET" | "ZADD" => (1 + self.options.len(), 2),
+            "XACK" => (2, 1),
+            name if lists("LPUSH RPUSH LPUSHX RPUSHX SADD SREM ZREM HDEL XDEL PFADD", name) => (1, 1),
+            _ => return None,
+        })
     }
 
     fn change(&self) -> Option<WriteChange> {
@@ -141,7 +162,9 @@ impl Command {
             "SET" | "GETSET" => Rule::Always,
             "ZADD" if has("NX") || has("CH") => Rule::Counts(after_key / 2),
             "ZADD" if !self.options.is_empty() => Rule::CountsNew(after_key / 2),
-            "SADD" | "SREM" | "ZREM" | "HDEL" | "XDEL" => Rule::Counts(after_key),
+            "SADD" | "SREM" | "ZREM" | "HDEL" | "XDEL" | "PFADD" => Rule::Counts(after_key),
+            "DEL" | "UNLINK" => Rule::Counts(after_key + 1),
+            "XACK" => Rule::Counts(after_key.saturating_sub(1)),
             "EVAL" | "EVALSHA" | "FCALL" => Rule::Script,
             // These commands quote a script, and do not run it.
             "SCRIPT" | "FUNCTION" => Rule::Undecidable,
@@ -155,7 +178,7 @@ impl Command {
     }
 
     pub fn held(&self) -> usize {
-        self.line.held()
+        self.line.held() + size_of_val(&self.places[..])
     }
 }
 

@@ -5,6 +5,7 @@
 use super::lexer::{Class, Token};
 use splitbrain_core::added::WriteChange;
 
+pub const CHANGES: &[&str] = &["INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"];
 const ACCUMULATING: &[&str] = &[
     "+",
     "-",
@@ -145,10 +146,10 @@ impl Assignment<'_> {
 }
 
 /// The `WITH` clauses of a statement that change rows, each with its name.
-pub fn changing_clauses<'a>(tokens: &'a [Token<'a>], verbs: &[&str]) -> Vec<(&'a [u8], Clause<'a>)> {
+pub fn changing_clauses<'a>(tokens: &'a [Token<'a>]) -> Vec<(&'a [u8], Clause<'a>)> {
     let mut clauses = Vec::new();
     for (at, run) in tokens.windows(3).enumerate() {
-        if run[0].depth == 0 && run[0].is_any(&["AS", "MATERIALIZED"]) && run[1].is("(") && run[2].is_any(verbs) {
+        if run[0].depth == 0 && run[0].is_any(&["AS", "MATERIALIZED"]) && run[1].is("(") && run[2].is_any(CHANGES) {
             let body = &tokens[at + 2..];
             let length = body.iter().take_while(|token| token.depth > 0).count();
             let is_name = |token: &&Token| token.depth == 0 && !token.is_any(&["AS", "NOT", "MATERIALIZED", "(", ")"]);

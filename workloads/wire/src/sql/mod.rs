@@ -2,11 +2,13 @@
 
 mod change;
 mod lexer;
+mod rows;
 mod statement;
 
 use crate::line::Line;
 pub use lexer::Dialect;
 use lexer::{Class, tokens};
+use rows::Placed;
 pub use statement::{Action, Statement};
 
 /// The statements of a query. A block can contain semicolons, so its statement takes the rest of the query.
@@ -41,13 +43,16 @@ pub fn placeholders(text: &[u8], dialect: Dialect) -> usize {
 /// The statement without comments and with single spaces. `show` appends the parameter of a placeholder.
 pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T, &mut Line)) -> Line {
     let (mut line, mut started, mut spaced) = (Line::default(), false, false);
+    let (mut words, mut places, mut changes) = (Vec::new(), Vec::new(), false);
     for token in tokens(text, dialect) {
         if token.class == Class::Space {
             spaced = started;
             continue;
         }
         line.push(if spaced { " " } else { "" });
+        changes |= !started && (token.is_any(change::CHANGES) || token.is("WITH"));
         (started, spaced) = (true, false);
+        let start = line.text().len();
         match token.class {
             Class::Parameter(index) if index < parameters.len() => show(&parameters[index], &mut line),
             // A pattern would take the digits of `$1` for a value.
@@ -56,8 +61,21 @@ pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T
             _ => line.push(token.name().unwrap_or(token.text)),
         }
         if line.is_full() {
-            break;
+            return line;
         }
+        if changes {
+            words.push(token);
+            places.push(start..line.text().len());
+        }
+    }
+    let placed = Placed {
+        tokens: &words,
+        places: &places,
+        line: line.text(),
+    };
+    match placed.batches() {
+        Some(batches) => line.batches = batches,
+        None => line.is_partial = true,
     }
     line
 }

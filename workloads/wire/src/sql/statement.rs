@@ -1,13 +1,14 @@
 //! What a statement does, and its kind.
 
-use super::change::{Clause, changing_clauses};
+use super::change::{CHANGES, Clause, changing_clauses};
 use super::lexer::{Class, Dialect, Token, tokens};
-use crate::decoder::{Access, Ledger, Result, by_count, lists};
+use super::rows::{Lists, Proof};
+use crate::batch;
+use crate::decoder::{Access, Ledger, Result, lists};
 use crate::event::Outcome;
-use crate::line::{Line, name};
+use crate::line::{Line, MAX_LINE, name};
 use splitbrain_core::added::WriteChange;
 
-const CHANGES: &[&str] = &["INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"];
 const MODIFIERS: &[&str] = &[
     "INTO",
     "FROM",
@@ -27,7 +28,7 @@ const OTHER_VERBS: &str = "CREATE ALTER DROP RENAME TRUNCATE GRANT REVOKE COMMEN
 /// The most tokens outside of parentheses that are kept to classify a statement.
 const MAX_OUTLINE: usize = 4096;
 /// The most tokens of a statement that are read to tell what it changes.
-const MAX_TOKENS: usize = 1 << 19;
+const MAX_TOKENS: usize = MAX_LINE;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Action {
@@ -64,6 +65,9 @@ pub struct Statement {
     hides_changes: bool,
     /// Whether it can contain a write that it does not run, which a pattern would match.
     quotes: bool,
+    proof: Proof,
+    /// The lists in the line that was sent last.
+    lists: Lists,
     kind: String,
 }
 
@@ -112,11 +116,14 @@ impl Statement {
         let changes = (action == Action::Change || hides_changes) && !quotes;
         let all = Vec::from_iter(words(text, dialect).take(if changes { MAX_TOKENS } else { 0 }));
         let is_verb = |token: &Token| main.first().is_some_and(|verb| std::ptr::eq(verb.text, token.text));
-        let outer = all.iter().position(is_verb).filter(|_| verb != "SELECT");
-        let inner = changing_clauses(&all, CHANGES);
+        let start = all.iter().position(is_verb);
+        let outer = start.filter(|_| verb != "SELECT");
+        let inner = changing_clauses(&all);
         let clause = outer.map(|at| Clause(&all[at..])).or(inner.first().map(|it| it.1));
         Self {
             change: clause.map(Clause::change),
+            proof: start.map(|main| Proof::of(&all, main)).unwrap_or_default(),
+            lists: Lists::default(),
             quotes,
             action,
             rows: outline.rows,
@@ -126,7 +133,22 @@ impl Statement {
         }
     }
 
-    pub fn send(&self, line: Line, ledger: &mut Ledger) -> Result<u64> {
+    /// Whether its rows can follow as data.
+    pub fn copies(&self) -> bool {
+        self.action == Action::Change && self.kind.starts_with("COPY ")
+    }
+
+    pub fn send_rows(&self, id: u64, line: Line, ledger: &mut Ledger) -> Result<()> {
+        ledger.add_rows(id, line, self.kind.clone(), Access::Write(self.change))
+    }
+
+    pub fn send(&mut self, mut line: Line, ledger: &mut Ledger) -> Result<u64> {
+        // The file of a `LOAD DATA` is not read.
+        line.is_partial |= self.kind == "LOAD";
+        self.lists = Lists {
+            lengths: line.batches.iter().map(|it| batch::length(it) as u64).collect(),
+            is_cut: line.is_cut(),
+        };
         let access = match self.action {
             Action::Commit => Access::Commit,
             Action::Change | Action::Call | Action::Utility | Action::Opaque => Access::Write(self.change),
@@ -143,12 +165,14 @@ impl Statement {
     /// row says, because a function refuses a write with its result.
     pub fn outcome(&self, rows: Option<u64>, value: Outcome) -> Outcome {
         match (&self.action, rows) {
-            _ if self.quotes => Outcome::Info,
-            (Action::Query, _) | (_, Some(0)) if self.hides_changes => Outcome::Info,
+            _ if self.quotes => Outcome::Undecided,
+            (Action::Query, _) | (_, Some(0)) if self.hides_changes => Outcome::Undecided,
             (Action::Query, Some(1)) => value,
-            (Action::Query, Some(2..)) => Outcome::Info,
-            (Action::Change | Action::Query | Action::Opaque, Some(rows)) => by_count(rows, self.rows),
-            (Action::Change | Action::Opaque, None) => Outcome::Info,
+            (Action::Query, Some(2..)) => Outcome::Undecided,
+            (Action::Change | Action::Query | Action::Opaque, Some(rows)) => {
+                self.proof.outcome(rows, self.rows, &self.lists)
+            }
+            (Action::Change | Action::Opaque, None) => Outcome::Undecided,
             _ => Outcome::Ok,
         }
     }

@@ -1,4 +1,8 @@
-use super::{Talk, zlib};
+use super::{Talk, outcomes, zlib};
+use flate2::write::{DeflateEncoder, GzEncoder};
+use std::io::Write;
+
+const DUPLICATE: &[u8] = br#"{"status": "duplicate"}"#;
 
 pub fn post(headers: &str, body: &[u8]) -> Talk {
     let head = "POST /secret?a=secret HTTP/1.1\r\nHost: api.test\r\nAuthorization: secret\r\n";
@@ -22,29 +26,70 @@ fn chunked() -> Talk {
         ))
 }
 
+/// The answer has two chunks.
+fn encoded(encoding: &str, body: &[u8]) -> Talk {
+    let head = format!("HTTP/1.1 200 OK\r\nContent-Encoding: {encoding}\r\nTransfer-Encoding: chunked\r\n\r\n");
+    let chunk = |talk: Talk, part: &[u8]| talk.server(format!("{:x}\r\n", part.len())).server(part).server("\r\n");
+    [&body[..3], &body[3..], b""]
+        .into_iter()
+        .fold(post("", b"a").server(head), chunk)
+}
+
 pub fn talks() -> Vec<Talk> {
+    let mut gzip = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    let mut raw = DeflateEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(DUPLICATE).and(raw.write_all(DUPLICATE)).unwrap();
     let sent = || post("", b"secret");
     let partial = || Talk::default().client("PUT / HTTP/1.1\r\nContent-Length: 2\r\n\r\n1");
     vec![
         Talk::default()
             .client("POST /v3/kv/txn HTTP/1.1\r\n\r\n")
             .server(answer(200, "{}"))
-            .gives("Info"),
+            .gives("Undecided"),
         sent().server(answer(201, "done")).server(answer(408, "")).gives("Ok"),
         sent().server(answer(412, "")).gives("Fail"),
         sent().server(answer(200, "false")).gives("Fail"),
-        sent().server(answer(200, r#"{"ok": false}"#)).gives("Info"),
-        sent().server(answer(200, r#"{"status": "DUPLICATE"}"#)).gives("Info"),
-        sent().server(answer(200, r#"{"error": {"code": 7}}"#)).gives("Info"),
-        sent().server(answer(200, "stale token")).gives("Info"),
+        sent().server(answer(200, r#"{"ok": false}"#)).gives("Undecided"),
+        sent().server(answer(200, r#"{"status": "DUPLICATE"}"#)).gives("Fail"),
+        sent()
+            .server(answer(200, r#"{"error": {"code": 7}}"#))
+            .gives("Undecided"),
+        sent().server(answer(200, "stale token")).gives("Fail"),
+        sent()
+            .server(answer(200, r#"{"ok": false, "error": "duplicate order"}"#))
+            .gives("Fail"),
+        sent()
+            .server(answer(200, r#"{"inserted": 1, "duplicates": 1}"#))
+            .gives("Undecided"),
+        sent()
+            .server(answer(200, r#"{"inserted": 2, "duplicates": 0}"#))
+            .gives("Ok"),
+        sent()
+            .server(answer(200, r#"[{"status": "done"}, {"status": "skipped"}]"#))
+            .gives("Undecided"),
+        post("", br#"{"a": [{"b": 1}, 2], "idempotency_key": "secret"}"#)
+            .server(answer(200, ""))
+            .gives("Ok"),
+        post("", DUPLICATE).server(answer(200, "duplicate")).gives("Undecided"),
+        encoded("gzip", &gzip.finish().unwrap()).gives("Fail"),
+        encoded("deflate", &zlib(DUPLICATE)).gives("Fail"),
+        encoded("deflate", &raw.finish().unwrap()).gives("Fail"),
+        encoded("zstd", &zstd::encode_all(DUPLICATE, 1).unwrap()).gives("Fail"),
+        encoded("identity", DUPLICATE).gives("Fail"),
+        encoded("deflate", &zlib(b"done")).gives("Ok"),
+        encoded("br", b"unread").gives("Undecided"),
+        sent().server("HTTP/1.0 200 OK\r\n\r\n").server(DUPLICATE).gives("Fail"),
+        sent()
+            .server("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\ndupl")
+            .gives("Info"),
         sent()
             .server(answer(200, r#"{"errors": [], "error": null, "paid": false}"#))
             .gives("Ok"),
         sent().server(answer(504, "")).gives("Info"),
-        sent().server(answer(303, "")).gives("Info"),
+        sent().server(answer(303, "")).gives("Undecided"),
         sent()
             .server("HTTP/1.1 200 OK\r\nIdempotent-Replayed: true\r\n\r\n")
-            .gives("Info"),
+            .gives("Fail"),
         sent().server("HTTP/1.0 200 OK\r\n\r\nuntil the end").gives("Ok"),
         sent().server(answer(101, "")).gives("Info UnknownProtocol"),
         Talk { joined: true, ..sent() }.server(answer(200, "")).gives("Ok"),
@@ -77,10 +122,29 @@ fn a_kind_shows_that_there_is_an_idempotency_key() {
     for (header, kind) in [
         ("Idempotency-Key: secret\r\n", "POST api.test (idempotency key)"),
         ("x-idempotency-key: secret\r\n", "POST api.test (idempotency key)"),
+        ("PayPal-Request-Id: secret\r\n", "POST api.test (idempotency key)"),
+        ("Idempotence-Key: secret\r\n", "POST api.test (idempotency key)"),
+        ("X-Request-Id: secret\r\n", "POST api.test"),
         ("Idempotency-Key:\r\n", "POST api.test"),
     ] {
         let request = &post(header, b"a").requests()[0];
         assert_eq!(request.line, "POST api.test/secret?a=secret a");
         assert_eq!(request.kind, kind);
     }
+}
+
+#[test]
+fn a_body_can_have_the_idempotency_key() {
+    let key = |body: &str| post("", body.as_bytes()).requests()[0].idempotency_key;
+    let seven = key(r#"{"a": [1, 2], "idempotency_key": "7"}"#);
+    assert!(seven.is_some() && seven != key(r#"{"idempotencyKey": "8"}"#));
+    assert_eq!(seven, key("a=1&MessageDeduplicationId=7"));
+    assert_eq!([key(r#"{"idempotency_key": null}"#), key("idempotent=1")], [None; 2]);
+}
+
+#[test]
+fn a_long_answer_proves_a_request_but_not_each_of_its_rows() {
+    let long = answer(200, &"x".repeat(70_000));
+    assert_eq!(outcomes(&post("", b"1").server(&long).events(999)), "Ok");
+    assert_eq!(outcomes(&post("", b"[1, 2]").server(&long).events(999)), "Partial");
 }

@@ -1,5 +1,6 @@
 //! Each protocol has a list of conversations with their outcomes. The fuzz test damages the same conversations.
 
+mod batches;
 mod changes;
 mod etcd;
 mod fuzz;
@@ -95,8 +96,10 @@ fn outcomes(events: &[Event]) -> String {
                 assert_eq!(request.id, words.len() as u64);
                 assert!(request.line.len() <= MAX_LINE && request.kind.len() < 300);
                 assert!(!request.line.contains(char::is_control) && !request.kind.contains(char::is_control));
+                assert!(request.rows().all(|row| row.len() <= request.line.len()));
                 words.push(None);
             }
+            Event::Continued(request) => assert_eq!(words[request.id as usize], None),
             Event::Settled(settled) => {
                 assert!(
                     settled
@@ -148,13 +151,22 @@ fn talks() -> Vec<Talk> {
 
 #[test]
 fn each_conversation_has_its_outcomes_in_segments_of_any_size() {
+    let mut wrong = Vec::new();
     for talk in talks() {
         let events = talk.events(usize::MAX);
-        assert_eq!(outcomes(&events), talk.expected, "{:#?}", talk.lines());
+        if outcomes(&events) != talk.expected {
+            wrong.push(format!(
+                "{} instead of {}: {:?}",
+                outcomes(&events),
+                talk.expected,
+                talk.lines()
+            ));
+        }
         for segment in [1, 2, 7] {
             assert_eq!(talk.events(segment), events);
         }
     }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[test]
@@ -221,6 +233,7 @@ fn memory_is_limited() {
 fn a_long_line_does_not_end_inside_a_value() {
     for padding in 0..8 {
         let body = "x".repeat(padding) + &" 1234567".repeat(MAX_LINE / 8);
-        assert!(http::post("", body.as_bytes()).lines()[0].ends_with(" 1234567"));
+        let request = &http::post("", body.as_bytes()).requests()[0];
+        assert!(request.is_cut && request.line.ends_with(" 1234567"));
     }
 }

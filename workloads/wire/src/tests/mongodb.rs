@@ -32,7 +32,7 @@ impl Talk {
         self.ask(RawDocumentBuf::try_from(&command).unwrap())
     }
 
-    fn changed(self, count: i32) -> Self {
+    pub fn changed(self, count: i32) -> Self {
         self.reply(rawdoc! { "ok": 1.0, "n": count })
     }
 }
@@ -80,6 +80,11 @@ fn bulk() -> Talk {
 pub fn talks() -> Vec<Talk> {
     let duplicate = |count: i32| rawdoc! { "ok": 1, "n": count, "writeErrors": [{ "index": 1, "code": 11000 }] };
     let update = || start().ask(rawdoc! { "update": "t", "updates": [{ "q": { "a": "secret" } }] });
+    let updates = |modified: i32| {
+        start()
+            .ask(rawdoc! { "update": "t", "updates": [{}, {}, {}] })
+            .reply(rawdoc! { "ok": 1, "nModified": modified, "upserted": [{ "index": 1 }] })
+    };
     let modify = |update: RawDocumentBuf, count: i32| {
         start()
             .ask(rawdoc! { "findAndModify": "t", "update": update })
@@ -106,6 +111,9 @@ pub fn talks() -> Vec<Talk> {
             .reply(rawdoc! { "ok": 1, "nModified": 1, "retriedStmtIds": [0] })
             .gives("Ok Info"),
         update().reply(rawdoc! { "ok": 0, "code": 11602 }).gives("Ok Info"),
+        updates(0).gives("Ok Fail Ok Fail"),
+        updates(1).gives("Ok Undecided Ok Undecided"),
+        updates(2).gives("Ok Ok Ok Ok"),
         modify(rawdoc! { "$set": {} }, 1).gives("Ok Ok"),
         modify(rawdoc! { "$set": {} }, 0).gives("Ok Fail"),
         modify(rawdoc! { "$setOnInsert": {} }, 1).gives("Ok Fail"),

@@ -107,9 +107,25 @@ pub fn talks() -> Vec<Talk> {
             .sql("SELECT f(); SELECT f()")
             .row(b"\x02-1", MORE)
             .row(b"\0", IDLE)
-            .gives("Info Info"),
+            .gives("Undecided Undecided"),
         upsert(0).ok(1, IDLE).gives("Ok"),
-        upsert(2).ok(1, IDLE).gives("Info"),
+        upsert(2).ok(1, IDLE).gives("Undecided"),
+        start(2)
+            .sql("@ ON DUPLICATE KEY UPDATE a = a + 1")
+            .ok(1, IDLE)
+            .gives("Ok"),
+        start(2)
+            .sql("@, (2) ON DUPLICATE KEY UPDATE a = a + 1")
+            .ok(3, IDLE)
+            .gives("Ok"),
+        start(0)
+            .sql("@, (2) ON DUPLICATE KEY UPDATE a = 1")
+            .ok(2, IDLE)
+            .gives("Partial"),
+        start(0)
+            .sql("INSERT IGNORE INTO t VALUES (1), (2)")
+            .ok(1, IDLE)
+            .gives("Partial"),
         upsert(2).ok(2, IDLE).gives("Ok"),
         open().gives("Info"),
         open().sql("COMMIT").error(1180).gives("Info Info"),

@@ -60,6 +60,11 @@ impl Talk {
     }
 }
 
+pub fn copy(statement: &str, pieces: &[&str]) -> Talk {
+    let talk = (pieces.iter()).fold(query(statement, "G"), |talk, piece| talk.client(message(b'd', piece)));
+    talk.client(answers("c")).server(answers("COPY 2, I"))
+}
+
 fn binary() -> Talk {
     let types = [21_u32, 25, 1700, 1184, 2950, 1007].map(u32::to_be_bytes).concat();
     let array = [1_u32, 0, 23, 2, 1, 4, 7, u32::MAX].map(u32::to_be_bytes).concat();
@@ -100,12 +105,12 @@ pub fn talks() -> Vec<Talk> {
             "@, (2) ON CONFLICT (a) DO NOTHING; @ ON CONFLICT (a) DO NOTHING",
             "W, W, I",
         )
-        .gives("Info Ok"),
+        .gives("Partial Ok"),
         query("SELECT f(1); SELECT f(2)", "=f, SELECT 1, =t, SELECT 1, I").gives("Fail Ok"),
-        query("SELECT f(); SELECT * FROM g()", "=x, SELECT 1, SELECT 1, I").gives("Info Info"),
-        query("WITH w AS (@ RETURNING a) SELECT count(*) FROM w", "SELECT 1, I").gives("Info"),
+        query("SELECT f(); SELECT * FROM g()", "=x, SELECT 1, SELECT 1, I").gives("Undecided Undecided"),
+        query("WITH w AS (@ RETURNING a) SELECT count(*) FROM w", "SELECT 1, I").gives("Undecided"),
         query("WITH w AS (@ RETURNING a) SELECT a FROM w", "=0, SELECT 1, I").gives("Ok"),
-        query("PREPARE p AS @; EXPLAIN @; EXECUTE p", "PREPARE, EXPLAIN, W, I").gives("Info Info Ok"),
+        query("PREPARE p AS @; EXPLAIN @; EXECUTE p", "PREPARE, EXPLAIN, W, I").gives("Undecided Undecided Ok"),
         query("CREATE FUNCTION f() BEGIN ATOMIC @; END; @", "CREATE FUNCTION, W, I").gives("Info"),
         open().gives("Ok Info"),
         open().query("COMMIT AND CHAIN", "COMMIT, T").gives("Ok Ok Ok"),
@@ -146,6 +151,17 @@ pub fn talks() -> Vec<Talk> {
             .sync("COPY 1, I")
             .query("@", "W, I")
             .gives("Ok Ok"),
+        copy("COPY t FROM STDIN CSV", &["secret\n", "2\n"]).gives("Ok"),
+        query(
+            "INSERT INTO t SELECT * FROM unnest(ARRAY[1, 2], '{3,4}') ON CONFLICT DO NOTHING",
+            "W, I",
+        )
+        .gives("Partial"),
+        query(
+            "WITH a AS (DELETE FROM t WHERE id IN (1, 2)) UPDATE u SET b = b + 1",
+            "W, I",
+        )
+        .gives("Partial"),
         binary().sync("2, CALL, I").gives("Ok"),
         joined()
             .query("BEGIN", "BEGIN, T")

@@ -24,15 +24,16 @@ pub fn talks() -> Vec<Talk> {
             "_ $1 b $1 b _",
         )
         .gives("Ok Fail Ok Fail"),
-        talk("SADD s a, SADD s a b, HSET h a b, LPOP l", ":0 :1 :0 $-1").gives("Fail Info Ok Fail"),
+        talk("SADD s a, SADD s a b, HSET h a b, LPOP l", ":0 :1 :0 $-1").gives("Fail Partial Ok Fail"),
+        talk("DEL a b, DEL a b, XACK s g 1 2, XACK s g 1", ":1 :2 :1 :1").gives("Partial Ok Partial Ok"),
         talk(
             "ZADD z 1 NX, ZADD z NX 1 a, ZADD z GT 1 a, ZADD z GT CH 1 a",
             ":0 :0 :0 :1",
         )
-        .gives("Ok Fail Info Ok"),
+        .gives("Ok Fail Undecided Ok"),
         talk("EVALSHA f 0, EVAL secret 0, EVALSHA f 0", "-NOSCRIPT :1 :0").gives("Fail Ok Fail"),
-        talk("EVAL s 0, EVAL s 0, SCRIPT LOAD s", "$-1 -ERR $1 f").gives("Info Info Info"),
-        talk("EVAL s 0, EVAL s 0, EVAL s 0, EVAL s 0", "+OK $1 7 +STALE *2 :0 :7").gives("Ok Ok Info Info"),
+        talk("EVAL s 0, EVAL s 0, SCRIPT LOAD s", "$-1 -ERR $1 f").gives("Undecided Info Undecided"),
+        talk("EVAL s 0, EVAL s 0, EVAL s 0, EVAL s 0", "+OK $1 7 +STALE *2 :0 :7").gives("Ok Ok Undecided Undecided"),
         talk(multi, "+OK +QUEUED +QUEUED *2 :1 :0").gives("Ok Ok Fail Ok"),
         talk(multi, "+OK +QUEUED +QUEUED *-1").gives("Ok Fail Fail Fail"),
         talk(multi, "+OK +QUEUED -ERR -EXECABORT").gives("Ok Fail Fail Fail"),

@@ -1,25 +1,23 @@
-//! HTTP/1.0 and HTTP/1.1. The server answers in order, and the status decides the outcome.
+//! HTTP/1.0 and HTTP/1.1. The server answers in order, and the status and the body decide the outcome.
+
+mod answer;
+mod request;
 
 use crate::compression::Compression;
-use crate::cursor::{MAX_HEAD, decimal, find, first_line};
-use crate::decoder::{Access, Decoder, Ledger, MALFORMED, MAX_MESSAGE, Result, lists};
+use crate::cursor::{MAX_HEAD, decimal, first_line};
+use crate::decoder::{Access, Decoder, Ledger, MALFORMED, MAX_MESSAGE, Result};
 use crate::etcd::{Call, Message, Method};
 use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::{Line, MAX_LINE, name};
 use httparse::{EMPTY_HEADER, Header, Status};
-use serde_json::Value;
 use splitbrain_core::added::WriteChange;
 use std::collections::VecDeque;
 
 const MAX_HEADERS: usize = 128;
 /// Length up to which the body of a successful answer is read, because it may be a refusal.
-const MAX_REFUSAL: u64 = 1024;
-/// The headers, the parameters and the fields of a body with which a write states a condition.
-const CONDITION_HEADERS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];
-const CONDITION_PARAMETERS: &str = "acquire release cas prevExist prevValue prevIndex ifGenerationMatch if_seq_no";
-const CONDITION_FIELDS: [&[u8]; 2] = [b"\"resourceVersion\"", b"\"ConditionExpression\""];
-/// The services at the gateway of etcd. Each of their calls is a `POST`, whatever it does.
-const ETCD_SERVICES: &str = "kv lease lock election watch maintenance";
+const MAX_ANSWER: usize = 64 << 10;
+/// An answer that breaks off after more bytes than these is taken for no refusal.
+const MAX_REFUSAL: usize = 1024;
 
 /// The place in the messages of one direction.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -80,6 +78,10 @@ enum Answer {
     WithoutBody,
     /// A refusal also has the status 200, as in GraphQL.
     Undecided,
+    /// A part of a long body can refuse a row.
+    OfBatch,
+    /// The request has a word of refusal, which the answer may only repeat.
+    MayEcho,
 }
 
 enum Expected {
@@ -98,11 +100,52 @@ struct Upload {
     body: Vec<u8>,
 }
 
+/// An answer whose body is arriving.
+struct Download {
+    expected: Expected,
+    /// What the head says.
+    outcome: Outcome,
+    compression: Result<Option<Compression>>,
+    body: Vec<u8>,
+    ends_with_connection: bool,
+}
+
+impl Download {
+    fn settle(self, is_complete: bool, ledger: &mut Ledger) {
+        let body = match self.compression {
+            Ok(Some(compression)) if !self.body.is_empty() => compression.expand_body(&self.body).ok(),
+            Err(_) if !self.body.is_empty() => None,
+            _ => Some(self.body),
+        };
+        let body = body.filter(|_| is_complete);
+        match self.expected {
+            Expected::Etcd(call) => {
+                let response = serde_json::from_slice(&body.unwrap_or_default()).unwrap_or_default();
+                call.settle(
+                    (self.outcome == Outcome::Ok).then_some(Message::Json(&response)),
+                    ledger,
+                );
+            }
+            Expected::Status(id, _) if self.outcome != Outcome::Ok => ledger.settle(id, self.outcome),
+            Expected::Status(id, kind) => {
+                let outcome = match (kind, body.as_deref().map(answer::outcome)) {
+                    (Answer::Undecided, _) | (Answer::MayEcho, Some(Outcome::Fail)) => Outcome::Undecided,
+                    (Answer::OfBatch, None) if !is_complete => Outcome::Partial,
+                    (_, None) if !is_complete => Outcome::Ok,
+                    (_, outcome) => outcome.unwrap_or(Outcome::Undecided),
+                };
+                ledger.settle(id, outcome);
+            }
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct Http {
     client: Place,
     server: Place,
     upload: Option<Upload>,
+    download: Option<Download>,
     /// Each unanswered request.
     expected: VecDeque<Expected>,
 }
@@ -111,7 +154,7 @@ impl Decoder for Http {
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
         let length = match direction {
             Direction::ToClient if self.server == Place::Head => return self.answer(bytes, ledger),
-            Direction::ToClient => return Ok(self.server.advance(bytes)?.0),
+            Direction::ToClient => return self.answer_body(bytes, ledger),
             Direction::ToServer if self.client == Place::Head => self.request(bytes)?,
             Direction::ToServer => self.request_body(bytes)?,
         };
@@ -121,13 +164,24 @@ impl Decoder for Http {
         Ok(length)
     }
 
+    fn close(&mut self, ledger: &mut Ledger) {
+        if let Some(download) = self
+            .download
+            .take_if(|it| it.ends_with_connection || it.body.len() > MAX_REFUSAL)
+        {
+            let is_complete = download.ends_with_connection;
+            download.settle(is_complete, ledger);
+        }
+    }
+
     fn held(&self) -> usize {
+        let download = self.download.as_ref().map_or(0, |it| it.body.capacity());
         let upload = self
             .upload
             .iter()
             .map(|upload| upload.line.held() + upload.body.capacity());
         // A transaction of etcd that only reads has no open request.
-        upload.sum::<usize>() + self.expected.len() * size_of::<Expected>()
+        upload.sum::<usize>() + download + self.expected.len() * size_of::<Expected>()
     }
 }
 
@@ -144,36 +198,22 @@ impl Http {
         if let Some(url) = path.strip_prefix("http://") {
             path = &url[url.find(['/', '?']).unwrap_or(url.len())..];
         }
-        let mut kind = format!(
+        let kind = format!(
             "{} {}",
             name(method.as_bytes()),
             name(header(request.headers, "host").unwrap_or_default())
         );
-        let compression = match header(request.headers, "content-encoding")
-            .map(<[u8]>::to_ascii_lowercase)
-            .as_deref()
-        {
-            Some(b"gzip") => Some(Compression::Gzip),
-            Some(b"deflate") => Some(Compression::Zlib),
-            Some(b"zstd") => Some(Compression::Zstd),
-            Some(b"snappy") => Some(Compression::Snappy),
-            Some(b"br" | b"compress") => return Err(Unreadable::Compressed),
-            _ => None,
-        };
+        let compression = compression(request.headers)?;
         self.client = Place::after(request.headers)?.unwrap_or_default();
         let answer = match path.split('?').next().unwrap_or_default() {
             _ if method == "HEAD" => Answer::WithoutBody,
             path if path.ends_with("/kv/txn") || path.ends_with("/graphql") => Answer::Undecided,
             _ => Answer::Ordinary,
         };
-        let line = Line::of(format!("{kind}{path}"));
-        let has = |key: &str| header(request.headers, key).is_some_and(|value| !value.is_empty());
-        let is_keyed = has("idempotency-key") || has("x-idempotency-key");
-        if is_keyed {
-            kind.push_str(" (idempotency key)");
-        }
+        let mut line = Line::of(format!("{kind}{path}"));
+        line.idempotency_key = request::key_in_head(path, request.headers);
         self.upload = Some(Upload {
-            access: access(method, path, request.headers, is_keyed),
+            access: request::access(method, path, request.headers),
             answer,
             etcd: Method::at(path),
             kind,
@@ -191,7 +231,7 @@ impl Http {
                 compression: None,
                 body,
                 ..
-            }) => body.extend(content.iter().take(MAX_LINE - body.len())),
+            }) => body.extend_from_slice(&content[..content.len().min(MAX_LINE - body.len())]),
             Some(Upload { body, .. }) if body.len() + content.len() > MAX_MESSAGE => return Err(Unreadable::Limit),
             Some(Upload { body, .. }) => body.extend_from_slice(content),
             None => {}
@@ -206,23 +246,32 @@ impl Http {
             let call = Call::send(method, Message::Json(&request), ledger)?;
             self.expected.push_back(Expected::Etcd(call));
             return Ok(());
-        } else if !upload.body.is_empty() {
-            upload.line.push(" ");
+        }
+        let (line, kind, answer) = (&mut upload.line, &mut upload.kind, &mut upload.answer);
+        if !upload.body.is_empty() {
             let body = match upload.compression {
-                Some(compression) => compression.expand(&upload.body)?,
+                Some(compression) => compression.expand_body(&upload.body)?,
                 None => upload.body,
             };
-            if let Access::Write(Some(change)) = &mut upload.access
-                && CONDITION_FIELDS.iter().any(|field| find(&body, field).is_some())
-            {
-                *change = with_condition(*change);
+            upload.access = request::access_with_body(upload.access, &body[..body.len().min(MAX_LINE)]);
+            line.push(" ");
+            let start = line.push_item(body).start;
+            line.idempotency_key = line.idempotency_key.or(request::key_in_body(&line.text()[start..]));
+            line.batches = request::batches(line.text(), start);
+            if *answer == Answer::Ordinary && line.batches.iter().any(|it| crate::batch::length(it) > 1) {
+                *answer = Answer::OfBatch;
+            } else if *answer == Answer::Ordinary && answer::has_refusal(&line.text()[start..]) {
+                *answer = Answer::MayEcho;
             }
-            upload.line.push(body);
         }
-        self.expected.push_back(Expected::Status(
-            ledger.send(upload.line, upload.kind, upload.access)?,
-            upload.answer,
-        ));
+        if line.idempotency_key.is_some() {
+            kind.push_str(" (idempotency key)");
+            if upload.access == Access::Write(Some(WriteChange::Addition)) {
+                upload.access = Access::Write(Some(WriteChange::Overwrite));
+            }
+        }
+        let id = ledger.send(upload.line, upload.kind, upload.access)?;
+        self.expected.push_back(Expected::Status(id, upload.answer));
         Ok(())
     }
 
@@ -237,97 +286,78 @@ impl Http {
             Some(100..200) => return Ok(length),
             Some(status) => status,
         };
-        let place = match (status, self.expected.front()) {
+        self.server = match (status, self.expected.front()) {
             (204 | 304, _) | (_, Some(Expected::Status(_, Answer::WithoutBody))) => Place::Head,
             _ => Place::after(response.headers)?.unwrap_or(Place::Body(u64::MAX)),
         };
-        let short = match (status, place) {
-            (200..=299, Place::Body(size @ ..=MAX_REFUSAL)) => size as usize,
-            _ => 0,
-        };
-        let Some(body) = bytes.get(length..length + short) else {
-            return Ok(0);
+        let is_replay = |it: &Header| {
+            let name = it.name.to_ascii_lowercase();
+            name.contains("idempoten") && name.contains("replay") && it.value.eq_ignore_ascii_case(b"true")
         };
         let mut outcome = match status {
-            // Consul refuses a conditional write in this way.
-            200..=299 if body.trim_ascii() == b"false" => Outcome::Fail,
-            _ if header(response.headers, "idempotent-replayed") == Some(b"true") => Outcome::Info,
-            200..=206 if !may_refuse(body) => Outcome::Ok,
+            _ if response.headers.iter().any(is_replay) => Outcome::Fail,
+            200..=206 => Outcome::Ok,
             301 | 304 | 307 | 308 | 400..=407 | 409..=498 | 501 => Outcome::Fail,
+            207..=399 => Outcome::Undecided,
             _ => Outcome::Info,
         };
         // The server has answered before the end of the body.
-        if let Some(upload) = self.upload.take_if(|_| self.expected.is_empty()) {
-            self.send(
-                Upload {
-                    body: Vec::new(),
-                    ..upload
-                },
-                ledger,
-            )?;
-            outcome = if outcome == Outcome::Ok { Outcome::Info } else { outcome };
+        if let Some(mut upload) = self.upload.take_if(|_| self.expected.is_empty()) {
+            upload.body.clear();
+            self.send(upload, ledger)?;
+            outcome = if outcome == Outcome::Ok {
+                Outcome::Undecided
+            } else {
+                outcome
+            };
         }
-        match self.expected.pop_front() {
-            Some(Expected::Status(id, Answer::Undecided)) if outcome == Outcome::Ok => ledger.settle(id, Outcome::Info),
-            Some(Expected::Status(id, _)) => ledger.settle(id, outcome),
-            Some(Expected::Etcd(call)) => {
-                let response = serde_json::from_slice(body).unwrap_or_default();
-                call.settle((status == 200).then_some(Message::Json(&response)), ledger);
-            }
+        let Some(expected) = self.expected.pop_front() else {
             // The server closes an idle connection.
-            None if status == 408 => {}
-            None => return Err(MALFORMED),
+            return if status == 408 { Ok(length) } else { Err(MALFORMED) };
+        };
+        let download = Download {
+            expected,
+            outcome,
+            compression: compression(response.headers),
+            body: Vec::new(),
+            ends_with_connection: self.server == Place::Body(u64::MAX),
+        };
+        let is_stream = header(response.headers, "content-type").is_some_and(|it| it.starts_with(b"text/event-stream"));
+        match outcome == Outcome::Ok && self.server != Place::Head && !is_stream {
+            true => self.download = Some(download),
+            false => download.settle(true, ledger),
         }
-        self.server = place;
+        Ok(length)
+    }
+
+    fn answer_body(&mut self, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
+        let (length, content) = self.server.advance(bytes)?;
+        if let Some(Download { body, .. }) = &mut self.download {
+            body.extend(content.iter().take(MAX_ANSWER + 1 - body.len()));
+        }
+        if let Some(download) = self
+            .download
+            .take_if(|it| self.server == Place::Head || it.body.len() > MAX_ANSWER)
+        {
+            let is_complete = download.body.len() <= MAX_ANSWER;
+            download.settle(is_complete, ledger);
+        }
         Ok(length)
     }
 }
 
-fn access(method: &str, path: &str, headers: &[Header], is_keyed: bool) -> Access {
-    let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    let service = path.strip_prefix("/v3/").and_then(|rest| rest.split('/').next());
-    let change = match method {
-        "GET" | "HEAD" | "OPTIONS" | "TRACE" => return Access::Read,
-        "POST" if service.is_some_and(|service| lists(ETCD_SERVICES, service)) => return Access::Write(None),
-        "POST" if !is_keyed => WriteChange::Addition,
-        "POST" | "PUT" | "PATCH" => WriteChange::Overwrite,
-        "DELETE" => WriteChange::Conditional,
-        _ => return Access::Write(None),
-    };
-    let mut parameters = query.split('&').filter_map(|pair| pair.split_once('='));
-    let has_condition = CONDITION_HEADERS.iter().any(|name| header(headers, name).is_some())
-        || parameters.any(|(name, _)| lists(CONDITION_PARAMETERS, name));
-    Access::Write(Some(if has_condition { with_condition(change) } else { change }))
-}
-
-fn with_condition(change: WriteChange) -> WriteChange {
-    match change.adds() {
-        true => WriteChange::ConditionalAddition,
-        false => WriteChange::Conditional,
+fn compression(headers: &[Header]) -> Result<Option<Compression>> {
+    match header(headers, "content-encoding")
+        .map(<[u8]>::to_ascii_lowercase)
+        .as_deref()
+    {
+        Some(b"gzip" | b"x-gzip") => Ok(Some(Compression::Gzip)),
+        Some(b"deflate") => Ok(Some(Compression::Zlib)),
+        Some(b"zstd") => Ok(Some(Compression::Zstd)),
+        Some(b"snappy") => Ok(Some(Compression::Snappy)),
+        Some(b"br" | b"compress") => Err(Unreadable::Compressed),
+        _ => Ok(None),
     }
-}
-
-/// Returns `true` for a body such as `{"ok": false}`, with which services refuse a write despite their status.
-fn may_refuse(body: &[u8]) -> bool {
-    let is_refusal = |word: &str| {
-        let words = "conflict denied duplicate error errors fail failed ignored refused rejected skipped stale";
-        lists(words, &word.to_ascii_lowercase())
-    };
-    let Ok(Value::Object(fields)) = serde_json::from_slice(body) else {
-        return str::from_utf8(body).is_ok_and(|text| text.split([' ', ':', '\r', '\n']).take(1).any(is_refusal));
-    };
-    fields.iter().any(|(key, value)| match value {
-        Value::Bool(false) => lists(
-            "accepted applied created ok succeeded success",
-            &key.to_ascii_lowercase(),
-        ),
-        Value::Bool(true) => is_refusal(key),
-        Value::String(text) if lists("result status", key) => is_refusal(text),
-        Value::String(text) => is_refusal(key) && !text.is_empty(),
-        Value::Array(items) => is_refusal(key) && !items.is_empty(),
-        Value::Object(items) => is_refusal(key) && !items.is_empty(),
-        Value::Null | Value::Number(_) => false,
-    })
 }
 
 fn header<'a>(headers: &[Header<'a>], name: &str) -> Option<&'a [u8]> {
