@@ -21,7 +21,7 @@ pub const PREFLIGHT_INCARNATION: u32 = 0;
 /// File that the backend writes to a host before the host's processes start.
 #[derive(Clone, Debug)]
 pub struct HostFile {
-    /// File name, relative to the working directory of the host's processes.
+    /// File name, relative to the working directory of the host's processes. It can have one folder.
     pub name: String,
     /// File content.
     pub content: Vec<u8>,
@@ -33,6 +33,12 @@ impl HostFile {
     /// Writes the file into `dir`. If `append` is true, adds the content to the end of an existing file.
     pub fn write(&self, dir: &Path, append: bool) -> std::io::Result<()> {
         std::fs::create_dir_all(dir)?;
+        // The processes of the host run as the owner of the directory.
+        let owner = dir.metadata()?;
+        if let Some(folder) = dir.join(&self.name).parent().filter(|folder| !folder.exists()) {
+            std::fs::create_dir(folder)?;
+            std::os::unix::fs::chown(folder, Some(owner.uid()), Some(owner.gid())).ok();
+        }
         let mode = if self.executable { 0o755 } else { 0o644 };
         let mut file = std::fs::File::options()
             .create(true)
@@ -41,8 +47,6 @@ impl HostFile {
             .append(append)
             .mode(mode)
             .open(dir.join(&self.name))?;
-        // The processes of the host run as the owner of the directory.
-        let owner = dir.metadata()?;
         std::os::unix::fs::fchown(&file, Some(owner.uid()), Some(owner.gid())).ok();
         file.write_all(&self.content)
     }

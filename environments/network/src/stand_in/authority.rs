@@ -84,7 +84,7 @@ impl Acceptor {
     pub fn accept(&self, socket: TcpStream) -> io::Result<SslStream<TcpStream>> {
         // A client can send its alert without encryption, which then looks like a damaged record.
         let is_refusal = |text: &str| text.contains("SSL routines") && !text.contains("unexpected eof");
-        let why = "TLS has failed, so the program may not trust the authority of the run";
+        let why = "TLS has failed, so the program may not trust the authority of the run: see `splitbrain man outside`";
         self.0
             .accept(socket)
             .map_err(|error| match is_refusal(&error.to_string()) {

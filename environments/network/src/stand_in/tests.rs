@@ -100,8 +100,9 @@ fn the_relay_delivers_early_reports_and_names_its_own_end() {
 #[test]
 fn a_program_keeps_its_own_authorities_and_options() {
     let own = json!({"NODE_EXTRA_CA_CERTS": "/db.pem", "SSL_CERT_FILE": "/etc/ssl/cert.pem",
-        "JAVA_TOOL_OPTIONS": "-Xmx1g"});
+        "JAVA_TOOL_OPTIONS": "-Xmx1g", "PYTHONPATH": "lib"});
     let added = std::collections::BTreeMap::from_iter(variables("/f", |name| own[name].as_str().map(String::from)));
     assert!(!added.contains_key("NODE_EXTRA_CA_CERTS") && added["SSL_CERT_FILE"].starts_with("/f/"));
     assert!(added["JAVA_TOOL_OPTIONS"].ends_with(".jks -Xmx1g"));
+    assert_eq!(added["PYTHONPATH"], "/f/.splitbrain-python:lib");
 }

@@ -6,7 +6,12 @@ use std::io;
 const BUNDLE: &str = ".splitbrain-trust.pem";
 const JAVA_STORE: &str = ".splitbrain-trust.jks";
 const JAVA_OPTIONS: &str = "JAVA_TOOL_OPTIONS";
-const BUNDLE_VARIABLES: &str = "SSL_CERT_FILE REQUESTS_CA_BUNDLE CURL_CA_BUNDLE AWS_CA_BUNDLE NODE_EXTRA_CA_CERTS";
+const BUNDLE_VARIABLES: &str =
+    "SSL_CERT_FILE REQUESTS_CA_BUNDLE CURL_CA_BUNDLE AWS_CA_BUNDLE HTTPLIB2_CA_CERTS NODE_EXTRA_CA_CERTS";
+/// Folder with the module that reaches the SDKs of Python which name their own bundle.
+const PYTHON_FOLDER: &str = ".splitbrain-python";
+const PYTHON_MODULE: &[u8] = include_bytes!("sitecustomize.py");
+const PYTHON_PATH: &str = "PYTHONPATH";
 /// Where the distributions keep the public authorities.
 const SYSTEM_BUNDLES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -25,11 +30,18 @@ pub enum Trust {
 
 impl Trust {
     /// Returns the names and contents of the files to which the [`variables`] refer.
-    pub fn files(self, settings: &Settings) -> io::Result<[(&'static str, Vec<u8>); 2]> {
-        let mut bundle = settings.authority.certificate.clone().into_bytes();
+    pub fn files(self, settings: &Settings) -> io::Result<[(String, Vec<u8>); 4]> {
+        let authority = settings.authority.certificate.as_bytes();
+        let mut bundle = authority.to_vec();
         let mut paths = SYSTEM_BUNDLES.iter().filter(|_| self == Trust::AlsoMachine);
         bundle.extend(paths.find_map(|path| std::fs::read(path).ok()).unwrap_or_default());
-        Ok([(JAVA_STORE, java_store(&bundle)?), (BUNDLE, bundle)])
+        Ok([
+            (JAVA_STORE.into(), java_store(&bundle)?),
+            (BUNDLE.into(), bundle),
+            (format!("{PYTHON_FOLDER}/sitecustomize.py"), PYTHON_MODULE.into()),
+            // A program that pins its authority must not get the public ones.
+            (format!("{PYTHON_FOLDER}/authority.pem"), authority.into()),
+        ])
     }
 }
 
@@ -42,7 +54,13 @@ pub fn variables(folder: &str, own: impl Fn(&str) -> Option<String>) -> Vec<(Str
     // Of two values of a property, Java takes the later one.
     let options = own(JAVA_OPTIONS).unwrap_or_default();
     let options = format!("-Djavax.net.ssl.trustStore={folder}/{JAVA_STORE} {options}");
+    // An empty entry would add the working directory.
+    let own_path = own(PYTHON_PATH).filter(|path| !path.is_empty());
+    let path = format!("{folder}/{PYTHON_FOLDER}") + &own_path.map_or(String::new(), |path| format!(":{path}"));
     bundles
-        .chain([(JAVA_OPTIONS.to_string(), options.trim_end().to_string())])
+        .chain([
+            (JAVA_OPTIONS.to_string(), options.trim_end().to_string()),
+            (PYTHON_PATH.to_string(), path),
+        ])
         .collect()
 }

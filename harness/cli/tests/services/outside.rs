@@ -26,11 +26,15 @@ for order in itertools.count():
 "#;
 const KEYS: &str = "outside = ['pay.test', '*.shop.test']\nanswers.'/charges' = { status = 201, body = 'paid' }";
 
-fn run(bench: &Bench, (file, source): (&str, &str), command: &str, top: &str, keys: &str) -> Ran {
+fn run(bench: &Bench, program: (&str, &str), command: &str, top: &str, keys: &str) -> Ran {
+    run_with(bench, program, command, top, keys, "")
+}
+
+fn run_with(bench: &Bench, (file, source): (&str, &str), command: &str, top: &str, keys: &str, own: &str) -> Ran {
     let ready = if file.ends_with(".py") { "test -e paid" } else { "true" };
     let plan = format!(
         "time-limit = '3s'\ncandidates = 2\n{top}\n[deploy]\nfailure-timeout = '1s'\n{keys}\n[deploy.candidate]\n\
-         command = {command:?}\nready = '{ready}'\nfiles = ['{file}']\nobserve.writes = 'order=(?P<job>\\S+)'"
+         command = {command:?}\nready = '{ready}'\nfiles = ['{file}']\nobserve.writes = 'order=(?P<job>\\S+)'{own}"
     );
     for (name, text) in [(file, source), ("plan.toml", &plan)] {
         std::fs::write(bench.dir.path().join(name), text).unwrap();
@@ -79,6 +83,25 @@ fn the_retry_after_a_lost_answer_changes_nothing() {
             .iter()
             .any(|it| it.job == lost.job && it.outcome == WriteOutcome::Fail)
     );
+}
+
+#[test]
+fn an_sdk_with_its_own_bundle_trusts_the_stand_in() {
+    let source = r#"
+import os, sys, time, urllib.request
+assert sys.customized and not any("splitbrain-python" in entry for entry in sys.path)
+import ssl
+assert open("bundle.pem").read() == open("/etc/ssl/certs/ca-certificates.crt").read()
+trust = ssl.create_default_context(cafile="bundle.pem")
+while not time.sleep(0.1):
+    urllib.request.urlopen("https://pay.test/", b"order=" + os.urandom(8).hex().encode(), context=trust)
+    open("paid", "w").close()
+"#;
+    let command = "mkdir -p lib && echo 'import sys; sys.customized = True' >lib/sitecustomize.py && \
+        cp /etc/ssl/certs/ca-certificates.crt bundle.pem && exec /usr/bin/python3 a.py";
+    let (bench, own) = (Bench::new(), "\nenv.PYTHONPATH = 'lib'");
+    run_with(&bench, ("a.py", source), command, "", KEYS, own).exits(0);
+    assert!(shop::writes(&bench).iter().any(|it| it.is_accepted()));
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub(super) fn prepare(
     let hosts = Vec::from_iter(hosts.iter().filter(|host| is_own(host.role)).map(|host| host.name));
     for (name, content) in Trust::OnlyRun.files(&settings).map_err(failure)? {
         let file = HostFile {
-            name: name.into(),
+            name,
             content,
             executable: false,
         };

@@ -122,7 +122,7 @@ pub(super) fn start(
         Trust::AlsoMachine
     };
     for (name, content) in trust.files(settings)? {
-        run.upload_beside(binary, first, name, &content)?;
+        run.upload_beside(binary, first, &name, &content)?;
     }
     let (program, json) = (
         run.agent_path(binary)?,
