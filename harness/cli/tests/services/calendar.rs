@@ -76,6 +76,17 @@ fn init_finds_the_job_and_the_time_of_its_lock() {
 }
 
 #[test]
+fn a_program_with_another_reading_of_the_days_ends_the_run_at_the_first_tick() {
+    // The job is due on Mondays, as in Quartz.
+    let bench = bench("30 2 * * *", "0 30 2 ? * 2");
+    let source = NIGHTLY.replace("if f\"{local", "if local(due).weekday() or f\"{local");
+    fs::write(bench.dir.path().join("nightly.py"), source).unwrap();
+    let ran = bench.run("run plan.toml --seed 1 --faults none").exits(2);
+    let (_, error) = ran.err.split_once("no job ran").unwrap();
+    assert!(error.contains("Tuesday") && error.contains("quartz:"), "{error}");
+}
+
+#[test]
 fn a_wrong_calendar_is_refused_with_a_remedy() {
     for (from, to, remedy) in [
         ("30 2 * * *", "02:30", "expected minute, hour"),

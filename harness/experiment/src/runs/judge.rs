@@ -1,13 +1,15 @@
 //! Judges a history, and creates the reports of a run. This step needs no hosts.
 use crate::backends::backend_for_environment;
 use crate::error::Error;
-use crate::exit_code::FailOn;
+use crate::exit_code::{FailOn, HARNESS_ERROR};
 use crate::harness::Harness;
 use crate::plan_file;
+use crate::plans::schedule;
 use crate::runs::resimulation;
 use serde::Serialize;
 use splitbrain_analysis::clients::ClientFigures;
 use splitbrain_analysis::speed::SpeedLog;
+use splitbrain_analysis::ticks::TickLog;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
@@ -192,10 +194,39 @@ impl Run {
 
     /// Returns the failure of the harness or of a host that occurred after the start of the run.
     pub fn error(&self) -> Option<Error> {
-        let failure = self.failure().filter(|_| !self.has_seen_no_signal());
+        let misreading = self.misreading_of_schedule();
+        let failure = (self.failure()).filter(|_| misreading.is_some() || !self.has_seen_no_signal());
         let mut lines = failure.map_or(Vec::new(), |why| self.explain_failure(why));
-        lines.extend(self.file_errors.iter().cloned());
-        (!lines.is_empty()).then(|| Error::harness_error(lines.join("\n  ")))
+        // A wrong pattern has the same effect, and the error hides the verdicts.
+        let signals = self
+            .verdict("signals")
+            .filter(|it| misreading.is_some() && it.validity == Validity::Unknown);
+        lines.extend(
+            misreading
+                .iter()
+                .chain(signals.map(|it| &it.summary))
+                .chain(&self.file_errors)
+                .cloned(),
+        );
+        (!lines.is_empty()).then(|| match misreading {
+            Some(_) => Error::usage_error(lines.join("\n  ")),
+            None => Error::harness_error(lines.join("\n  ")),
+        })
+    }
+
+    /// Returns the readings of an ambiguous schedule, if the run has failed because no job followed its first tick.
+    fn misreading_of_schedule(&self) -> Option<String> {
+        self.failure()?;
+        self.view(|header, events| {
+            let readings = schedule::ambiguity(&header.plan.deploy)?;
+            let mut log = TickLog::default();
+            events
+                .iter()
+                .for_each(|event| log.apply_event(event, header.plan.shape));
+            let has_crash = (self.history.events.iter()).any(|it| matches!(it.body, Body::Exited { crash: true, .. }));
+            let is_silent = log.ticks.first()?.due.is_some() && log.ticks.iter().all(|tick| tick.jobs.is_empty());
+            (is_silent && !has_crash).then_some(readings)
+        })
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {
@@ -256,14 +287,18 @@ impl Run {
 
     /// Like [`Run::exit_code`], but `results` replace the verdicts, for example to ignore known anomalies.
     pub fn exit_code_for_results(&self, fail_on: &FailOn, results: &[Validity]) -> u8 {
-        let has_failed = self.error().is_some();
+        let error = self.error();
+        let has_failed = error.is_some();
         let is_interrupted = !has_failed && self.ending == Some(RunOutcome::Interrupted);
         let results = match has_failed || is_interrupted {
             // Of a run that has ended early, only a violation counts.
             true if !results.contains(&Validity::Invalid) => &[Validity::Valid],
             _ => results,
         };
-        fail_on.exit_code_of_work(results, is_interrupted, has_failed)
+        match (fail_on.exit_code_of_work(results, is_interrupted, has_failed), error) {
+            (HARNESS_ERROR, Some(error)) => error.exit_code(),
+            (code, _) => code,
+        }
     }
 
     /// Deletes the disks of the hosts from the run's folder. The disks of one host can contain 100 MB.

@@ -203,7 +203,10 @@ impl Calendar {
                      program, which may need the variable TZ",
                     self.timeout + SLACK,
                     self.ticks[0].name,
-                    self.plan.deploy.time_zone.as_deref().unwrap_or("UTC")
+                    match self.plan.deploy.schedule.as_ref().is_some_and(|it| it.contains("TZ=")) {
+                        true => "the zone of the schedule",
+                        false => self.plan.deploy.time_zone.as_deref().unwrap_or("UTC"),
+                    }
                 ));
             }
             Passage::FirstTick => {

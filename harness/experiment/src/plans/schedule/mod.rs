@@ -2,9 +2,14 @@
 //!
 //! A run lies in the future, because clocks can only skip forward. It begins on a Tuesday, so that its first ticks are
 //! working days, or else one tick before a change of the time.
-use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule};
-use jiff::civil::Weekday;
+//!
+//! If the dialects disagree about the days, the first tick is one that only our reading has. A program with another
+//! reading then ends the run there. Later, its jobs would seem to be missing or repeated.
+mod celery;
+mod dialects;
+
+use dialects::{Expression, Side};
+use jiff::civil::{DateTime, Weekday};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 use splitbrain_core::Nanos;
@@ -33,7 +38,7 @@ pub(crate) struct Dates {
 
 /// All times are Unix seconds.
 struct Schedule {
-    cron: Cron,
+    expression: Expression,
     zone: TimeZone,
 }
 
@@ -50,16 +55,8 @@ fn stamp(time: i64) -> Timestamp {
 
 impl Schedule {
     fn parse(expression: &str, zone: &str) -> Result<Schedule, String> {
-        let parser = CronParser::builder()
-            .sloppy_ranges(true)
-            .fixed_time_rule(FixedTimeRule::NoWildcard);
-        let cron = parser.build().parse(expression).map_err(|why| {
-            format!(
-                "invalid schedule {expression:?} ({}): expected minute, hour, day, month and weekday, as in \
-                 \"30 2 * * *\"; a sixth field in front is the second",
-                why.to_string().trim_end_matches('.')
-            )
-        })?;
+        let expression = Expression::parse(expression)?;
+        let zone = expression.zone.as_deref().unwrap_or(zone);
         let known = if zone.eq_ignore_ascii_case("UTC") {
             Ok(TimeZone::UTC)
         } else {
@@ -68,31 +65,20 @@ impl Schedule {
         let zone = known.map_err(|_| {
             format!("unknown time-zone {zone:?}: expected a name such as \"Europe/Berlin\", from the package tzdata")
         })?;
-        Ok(Schedule { cron, zone })
+        Ok(Schedule { expression, zone })
     }
 
     fn local(&self, time: i64) -> ZonedDateTime {
         stamp(time).to_zoned_datetime(self.zone.clone())
     }
 
-    fn after(&self, time: i64) -> Option<i64> {
-        Some(
-            self.cron
-                .find_next_occurrence(&self.local(time), false)
-                .ok()?
-                .timestamp()
-                .as_second(),
-        )
+    fn nearest(&self, time: i64, side: Side) -> Option<i64> {
+        let tick = (self.expression.reading).nearest(&self.local(time), side, ZonedDateTime::date)?;
+        Some(tick.timestamp().as_second())
     }
 
-    fn before(&self, time: i64) -> Option<i64> {
-        Some(
-            self.cron
-                .find_previous_occurrence(&self.local(time), false)
-                .ok()?
-                .timestamp()
-                .as_second(),
-        )
+    fn after(&self, time: i64) -> Option<i64> {
+        self.nearest(time, Side::After)
     }
 
     /// Returns the changes of the time in the two years after `time`.
@@ -119,15 +105,20 @@ impl Schedule {
         if let Some(kind) = change {
             let changes = self.changes(now).filter(|it| it.kind == kind);
             return changes
-                .filter_map(|it| self.before(it.from - 1))
+                .filter_map(|it| self.nearest(it.from - 1, Side::Before))
                 .find(|tick| *tick > now + DAY);
         }
-        let is_plain = |day: &i64| {
-            self.local(*day).weekday() == Weekday::Tuesday
-                && self.changes(*day - DAY).all(|it| it.from > *day + 14 * DAY)
-        };
-        let day = (2..366).map(|days| now + days * DAY).find(is_plain)?;
-        self.after(self.local(day).start_of_day().ok()?.timestamp().as_second() - 1)
+        let is_calm = |time: &i64| self.changes(*time - DAY).all(|it| it.from > *time + 14 * DAY);
+        let is_plain = |day: &i64| self.local(*day).weekday() == Weekday::Tuesday && is_calm(day);
+        let first_since = |day| self.after(self.local(day).start_of_day().ok()?.timestamp().as_second() - 1);
+        let tuesday = (2..366).map(|days| now + days * DAY).find(is_plain)?;
+        let is_shared = |tick: &i64| self.expression.rival_has_day(self.local(*tick).date());
+        let first = first_since(tuesday)?;
+        if !is_shared(&first) {
+            return Some(first);
+        }
+        let mut later = (1..366).filter_map(|days| first_since(tuesday + days * DAY));
+        later.find(|tick| !is_shared(tick) && is_calm(tick)).or(Some(first))
     }
 
     /// Describes the tick at `due`, which follows that at `previous`.
@@ -139,9 +130,8 @@ impl Schedule {
         let stated = previous
             .filter(|_| change.is_some() && !is_frequent)
             .and_then(|previous| {
-                self.cron
-                    .find_next_occurrence(&self.local(previous).datetime(), false)
-                    .ok()
+                let day_of = |time: &DateTime| time.date();
+                (self.expression.reading).nearest(&self.local(previous).datetime(), Side::After, day_of)
             });
         let local = stated.unwrap_or(self.local(due).datetime());
         let meanings = change
@@ -179,6 +169,7 @@ fn dates_after(deploy: &Deploy, now: i64) -> Result<Option<Dates>, String> {
     };
     let schedule = Schedule::parse(expression, zone.trim())?;
     if deploy.time_change.is_some() && schedule.changes(now).next().is_none() {
+        let zone = schedule.expression.zone.as_deref().unwrap_or(zone);
         return Err(format!(
             "the time of {zone} does not change: it needs a time-zone with summer time"
         ));
@@ -208,6 +199,11 @@ fn dates_after(deploy: &Deploy, now: i64) -> Result<Option<Dates>, String> {
     }))
 }
 
+/// Says which reading of the schedule applies and how to select another, if the dialects disagree about its days.
+pub(crate) fn ambiguity(deploy: &Deploy) -> Option<String> {
+    Expression::parse(deploy.schedule.as_deref()?).ok()?.ambiguity()
+}
+
 /// Returns an error with a remedy if a run cannot follow the schedule of the plan.
 pub(crate) fn check(plan: &Model) -> Result<(), String> {
     let (deploy, signal) = (&plan.deploy, plan.deploy.judged_signal());
@@ -230,7 +226,11 @@ pub(crate) fn check(plan: &Model) -> Result<(), String> {
         Some(dates) if dates.ticks[0].is_frequent && lacks_key => {
             "the ticks are less than 6 h apart, so job needs the group key for its tick, as in 'job (?P<key>\\S+)'"
         }
-        Some(_) => return Ok(()),
+        Some(_) => {
+            #[cfg(feature = "hosts")]
+            ambiguity(deploy).into_iter().for_each(splitbrain_fleet::note_once);
+            return Ok(());
+        }
     };
     Err(problem.into())
 }
@@ -291,6 +291,78 @@ mod tests {
         assert!(ticks("@hourly", "utc", None).unwrap()[0].is_frequent);
     }
 
+    /// Each row of the table has the first ticks after 2024-04-01, as the scheduler itself has computed them.
+    #[test]
+    fn each_dialect_has_the_ticks_of_its_scheduler() {
+        let start = "2024-04-01T00:00:00Z".parse::<Timestamp>().unwrap().as_second();
+        let rows = include_str!("ticks.tsv").lines().filter(|row| !row.starts_with('#'));
+        let wrong = rows.filter_map(|row| {
+            let (text, expected) = row.split_once('\t').unwrap();
+            let found = Schedule::parse(text, "UTC").map(|schedule| {
+                let times = std::iter::successors(schedule.after(start), |time| schedule.after(*time));
+                Vec::from_iter(times.take(6).map(|it| stamp(it).strftime("%m%d.%H%M").to_string())).join(" ")
+            });
+            (found.as_deref() != Ok(expected)).then(|| format!("{row}: {found:?}"))
+        });
+        assert_eq!(Vec::from_iter(wrong), [""; 0]);
+    }
+
+    #[test]
+    fn an_ambiguous_schedule_names_each_reading_and_begins_where_they_differ() {
+        let note = |text| Expression::parse(text).unwrap().ambiguity();
+        for (text, first, own, rival) in [
+            (
+                "0 30 2 1-28 * TUE",
+                "03-20",
+                "day or the weekday",
+                "both match: for that, write \"spring: 0 30",
+            ),
+            (
+                "30 2 1-7 * 2",
+                "03-19",
+                "day or the weekday",
+                "both match: for that, write \"celery: 30",
+            ),
+            (
+                "0 30 2 ? * 2",
+                "03-19",
+                "Go: the weekday is Tuesday.",
+                "Monday: for that, write \"quartz: 0 30",
+            ),
+            (
+                "0 30 2 ? * 2-6",
+                "03-23",
+                "Friday or Saturday.",
+                "In Quartz, the weekday is Monday or",
+            ),
+            (
+                "0 30 2 * * */2",
+                "03-19",
+                "is Tuesday or",
+                "In Spring, the weekday is Monday or",
+            ),
+        ] {
+            let note = note(text).unwrap();
+            assert!(note.contains(own) && note.contains(rival), "{note}");
+            assert_eq!(
+                ticks(text, "UTC", None).unwrap()[0].name,
+                format!("2024-{first} 02:30"),
+                "{text}"
+            );
+        }
+        for text in [
+            "30 2 * * 1-5",
+            "0 30 2 * * 2",
+            "0 30 2 ? * MON-FRI",
+            "0 30 2 1 * ?",
+            "30 2 1 * +2",
+            "go: 30 2 1 * 2",
+            "@weekly",
+        ] {
+            assert_eq!(note(text), None, "{text}");
+        }
+    }
+
     #[test]
     fn a_wrong_schedule_or_zone_gets_a_remedy() {
         for (schedule, zone, change, expected) in [
@@ -298,6 +370,14 @@ mod tests {
             ("0 25 * * *", "UTC", None, "invalid schedule"),
             ("0 0 30 2 *", "UTC", None, "too few ticks"),
             ("*/5 * * * * *", "UTC", None, "remove schedule"),
+            ("@every 24h", "UTC", None, "short interval"),
+            ("cronie: 30 2 * * *", "UTC", None, "selects a dialect"),
+            ("crontab(hours=2)", "UTC", None, "and not hours=2"),
+            ("crontab(0, range(3))", "UTC", None, "and not range(3)"),
+            ("0 22-2/0 * * *", "UTC", None, "invalid schedule"),
+            ("0 24-2 * * *", "UTC", None, "invalid schedule"),
+            ("0 0 2 L-40 * ?", "UTC", None, "too few ticks"),
+            ("CRON_TZ=Berlin @daily", "UTC", None, "Europe/Berlin"),
             ("@daily", "Berlin", None, "Europe/Berlin"),
             ("@daily", "Asia/Tokyo", Some(TimeChange::Back), "does not change"),
         ] {
