@@ -1,6 +1,7 @@
 //! One MariaDB server as the service `mariadb`, for elections with `GET_LOCK` or lock tables.
 //!
 //! The server has the database `app`, and accepts the user `root` without a password from every host of the run.
+use splitbrain_core::model::Model;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
 use splitbrain_frame::service::CoordinationService;
@@ -33,7 +34,7 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 
 /// Creates the data folder at the first start. The server answers no client before it has run `start.sql`. The
 /// performance schema lists the named locks for the witness. With `--user`, the installer would change the owner of
-/// installed files.
+/// installed files. Since version 11.4, the server offers TLS by default, which would hide the requests from the tap.
 const SCRIPT: &str = r#"own="--skip-name-resolve --innodb-log-file-size=16M --innodb-use-native-aio=0"
 [ -d mariadb ] || {
     rm -rf mariadb.new &&
@@ -46,8 +47,15 @@ CREATE USER IF NOT EXISTS root@'%';
 GRANT ALL ON *.* TO root@'%' WITH GRANT OPTION;" >start.sql
 [ "$(id -u)" != 0 ] || own="$own --user=root"
 exec "$0" --no-defaults --datadir="$PWD/mariadb" --socket=socket --bind-address="$1" --init-file="$PWD/start.sql" \
-    $own --character-set-server=utf8mb4 --performance-schema \
+    $own --skip-ssl --character-set-server=utf8mb4 --performance-schema \
     --performance-schema-instrument=wait/lock/metadata/sql/mdl=ON"#;
+
+/// Returns the variable that the clients of this server need. Since version 3.4, Connector/C can be built to verify
+/// the certificate by default. It then refuses a server without TLS.
+pub(crate) fn client_variable(plan: &Model) -> Option<(String, String)> {
+    plan.deploy.first_server(SERVICE.name)?;
+    Some(("MARIADB_TLS_DISABLE_PEER_VERIFICATION".into(), "1".into()))
+}
 
 fn process(plan: &Plan, site: &ClusterLayout, _servers: &[Name], host: Name) -> ProcessSpec {
     let program = options::resolve_program_path(plan, &SERVER);

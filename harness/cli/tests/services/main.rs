@@ -10,6 +10,7 @@ mod conform;
 mod corpus;
 mod databases;
 mod definitions;
+mod encryption;
 mod etcd;
 mod etcd_recipes;
 mod etcd_workloads;

@@ -11,6 +11,7 @@ mod compose;
 mod deploy;
 mod event;
 pub mod machines;
+mod plaintext;
 mod shapes;
 mod ssh;
 mod witness;

@@ -208,7 +208,14 @@ impl UnreadTraffic {
     /// Returns a clause about this traffic of `host`.
     pub fn describe(&self, host: Name) -> String {
         let to = if self.peer.is_empty() { "" } else { " to " };
-        format!("traffic of {host}{to}{} was not read ({})", self.peer, self.why)
+        let (peer, why) = (&self.peer, &self.why);
+        match why.as_str() {
+            "it is encrypted" => format!(
+                "traffic of {host}{to}{peer} was not read ({why}; {})",
+                super::plaintext::remedy(peer)
+            ),
+            _ => format!("traffic of {host}{to}{peer} was not read ({why})"),
+        }
     }
 }
 

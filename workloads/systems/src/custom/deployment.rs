@@ -201,7 +201,16 @@ impl<'a> Deployment<'a> {
         if !part.env.contains_key("HOSTNAME") {
             env.push(("HOSTNAME".to_string(), host.to_string()));
         }
-        env.extend(operators::variable(&self.plan, self.site, host).filter(|(name, _)| !part.env.contains_key(name)));
+        let of_servers = [
+            operators::variable(&self.plan, self.site, host),
+            crate::mariadb::client_variable(&self.plan),
+        ];
+        env.extend(
+            of_servers
+                .into_iter()
+                .flatten()
+                .filter(|(name, _)| !part.env.contains_key(name)),
+        );
         env.extend(
             self.uses_containers()
                 .then(|| (SIDECAR_VARIABLE.to_string(), "1".to_string())),
