@@ -12,17 +12,16 @@ does not count the flags of `init`, or the configuration of the application.
 """
 
 METHOD = """\
-- `init` got at most one answer, as a hint. For Slurm, Zabbix and ShedLock, it was also told the timeout.
-- `splitbrain test --seed 1` ran each scenario once, on 2 cores and \
-with the profile `fast-build`. Runs of `init` overlapped some of them. Other work also ran while Dagu \
-waited for its last row at real speed.
+- `init` got at most one hint. For Slurm, Zabbix and ShedLock, it was also told the timeout. The hint must name \
+frequent work: for Dagu and kube-controller-manager, a hint at rare work did not suffice.
+- `splitbrain test --seed 1` ran each scenario once, on 2 cores and with the profile `fast-build`. The machine was not \
+always idle, so the times are upper bounds.
 - The scorecards of jobs lack the row `scheduler-clock-is-very-late`.
 - The times begin with `test`. A first finding can still be unconfirmed.
 - The judgements are model-labelled. A language model compared each failing row, and at least three that survived, \
 with the logs or the data of the program. No maintainer has confirmed them.
-- These programs showed faults of Splitbrain, which we corrected. Dagu and kube-controller-manager also got a second \
-answer, because our first one named work that is too rare. The results therefore do not predict how often a first \
-attempt succeeds.
+- We used these programs to correct Splitbrain, and chose the hints by trial. The results therefore do not predict how \
+often a first attempt succeeds.
 """
 
 GROUPS = {

@@ -40,7 +40,7 @@ impl Pacer {
             let pid = Pid::from_raw(child.id().cast_signed());
             Ok(Pacer { socket, pid })
         };
-        start().map_err(|error| format!("failed to start the pacer: {error}"))
+        start().map_err(|error| format!("failed to start the tracer for faster time: {error}"))
     }
 
     /// Returns the id of the process.
@@ -74,8 +74,10 @@ impl Pacer {
         // A pacer that cannot start says why, and ends.
         let _ = writeln!(&self.socket, "{}", serde_json::json!(order));
         let mut line = Vec::new();
-        read_line(&self.socket, |part| line.extend(part)).map_err(|e| format!("the pacer does not answer: {e}"))?;
-        serde_json::from_slice(&line).map_err(|error| format!("invalid answer of the pacer: {error}"))?
+        read_line(&self.socket, |part| line.extend(part))
+            .map_err(|e| format!("the tracer for faster time does not answer: {e}"))?;
+        serde_json::from_slice(&line)
+            .map_err(|error| format!("invalid answer of the tracer for faster time: {error}"))?
     }
 }
 

@@ -86,6 +86,8 @@ fn the_readme_links_to_the_index_and_the_index_to_each_page() {
     let (docs, links) = (root().join("docs"), links_of(INDEX));
     let mut pages = manual::pages(&docs);
     pages.retain(|page| !page.ends_with(INDEX) && !links.iter().any(|link| docs.join(link) == *page));
+    // A page of one line only keeps a released path.
+    pages.retain(|page| std::fs::read_to_string(page).unwrap().lines().count() > 1);
     assert!(pages.is_empty(), "{INDEX} lacks {pages:?}");
 }
 

@@ -83,7 +83,10 @@ impl Host {
 
     /// Passes an order to the pacer of the container. Returns `None` if the container does not run.
     pub fn pace(&mut self, order: PaceOrder) -> Result<Option<PaceReport>> {
-        ensure!(self.line.is_some(), "the container has started without a pacer");
+        ensure!(
+            self.line.is_some(),
+            "the container has started without the tracer for faster time"
+        );
         ensure!(
             self.companions.is_empty(),
             "it has several containers, and only one can be traced"
