@@ -159,3 +159,27 @@ pub const OF_4BF821E1: Release = Release {
     simulated: "partition,kill",
     live_run: "fast",
 };
+
+pub const OF_AF89788C: Release = Release {
+    folder: "released-af89788c",
+    // This build is two commits later. They change only `revoke` and its evidence, which these cases do not use.
+    commit: Some("d29cfec6"),
+    runs: &[
+        ("valid", Some("")),
+        ("invalid", Some("")),
+        ("retried", Some("-o redis-bin=ANY")),
+        ("twice", Some("-o redis-bin=ANY")),
+        ("nightly", Some("-o redis-bin=ANY")),
+    ],
+    json_commands: &[
+        "check store/retried/latest store/nightly/latest",
+        "check store/twice/latest",
+    ],
+    drawn: &[
+        "twice.toml -o redis-bin=ANY --scenario answer-is-lost",
+        "nightly.toml -o redis-bin=ANY --scenario leader-dies-before-tick",
+    ],
+    targeted: (&["raft"], "partition,kill,pause"),
+    simulated: "partition,kill",
+    live_run: "retried",
+};

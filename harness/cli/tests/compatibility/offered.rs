@@ -1,5 +1,5 @@
 //! Commands, flags, plan keys, JSON keys, routes and the faults of a seed.
-use crate::cases::{OF_01F00819, OF_4BF821E1, OF_110E19C7};
+use crate::cases::{OF_01F00819, OF_4BF821E1, OF_110E19C7, OF_AF89788C};
 use crate::common::server::Server;
 use crate::common::{Bench, Ran};
 use crate::release::{Release, for_each_release, json, run};
@@ -148,6 +148,15 @@ fn a_scorecard_at_speed_keeps_the_json_keys_of_4bf821e1() {
 
 #[test]
 fn names_of_the_causes_of_4bf821e1_remain() {
+    names_of_the_causes_remain(&OF_4BF821E1);
+}
+
+#[test]
+fn names_of_the_causes_of_af89788c_remain() {
+    names_of_the_causes_remain(&OF_AF89788C);
+}
+
+fn names_of_the_causes_remain(release: &Release) {
     let page = run(&Bench::new(), "man causes").exits(0).out;
     let names = page
         .lines()
@@ -155,7 +164,7 @@ fn names_of_the_causes_of_4bf821e1_remain() {
             ["", name, "cause" | "limit" | "advice", ..] => Some(name),
             _ => None,
         });
-    OF_4BF821E1.assert_kept("causes.txt", names.map(String::from));
+    release.assert_kept("causes.txt", names.map(String::from));
 }
 
 fn names_of_systems_options_and_mutants_remain(release: &Release) {
@@ -219,7 +228,10 @@ fn plans_for_containers_and_pods_keep_their_keys() {
     for file in files
         .into_iter()
         .chain(later)
-        .chain([OF_4BF821E1.path("inputs/address.toml")])
+        .chain([
+            OF_4BF821E1.path("inputs/address.toml"),
+            OF_AF89788C.path("inputs/operator.toml"),
+        ])
         .chain([bench.latest("compose").join("plan.toml")])
     {
         let text = std::fs::read_to_string(&file).unwrap();

@@ -71,6 +71,11 @@ macro_rules! for_each_release {
             fn of_4bf821e1() {
                 super::$test(&crate::cases::OF_4BF821E1);
             }
+
+            #[test]
+            fn of_af89788c() {
+                super::$test(&crate::cases::OF_AF89788C);
+            }
         }
     )*};
 }
