@@ -18,6 +18,7 @@
 //! `stored`, `rejected`). [`CandidateLine::parse`] must not panic for any input, because a host can send any text.
 use crate::added::AddedEvent;
 use crate::deploy::Scalar;
+use crate::deploy::Sighting;
 use crate::name::Name;
 use crate::op::{Answer, Op, Outcome, Role, Status};
 use crate::secrets::Secrets;
@@ -256,7 +257,11 @@ impl CandidateLine {
                         runs.iter_mut().for_each(|run| run.writer = bounded(&run.writer))
                     }
                     UnsolicitedEvent::Surveyed { sighting } => {
-                        _ = AddedEvent::from_sighting(sighting).map_err(garbage)?
+                        let is_carrier = AddedEvent::from_sighting(sighting).map_err(garbage)?.is_some();
+                        if !is_carrier {
+                            let (Sighting::Line(text) | Sighting::Field { value: text, .. }) = &mut **sighting;
+                            *text = secrets.mask(text);
+                        }
                     }
                     _ => {}
                 }
@@ -327,6 +332,22 @@ mod tests {
     fn check(line: &str) {
         let parsed = CandidateLine::parse(line.as_bytes()).unwrap();
         assert_eq!(parsed.to_json(), line);
+    }
+
+    #[test]
+    fn secrets_are_masked_in_the_lines_and_fields_of_a_survey() {
+        let sightings = |text: &str| {
+            let (url, place, value) = ("http://{ip}/".into(), Default::default(), text.into());
+            [Sighting::Line(text.into()), Sighting::Field { url, place, value }]
+                .map(|it| CandidateLine::Event(UnsolicitedEvent::Surveyed { sighting: it.into() }).to_json())
+        };
+        let secrets = Secrets::new(["hunter2".to_string()]);
+        let mask = |line: String| {
+            CandidateLine::parse_masked(line.as_bytes(), &secrets)
+                .unwrap()
+                .to_json()
+        };
+        assert_eq!(sightings("key=hunter2").map(mask), sightings("key=<secret>"));
     }
 
     #[test]

@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 /// Text that replaces a secret.
 pub const SECRET_PLACEHOLDER: &str = "<secret>";
 const MIN_BYTES: usize = 4;
+/// Observers shorten long lines before they are masked, so a text can end with the start of a secret.
+const MIN_CUT_BYTES: usize = 12;
 
 /// Returns whether the name of an environment variable indicates a secret value.
 pub fn is_secret_name(name: &str) -> bool {
@@ -101,12 +103,14 @@ impl Secrets {
         let mut masked = Vec::with_capacity(rest.len());
         while let Some(first) = rest.first() {
             let found = self.0.at_start(rest);
-            match found.length {
+            let is_cut = found.needs_more && rest.len() >= MIN_CUT_BYTES;
+            let length = if is_cut { Some(rest.len()) } else { found.length };
+            match length {
                 _ if found.needs_more && !is_complete => break,
                 Some(_) => masked.extend_from_slice(SECRET_PLACEHOLDER.as_bytes()),
                 None => masked.push(*first),
             }
-            rest = &rest[found.length.unwrap_or(1)..];
+            rest = &rest[length.unwrap_or(1)..];
         }
         (masked, rest)
     }
@@ -215,6 +219,13 @@ mod tests {
         ] {
             assert_eq!(masked("made?up>>key~~", text), expected);
         }
+    }
+
+    #[test]
+    fn masks_the_start_of_a_secret_at_the_end_of_a_shortened_line() {
+        let secrets = Secrets::new(["madeup-madeup-madeup".to_string()]);
+        assert_eq!(secrets.mask("key=madeup-madeup-m"), "key=<secret>");
+        assert_eq!(secrets.mask("key=made"), "key=made");
     }
 
     #[test]
