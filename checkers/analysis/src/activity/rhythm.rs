@@ -1,8 +1,9 @@
 //! The normal rhythm of an activity. A *beat* is a line of work, an accepted write or the start of a job.
 //!
-//! The *usual gap* is the gap between two beats in which a moment before the first fault most probably lies: the
-//! median of these gaps, weighted by their lengths. For work in bursts, this is the gap between two bursts. A fault can
-//! come before the rhythm has shown, so the usual gap is at least the plain median of all gaps of the run.
+//! The *usual gap* is the gap between two beats in which a moment without a fault most probably lies: the median of
+//! these gaps, weighted by their lengths. For work in bursts, this is the gap between two bursts. The longest gap after
+//! the first fault may be a late effect of a fault, and does not count. Frequent faults touch each long gap, so the
+//! usual gap is at least the plain median of all gaps of the run.
 use crate::fault_log::FaultLog;
 use splitbrain_core::event::Position;
 use splitbrain_core::{Name, Nanos};
@@ -24,6 +25,10 @@ pub struct Rhythm {
     first_beats: u64,
     first_span: Option<(Nanos, Nanos)>,
     first_longest: Nanos,
+    /// The longest gap after the first fault that no fault has touched.
+    later_longest: Nanos,
+    /// Number of the leading faults that have ended before the last beat.
+    ended_faults: usize,
 }
 
 #[derive(Default)]
@@ -38,7 +43,8 @@ impl Rhythm {
     pub const BEATS: u64 = 3;
 
     pub(super) fn add(&mut self, at: Position, host: Name, faults: &FaultLog) {
-        let first_fault = faults.faults().first().map_or(Nanos::MAX, |fault| fault.from);
+        let faults = faults.faults();
+        let first_fault = faults.first().map_or(Nanos::MAX, |fault| fault.from);
         let last = self.last.replace((at, host)).map(|(last, _)| last.time);
         if at.time < first_fault {
             self.first_span.get_or_insert((at.time, at.time)).1 = at.time;
@@ -47,14 +53,23 @@ impl Rhythm {
         }
         let Some(last) = last else { return };
         let (gap, calm) = (at.time - last, at.time.min(first_fault) - last);
-        // The four highest bits select the class, so its gaps differ by at most an eighth.
-        let shift = (gap.0 | 8).ilog2() - 3;
-        let class = self.classes.entry(gap.0 >> shift << shift).or_default();
+        let class = self.class(gap);
         (class.gaps, class.time) = (class.gaps + 1, class.time + gap);
+        self.ended_faults += faults[self.ended_faults..].iter().take_while(|it| it.to < last).count();
         // The gap in which the first fault begins is normal only if a burst had ended before.
         if calm == gap || calm > MIN_SILENCE.max(self.first_longest * 2) {
-            class.calm_time += calm;
+            self.class(gap).calm_time += calm;
+        } else if faults.get(self.ended_faults).is_none_or(|fault| at.time < fault.from) {
+            let shorter = gap.min(self.later_longest);
+            self.later_longest = gap.max(self.later_longest);
+            self.class(shorter).calm_time += shorter;
         }
+    }
+
+    /// The four highest bits select the class, so its gaps differ by at most an eighth.
+    fn class(&mut self, gap: Nanos) -> &mut Class {
+        let shift = (gap.0 | 8).ilog2() - 3;
+        self.classes.entry(gap.0 >> shift << shift).or_default()
     }
 
     /// Returns the mean gap of the class that contains the middle of `weight`.
