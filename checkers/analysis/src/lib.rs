@@ -14,3 +14,4 @@ pub mod keys;
 pub mod revocable;
 pub mod speed;
 pub mod ticks;
+pub mod writers;

@@ -3,8 +3,9 @@ use crate::args::store::SingleRunArgs;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::escape::show_hidden_chars;
 use splitbrain_core::event::{Body, Event, Kind, RunPhase};
-use splitbrain_core::model::Model;
+use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::{Action, Environment, FaultKind, Nanos};
+use splitbrain_runner::Writers;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -43,6 +44,7 @@ pub struct RunProgress {
     phase: RunPhase,
     limit: Nanos,
     beliefs: Beliefs,
+    writers: Option<Writers>,
     /// Number of jobs so far. `Some` only for a pool of workers, whose hosts do not lead.
     jobs: Option<u64>,
     open_faults: BTreeMap<u32, String>,
@@ -64,6 +66,7 @@ impl RunProgress {
             limit: plan.time_limit,
             jobs: (!plan.shape.has_leaders()).then_some(0),
             beliefs: Beliefs::default(),
+            writers: Writers::of(plan),
             open_faults: BTreeMap::new(),
             faults: 0,
             operations: 0,
@@ -130,8 +133,10 @@ impl RunProgress {
     }
 
     fn update(&mut self, event: &Event) {
-        if self.jobs.is_none() {
-            self.beliefs.apply_event(event);
+        match &mut self.writers {
+            _ if self.jobs.is_some() => {}
+            Some(writers) => writers.read(&TypedEvent::of(event), &mut |event| _ = self.beliefs.apply_event(event)),
+            None => _ = self.beliefs.apply_event(event),
         }
         match &event.body {
             Body::Phase { phase } => self.phase = *phase,

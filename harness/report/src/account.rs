@@ -101,14 +101,19 @@ impl<'a> Narrator<'a> {
         logs: &'a Logs,
     ) -> Narrator<'a> {
         let has_leaders = run.header.plan.shape.has_leaders();
-        let is_notable = |event: &&Event| match event.body {
+        let follows_writes = run.header.plan.shape.follows_writes();
+        let begins_reign = |event: &TypedEvent| {
+            let mut lanes = (timeline.host_timelines.iter()).filter(|lane| Some(lane.host.name) == event.worker());
+            lanes.any(|lane| lane.reigns.iter().any(|reign| reign.from == event.time))
+        };
+        let is_notable = |event: &&TypedEvent| match event.body {
             Body::Fault(_) | Body::Heal(_) => event.kind == Kind::Ok,
-            Body::Elected { .. } | Body::Deposed { .. } => has_leaders,
+            Body::Elected { .. } | Body::Deposed { .. } => has_leaders && !follows_writes,
             Body::Exited { .. } => true,
             Body::Voted { .. } | Body::Stonith { .. } | Body::Logged { .. } => true,
-            _ => false,
+            _ => follows_writes && begins_reign(event),
         };
-        let notable = events.iter().map(|event| &**event).filter(is_notable).collect();
+        let notable = events.iter().filter(is_notable).map(|event| &**event).collect();
         Narrator {
             run,
             timeline,
@@ -280,7 +285,7 @@ impl<'a> Narrator<'a> {
             .flat_map(|lane| &lane.reigns)
             .filter(|reign| reign.from < from && before <= reign.to);
         let elections = reigns.flat_map(|reign| self.between(reign.from, reign.from));
-        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. }));
+        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. }) || event.body.is_added());
         let mut events = Vec::from_iter(elections.chain(self.between(from, scene.to + NEAR)));
         let is_involved = |event: &Event| event.body.host().is_some_and(|host| scene.hosts.contains(&host));
         events.retain(|event| match event.body {
@@ -292,10 +297,9 @@ impl<'a> Narrator<'a> {
         events.sort_by_key(|event| (!is_involved(event), std::cmp::Reverse(event.index)));
         let tell = |event: &&Event| {
             let importance = [Importance::OtherLeadership, Importance::Leadership][usize::from(is_involved(event))];
-            let text = match (&event.body, self.run.header.plan.shape.follows_writes()) {
-                (Body::Elected { host, .. }, true) => format!("{host} began to write."),
-                (Body::Deposed { .. }, true) => return None,
-                (body, _) => phrases::change_of_host(body)?,
+            let text = match event.body.host().filter(|_| event.body.is_added()) {
+                Some(host) => format!("{host} began to write."),
+                None => phrases::change_of_host(&event.body)?,
             };
             Some(self.step(event, &text, importance))
         };

@@ -6,6 +6,7 @@ use crate::TypedRun;
 use crate::findings::group_anomalies;
 use crate::timeline::Timeline;
 use splitbrain_analysis::keys::KeyedHistory;
+use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::Anomaly;
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Beliefs, ReignInterval};
@@ -63,18 +64,22 @@ pub(crate) fn key_of(run: &TypedRun, anomaly: &Anomaly) -> Option<String> {
         .evidence
         .iter()
         .filter_map(|index| run.events.get(*index as usize));
-    events.find_map(|event| match event.write() {
+    events.find_map(|event| key_of_event(run, event))
+}
+
+fn key_of_event(run: &TypedRun, event: &TypedEvent) -> Option<String> {
+    match event.write() {
         Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape.is_keyed()),
         None => Some(event.without_key()?.0.to_string()),
-    })
+    }
 }
 
 /// Returns the history of `key`, or else of the first key, as a run without keys has it.
 pub(crate) fn history_of_key(run: &TypedRun, key: Option<String>) -> Vec<TypedEvent<'static>> {
-    let first = || (run.events.iter()).find_map(|event| Some(event.without_key()?.0.to_string()));
+    let first = || run.events.iter().find_map(|event| key_of_event(run, event));
     let (key, mut events) = (key.or_else(first).unwrap_or_default(), Vec::new());
     let mut history = KeyedHistory::with_work_of(run.header, BTreeSet::from([key.clone()]));
-    run.events.iter().for_each(|event| history.push(event));
+    with_reigns(&run.header.plan, run.events, |event| history.push(event));
     history.replay(&key, |event| events.push(event.detached()));
     events
 }
@@ -86,7 +91,7 @@ impl Keys {
         let anomalies = findings.iter().flat_map(|finding| finding.anomalies());
         let notable = Vec::from_iter(anomalies.filter_map(|n| key_of(run, n.anomaly)));
         let mut history = KeyedHistory::with_work_of(run.header, notable.iter().cloned().collect());
-        run.events.iter().for_each(|event| history.push(event));
+        with_reigns(&run.header.plan, run.events, |event| history.push(event));
         let required = BTreeSet::from_iter(history.holders().required_keys());
         let (mut keys, mut all) = (Keys::default(), Outages::default());
         for key in history.keys() {
@@ -113,7 +118,7 @@ impl Keys {
         for key in findings.iter().filter_map(|finding| key_of(run, finding.first.anomaly)) {
             let mut events = Vec::new();
             history.replay(&key, |event| events.push(event.detached()));
-            let timeline = Timeline::of(run.header, &events);
+            let timeline = Timeline::of_key(run.header, &events);
             keys.scenes.insert(key, KeyScene { events, timeline });
         }
         (keys, all)

@@ -10,6 +10,7 @@ use crate::keys::{Keys, timeline_and_keys};
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use crate::{Logs, TypedRun, causes, jobs, table, verdict_text};
+use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Nanos, Severity, Validity};
@@ -134,8 +135,8 @@ pub fn format_run_briefly(run: &TypedRun, logs: &Logs, report: Option<&str>, opt
 
 fn faults_and_leaders(run: &TypedRun, timeline: &Timeline, keys: &Keys, max: usize) -> String {
     let (mut beliefs, shape) = (Beliefs::default(), run.header.plan.shape);
-    for event in run.events.iter().filter(|_| shape.has_leaders()) {
-        beliefs.apply_event(event);
+    if shape.has_leaders() {
+        with_reigns(&run.header.plan, run.events, |event| _ = beliefs.apply_event(event));
     }
     // The leaders of more than one key would displace the faults.
     let (reigns, of_key) = match keys.lanes.first() {

@@ -13,6 +13,7 @@ pub use detail::DetailLimit;
 pub use faults::{FaultSpan, TargetingResult};
 pub use lane::{DownReason, DownSpan, HostTimeline, ReignSpan};
 
+use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::availability::{AvailableInterval, Pauses};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::disk::ExpectedExits;
@@ -148,11 +149,20 @@ impl Timeline {
 
     /// Computes the timeline of a history.
     pub(crate) fn of(header: &TypedHeader, events: &[TypedEvent]) -> Timeline {
+        Timeline::fold(header, events, |visit| with_reigns(&header.plan, events, visit))
+    }
+
+    /// Computes the timeline of the history of one key, which has all of its reigns.
+    pub(crate) fn of_key(header: &TypedHeader, events: &[TypedEvent]) -> Timeline {
+        Timeline::fold(header, events, |visit| events.iter().for_each(visit))
+    }
+
+    fn fold(header: &TypedHeader, events: &[TypedEvent], read: impl Fn(&mut dyn FnMut(&TypedEvent))) -> Timeline {
         let mut fold = Fold::new(header, hidden_hosts(header, events));
-        for event in events {
+        read(&mut |event| {
             fold.leader_hits.apply_event(event, &fold.beliefs, &header.hosts);
             fold.event(event);
-        }
+        });
         fold.finish(header)
     }
 
@@ -218,8 +228,8 @@ fn hidden_hosts(header: &Header, events: &[TypedEvent]) -> BTreeSet<Name> {
             .map(|host| host.name),
     );
     for event in events {
-        if let Body::Elected { host, .. } = &event.body {
-            hidden.remove(host);
+        if let (&Body::Elected { host, .. }, _) | (_, Some(host)) = (&event.body, event.worker()) {
+            hidden.remove(&host);
         }
     }
     hidden

@@ -38,16 +38,15 @@ mod restarts;
 mod revocations;
 mod standbys;
 mod stonith;
-mod writers;
 
 use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_analysis::keys::Holders;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_analysis::writers::Writers;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::op::{Answer, Outcome};
+use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
 use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand, SmallMap};
@@ -189,7 +188,7 @@ fn execute<'a>(
         fence_requests: Default::default(),
         reconfiguration: None,
         revocations,
-        writers: plan.and_then(writers::Writers::of),
+        writers: plan.and_then(Writers::of).map(Box::new),
         bystanders,
         deferred_addition: None,
         index: 0,
@@ -237,7 +236,7 @@ struct Loop<'a> {
     /// `None` unless the plan has the fault `revoke`.
     revocations: Option<revocations::Revocations>,
     /// `None` unless writes are the only signal.
-    writers: Option<writers::Writers>,
+    writers: Option<Box<Writers>>,
     bystanders: standbys::Bystanders,
     /// Request to add a server to the cluster. The request is postponed until that server has started.
     deferred_addition: Option<splitbrain_core::Op>,
@@ -417,7 +416,7 @@ impl Loop<'_> {
         let Some(open) = self.state.complete_operation(id, &outcome) else {
             return;
         };
-        let mut outcome = match outcome {
+        let outcome = match outcome {
             Outcome::Ok(answer) if !run_state::answer_matches(open.op, answer) => {
                 let (host, operation) = (open.host, open.op.name());
                 self.fail(format!("{host}: wrong answer to {operation}: {answer:?}"));
@@ -425,9 +424,6 @@ impl Loop<'_> {
             }
             outcome => outcome,
         };
-        if let (Some(writers), Outcome::Ok(Answer::Status(status))) = (&self.writers, &mut outcome) {
-            writers.complete_status(open.host, status);
-        }
         let body = run_state::body(open.host, open.op, Some(&outcome));
         let (kind, error) = match outcome {
             Outcome::Ok(_) => (Kind::Ok, None),
@@ -437,26 +433,9 @@ impl Loop<'_> {
         self.record(time, Process::Client(open.process), kind, body, error);
     }
 
-    /// Records the changes of the reigns that precede `event`, if writes are the only signal.
-    fn follow_writers(&mut self, time: Nanos, event: &WorldEvent) {
-        let Some(writers) = &mut self.writers else { return };
-        let mut changes = writers.expire(time);
-        if let WorldEvent::EventReported { host, what } = event
-            && let Some(AddedEvent::Wrote(write)) = what.added()
-        {
-            changes.extend(writers.note_write(*host, &write, time));
-        }
-        for (host, body) in changes {
-            self.record(time, Process::Host(host), Kind::Info, body, None);
-        }
-    }
-
     fn world_event(&mut self, time: Nanos, mut event: WorldEvent) {
         if self.calendar.is_some() {
             self.date_event(time, &mut event);
-        }
-        if self.writers.is_some() {
-            self.follow_writers(time, &event);
         }
         match event {
             WorldEvent::Completed { id, outcome } => self.answered(time, id, outcome),
@@ -581,7 +560,13 @@ impl Loop<'_> {
 
     fn publish(&mut self, event: Event) {
         match TypedEvent::decode(&event) {
-            Ok(typed) => self.notify_readers(&typed),
+            Ok(typed) => match self.writers.take() {
+                Some(mut writers) => {
+                    writers.read(&typed, &mut |event| self.notify_readers(event));
+                    self.writers = Some(writers);
+                }
+                None => self.notify_readers(&typed),
+            },
             Err(why) => return self.fail(format!("failed to record an event: {why}")),
         }
         self.index += 1;
@@ -593,9 +578,6 @@ impl Loop<'_> {
     fn notify_readers(&mut self, event: &TypedEvent) {
         self.state.apply_event(event);
         self.restarts.apply_event(event);
-        if let Some(writers) = &mut self.writers {
-            writers.apply_event(event);
-        }
         if self.input.limits.checks_standbys {
             self.bystanders.apply_event(event, self.input.hosts);
         }

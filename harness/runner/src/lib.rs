@@ -19,3 +19,5 @@ pub use event_loop::{EventLoopInputs, Limits, RunOutcome, execute_run, execute_r
 pub use recorder::Recorder;
 #[doc(hidden)]
 pub use run_state::candidate_event;
+#[doc(hidden)]
+pub use splitbrain_analysis::writers::Writers;

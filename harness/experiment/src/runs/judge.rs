@@ -10,6 +10,7 @@ use serde::Serialize;
 use splitbrain_analysis::clients::ClientFigures;
 use splitbrain_analysis::speed::SpeedLog;
 use splitbrain_analysis::ticks::TickLog;
+use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
@@ -241,10 +242,15 @@ impl Run {
     fn has_seen_no_signal(&self) -> bool {
         let History { header, events, .. } = &self.history;
         let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
+        let follows_writes = self.view(|header, _| header.plan.shape.follows_writes());
         let has_other_cause = |event: &Event| {
             let is_long_stall =
                 matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
             is_long_stall
+                || (follows_writes
+                    && TypedEvent::of(event)
+                        .write()
+                        .is_some_and(|(_, write)| write.is_accepted()))
                 || matches!(
                     event.body,
                     Body::Elected { .. }
@@ -309,13 +315,18 @@ impl Run {
         }
     }
 
+    /// Returns an observer that has read all events.
+    pub(crate) fn observer(&self) -> Observer<'_> {
+        let mut observer = Observer::new(&self.history.header);
+        self.view(|header, events| with_reigns(&header.plan, events, |event| observer.process_event(event)));
+        observer
+    }
+
     /// Returns the content of `verdicts.json`.
     pub fn outcome(&self) -> Outcome<'_> {
         let Run { history, verdicts, .. } = self;
-        let mut observer = Observer::new(&history.header);
-        history.events.iter().for_each(|event| observer.process_event(event));
         Outcome {
-            coverage: observer.finish(&[], Vec::new(), None).grid,
+            coverage: self.observer().finish(&[], Vec::new(), None).grid,
             validity: verdict::worst_validity(verdicts),
             summary: self.summary(),
             seed: history.header.seed,

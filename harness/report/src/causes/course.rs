@@ -2,6 +2,7 @@
 use crate::TypedRun;
 use splitbrain_analysis::election_locks::{self, ElectionLock};
 use splitbrain_analysis::grants::GrantLog;
+use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::WriterRun;
@@ -121,11 +122,11 @@ impl<'a> Course<'a> {
             locks: Vec::new(),
         };
         let (mut beliefs, mut periods) = (Beliefs::default(), FaultPeriods::default());
-        for event in events {
+        with_reigns(plan, events, |event| {
             beliefs.apply_event(event);
             periods.apply_event(event);
             course.add(event, &periods);
-        }
+        });
         course.locks = election_locks::find(grants, beliefs.reigns(), plan.shape.is_single());
         if let Some(servers) = election_locks::lock_servers(plan, grants, beliefs.reigns()) {
             course.servers = servers;

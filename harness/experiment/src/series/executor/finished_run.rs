@@ -16,7 +16,7 @@ use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
-use splitbrain_search::{Finding, FindingKind, Observation, Observer};
+use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -130,8 +130,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
     let judged = harness.check(run)?;
     let reading = judged.render(Reading::of);
     let Run { history, verdicts, .. } = &judged;
-    let mut observer = Observer::new(&history.header);
-    history.events.iter().for_each(|event| observer.process_event(event));
+    let mut observer = judged.observer();
     if was_overloaded {
         observer.set_overloaded();
     }

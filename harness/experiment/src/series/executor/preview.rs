@@ -4,7 +4,6 @@ use super::finished_run::FinishedRun;
 use crate::harness::Harness;
 use crate::harness::cancellation::Cancellation;
 use splitbrain_analysis::speed::SpeedLog;
-use splitbrain_search::Observer;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
@@ -34,9 +33,7 @@ pub type Viewer<'a> = &'a (dyn Fn(&FinishedRun) -> Interest + Sync);
 fn preview(harness: &Harness, run: &Path) -> Option<FinishedRun> {
     let judged = harness.check(run).ok()?;
     let (history, verdicts) = (&judged.history, &judged.verdicts);
-    let mut observer = Observer::new(&history.header);
-    history.events.iter().for_each(|event| observer.process_event(event));
-    let observation = observer.finish(verdicts, Vec::new(), None);
+    let observation = judged.observer().finish(verdicts, Vec::new(), None);
     let mut run = FinishedRun::new(observation, Consequences::of_run(&history.header, verdicts));
     run.speed = judged.view(|_, events| SpeedLog::of(events));
     Some(run)

@@ -1,13 +1,14 @@
-//! Decides who leads if writes are the only signal. An observer cannot do this, because it does not see the writes.
+//! Concludes who leads if writes are the only signal. An observer cannot do this, because it does not see the writes.
 //!
 //! A reign begins with an accepted write. It ends with its process, after the time `idle` without such a write, or when
-//! another replica has written alone for a while. The loop records these reigns as ordinary events, and puts them into
-//! the answers of the observers.
+//! another replica has written alone for a while. The history does not contain these reigns. Its readers get them as
+//! ordinary events, each with the position of the event that it precedes, and in the answers of the observers. The
+//! reigns that older releases have recorded are replaced.
 //!
 //! Caveat: a reign lasts beyond its last write, so two reigns that overlap prove nothing.
 use splitbrain_core::added::{AddedEvent, WriteEvent};
-use splitbrain_core::model::{LeaderShape, Model};
-use splitbrain_core::{Body, Epoch, Event, Name, Nanos, Reign, Role, Status, Token};
+use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
+use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Process, Reign, Role, Status, Token};
 use std::collections::BTreeMap;
 
 /// Fewest consecutive writes, and their shortest time, with which a replica replaces another one.
@@ -19,7 +20,16 @@ const MAX_REPLACEMENTS: u32 = 2;
 /// Time between two searches for idle reigns.
 const SWEEP: Nanos = Nanos::millis(100);
 
-pub(super) struct Writers {
+/// Passes the events of a run to `visit`, together with the reigns that follow from its writes.
+pub fn with_reigns(plan: &Model, events: &[TypedEvent], mut visit: impl FnMut(&TypedEvent)) {
+    match Writers::of(plan) {
+        Some(mut writers) => events.iter().for_each(|event| writers.read(event, &mut visit)),
+        None => events.iter().for_each(visit),
+    }
+}
+
+/// The reigns of a run whose only signal is its writes.
+pub struct Writers {
     shape: LeaderShape,
     idle: Nanos,
     /// The reigns of each key. A run without keys has the key `""`.
@@ -66,8 +76,49 @@ impl Writers {
         }
     }
 
+    /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
+    pub fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
+        let is_of_key = |it| matches!(it, &AddedEvent::KeyElected { .. } | &AddedEvent::KeyDeposed { .. });
+        if matches!(event.body, Body::Elected { .. } | Body::Deposed { .. })
+            || event.added().is_some_and(|(_, added)| is_of_key(added))
+        {
+            return;
+        }
+        let mut changes = self.expire(event.time);
+        if let Some((host, write)) = event.write() {
+            changes.extend(self.note_write(host, write, event.time));
+        }
+        let mut tell = |process, kind, body| {
+            let (index, time, error) = (event.index, event.time, None);
+            visit(&TypedEvent::of(&Event {
+                index,
+                time,
+                process,
+                kind,
+                body,
+                error,
+            }))
+        };
+        for (host, body) in changes {
+            tell(Process::Host(host), Kind::Info, body);
+        }
+        self.follow_processes(event);
+        match event.body {
+            Body::Observe {
+                host,
+                answer: Some(status),
+            } => {
+                let reign = self.hosts.get(&host).filter(|it| it.keys > 0).map(|it| it.reign);
+                let role = reign.map_or(Role::Follower, |_| Role::Leader);
+                let answer = Some(Status { role, reign, ..status });
+                tell(event.process, event.kind, Body::Observe { host, answer })
+            }
+            _ => visit(event),
+        }
+    }
+
     /// Follows the starts and the ends of the processes. Both end a reign without an event.
-    pub fn apply_event(&mut self, event: &Event) {
+    fn follow_processes(&mut self, event: &Event) {
         let started = match event.body {
             Body::Started { host, .. } => Some(host),
             _ => None,
@@ -81,15 +132,8 @@ impl Writers {
         }
     }
 
-    /// Puts the reign of `host` into the answer of its observer.
-    pub fn complete_status(&self, host: Name, status: &mut Status) {
-        if let Some(replica) = self.hosts.get(&host).filter(|it| it.keys > 0) {
-            (status.role, status.reign) = (Role::Leader, Some(replica.reign));
-        }
-    }
-
     /// Returns the ends of the reigns that have been idle for too long.
-    pub fn expire(&mut self, now: Nanos) -> Vec<(Name, Body)> {
+    fn expire(&mut self, now: Nanos) -> Vec<(Name, Body)> {
         let (mut events, mut ended) = (Vec::new(), Vec::new());
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP;
@@ -106,7 +150,7 @@ impl Writers {
     }
 
     /// Returns the events that must precede that of `write`.
-    pub fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
+    fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
         let (mut events, shape) = (Vec::new(), self.shape);
         let is_signal = write.is_accepted() && write.job.is_none() == shape.has_leaders();
         let runs = self.hosts.get(&host).is_some_and(|it| it.started <= write.sent);
