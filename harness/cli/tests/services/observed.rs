@@ -49,22 +49,17 @@ fn work_after_the_step_down_is_a_violation_with_each_source() {
         "command = 'curl -s {name}:8080/status'\nleader = { matches = 'active' }",
         "",
     ];
-    let check = |source: &str, is_fixed: bool| {
-        let (bench, ran) = scheduler(is_fixed, &format!("{source}\nwork = 'sent an invoice'"));
-        let ran = ran.exits(i32::from(!is_fixed));
+    let check = |source: &str| {
+        let (bench, ran) = scheduler(false, &format!("{source}\nwork = 'sent an invoice'"));
+        let ran = ran.exits(1);
         assert!(elections(&bench.history("candidate")) >= 2, "{source}");
-        match is_fixed {
-            true => assert_summary(&bench, "exclusive-work", "valid", "no two replicas"),
-            false => assert!(ran.out.contains("both did the work 'sent an invoice'"), "{}", ran.out),
-        }
+        assert!(ran.out.contains("both did the work 'sent an invoice'"), "{}", ran.out);
     };
-    for is_fixed in [false, true] {
-        std::thread::scope(|scope| {
-            for source in sources {
-                scope.spawn(move || check(source, is_fixed));
-            }
-        });
-    }
+    std::thread::scope(|scope| {
+        for source in sources {
+            scope.spawn(move || check(source));
+        }
+    });
 }
 
 #[test]

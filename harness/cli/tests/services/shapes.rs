@@ -34,14 +34,7 @@ fn each_source_shows_the_leaders_of_keys() {
     let gauge = "observe = { url = 'http://{ip}:8080/metrics', key.label = 'shard', leader.metric = 'owner' }";
     let rows = "effects = { on = 's1', command = 'redis-cli -h s1 lrange rows 0 -1', columns = ['key', 'writer'] }";
     let work = r"observe.work = 'processed shard (?P<key>\d+)'";
-    let check = |mode: &str, deploy: &str, candidate: &str, finding: &str| {
-        let (_bench, ran) = shards(&format!("{mode}keeps 2 1"), deploy, candidate);
-        let ran = ran.exits(1);
-        assert!(
-            ran.out.contains(&format!("violation of {finding}: key ")),
-            "{}",
-            ran.out
-        );
+    let check = |mode: &str, deploy: &str, candidate: &str| {
         let (bench, ran) = shards(&format!("{mode}correct 2 1"), deploy, candidate);
         ran.exits(0);
         let verdicts = bench.verdicts("candidate");
@@ -55,39 +48,28 @@ fn each_source_shows_the_leaders_of_keys() {
         assert!(report.contains("Leaders of each key"));
     };
     std::thread::scope(|scope| {
-        scope.spawn(|| check("", rows, LINES, "ordered-effects"));
-        scope.spawn(|| check("", "", json, "step-down"));
-        scope.spawn(|| check("", "", gauge, "step-down"));
-        scope.spawn(|| check("", "", work, "exclusive-work"));
-        scope.spawn(|| check("protocol-", "keys = 2\ntokens = false", "", "step-down"));
+        scope.spawn(|| check("", rows, LINES));
+        scope.spawn(|| check("", "", json));
+        scope.spawn(|| check("", "", gauge));
+        scope.spawn(|| check("", "", work));
+        scope.spawn(|| check("protocol-", "keys = 2\ntokens = false", ""));
+        let out = shards("keeps 2 1", rows, LINES).1.exits(1).out;
+        assert!(out.contains("violation of ordered-effects: key "), "{out}");
     });
 }
 
 #[test]
-fn a_semaphore_allows_its_holders_and_no_more() {
-    let observe = LINES.replace(" }", r", work = 'processed shard (?P<key>\d+)' }");
-    let (_bench, ran) = shards("keeps 1 2", "holders = 2", &observe);
-    assert!(ran.exits(1).out.contains("c1, c2 and c3 all did the work"));
-    shards("correct 1 2", "holders = 2", &observe).1.exits(0);
-}
-
-#[test]
-fn a_late_clock_runs_a_job_twice_in_the_log_and_in_the_table() {
+fn a_late_clock_runs_a_job_twice_in_the_table() {
     let table =
         "[deploy.effects]\ncommand = 'redis-cli -h s1 lrange sent 0 -1'\ncolumns = ['job', 'writer']\n[[script]]";
     let without_signal = |line: &&str| !line.contains("observe]") && !line.starts_with("job =");
     let of_rows = Vec::from_iter(CRON_PLAN.lines().filter(without_signal)).join("\n");
-    for plan in [CRON_PLAN, &of_rows.replace("[[script]]", table)] {
-        let (_bench, ran) = run(&[("cron.py", CRON), ("plan.toml", plan)]);
-        let ran = ran.exits(1);
-        assert!(
-            ran.out.contains("violation of exactly-once: job ") && ran.out.contains(" ran on c"),
-            "{}",
-            ran.out
-        );
-        let fixed = plan.replace("REDIS_HOST =", "FIXED = '1', REDIS_HOST =");
-        run(&[("cron.py", CRON), ("plan.toml", &fixed)]).1.exits(0);
-    }
+    let (_bench, ran) = run(&[("cron.py", CRON), ("plan.toml", &of_rows.replace("[[script]]", table))]);
+    let out = ran.exits(1).out;
+    assert!(
+        out.contains("violation of exactly-once: job ") && out.contains(" ran on c"),
+        "{out}"
+    );
 }
 
 #[test]

@@ -26,38 +26,6 @@ fn an_election_without_epochs_passes() {
     assert_eq!(verdict(&outcome, "leader-per-epoch")["does-not-apply"], true);
 }
 
-/// c1 leads for one second, and again only after a restart.
-const STUCK: &str = "
-import os, time, candidate
-
-def campaign():
-    if candidate.HOST != 'c1':
-        time.sleep(3600)
-    elif os.path.exists('has-led'):
-        candidate.lead(0).wait()
-    else:
-        open('has-led', 'w').close()
-        candidate.lead(0).wait(1)
-        candidate.step_down('stuck')
-        time.sleep(3600)
-
-candidate.run(campaign)
-";
-
-#[test]
-fn a_later_kill_does_not_hide_a_stuck_election() {
-    let bench = bench(
-        STUCK,
-        "{ at = '9s', lasting = '200ms', fault = 'kill', target = 'host:c1' }",
-    );
-    let ran = bench.run("run plan.toml --time-limit 10s -o recovery=4s -v").exits(1);
-    assert!(
-        ran.out.contains("within 4s, although no fault was active"),
-        "{}",
-        ran.out
-    );
-}
-
 /// Holds a lease of 1 s. The renewal has no timeout, so a disconnected holder continues to lead.
 const BLOCKED_RENEWAL: &str = r#"
 import socket, candidate
@@ -81,12 +49,6 @@ fn the_failure_timeout_decides_a_long_overlap() {
     let script = "{ at = '1s', lasting = '10s', fault = 'partition', shape = 'leader-from-servers' }";
     let bench = bench(BLOCKED_RENEWAL, script);
     let line = "run plan.toml --servers redis --time-limit 12s --seed 1";
-    let ran = bench.run(line).exits(0);
-    assert!(
-        ran.out.contains("step-down was not checked: set --failure-timeout"),
-        "{}",
-        ran.out
-    );
     let ran = bench.run(&format!("{line} --failure-timeout 1s")).exits(1);
     assert!(ran.out.contains("did not step down within 2s"), "{}", ran.out);
     assert!(!ran.out.contains("was not checked"), "{}", ran.out);

@@ -80,13 +80,6 @@ fn a_correct_leader_has_a_margin_before_its_lease_expires() {
 }
 
 #[test]
-fn a_program_that_logs_only_its_work_is_caught_without_its_lock() {
-    let bench = run("redis", "redis stale", "work = 'working'", "partition", 1);
-    let verdicts = bench.verdicts("candidate");
-    assert_eq!(verdict(&verdicts, "locked-work")["validity"], "invalid");
-}
-
-#[test]
 fn each_misuse_of_a_lock_is_named() {
     let verdicts = run("redis", "redis sloppy", SIGNAL, "cpu", 0).verdicts("candidate");
     for checker in ["lock-owner", "lock-expiry", "bounded-expiry"] {

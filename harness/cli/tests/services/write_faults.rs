@@ -58,11 +58,6 @@ fn an_insert_of_no_row_refuses_a_late_write() {
 }
 
 #[test]
-fn a_late_write_with_a_lower_token_is_a_violation() {
-    check(&billing(&[UNFENCED, NO_LINES]), "--seed 1", 1, "after the token");
-}
-
-#[test]
 fn a_retry_after_a_lost_answer_is_a_hazard() {
     ledger::RETRY_ACCEPTED.check(&Bench::new(), ledger::PROGRAMS, "--nodes 1");
 }

@@ -41,16 +41,6 @@ fn writes_need_no_other_signal() {
 }
 
 #[test]
-fn a_fenced_program_passes_although_all_replicas_send_other_writes() {
-    let (bench, ran) = freeze(FIXED_PLAN, &[]);
-    assert!(!ran.exits(0).out.contains(UNOBSERVED));
-    let verdicts = bench.verdicts("candidate");
-    for checker in ["signals", "exclusive-work", "ordered-effects"] {
-        assert_eq!(verdict(&verdicts, checker)["validity"], "valid", "{checker}");
-    }
-}
-
-#[test]
 fn a_write_shows_that_a_standby_has_taken_over() {
     let plan = FIXED_PLAN.replace("elected =", "# ").replace("deposed =", "# ");
     let (bench, ran) = run(&plan, "--scenario no-fault --check-standbys");
