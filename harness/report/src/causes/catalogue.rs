@@ -77,6 +77,14 @@ pub(super) struct Library {
     pub source: String,
 }
 
+/// The words of a cause for a program that may have no lock.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WithoutLock {
+    pub title: Option<String>,
+    pub remedy: String,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Cause {
@@ -86,6 +94,8 @@ pub(super) struct Cause {
     pub title: String,
     pub explanation: String,
     pub remedy: String,
+    /// Replaces the title and the remedy if no witness has seen a lock.
+    pub without_lock: Option<WithoutLock>,
     pub wrong: String,
     pub right: String,
     pub source: String,

@@ -9,9 +9,11 @@ use splitbrain_core::{Name, Nanos};
 pub(crate) enum Fact {
     /// A host worked beside the leader after its own step-down.
     WorkedAfterStepDown,
+    /// The same, but the checkers have not proven that both worked at once.
+    WorkedLate,
     /// The rows of two hosts alternate many times, although their reigns did not overlap.
     WroteAfterStepDown,
-    /// Two hosts went on writing after a fault, and the plan does not show what they believed.
+    /// Two hosts went on writing or running jobs after a fault, and the plan does not show what they believed.
     KeptWriting,
     /// An old leader wrote shortly after its pause, and then stopped.
     WroteAfterPause,
@@ -55,6 +57,8 @@ pub(crate) enum Fact {
     RivalAfterOtherShutdown,
     /// Without a fault, a second host began one lease after the first one.
     OutlivedLease,
+    /// Two hosts were elected at the same moment, although the lock had kept them apart before.
+    ElectedAtOnce,
     /// Two hosts led without a fault, at another time.
     TwoWithoutFault,
     /// A leader kept its role after one of its processes was killed or stopped.
@@ -81,6 +85,10 @@ pub(crate) enum Fact {
     Vacant,
     /// The work or the jobs ended with a fault, and the processes lived.
     WorkEnded,
+    /// No job ran after a crash, not even in a new process.
+    JobsEndedWithCrash,
+    /// Two undisturbed hosts started one job at the same moment, and most other jobs ran once.
+    JobTakenAtOnce,
     /// A replica that was late repeated a job.
     JobRepeatedLate,
     /// Without a fault, several hosts ran most jobs.

@@ -10,7 +10,7 @@ use splitbrain_core::event::FaultStep;
 use splitbrain_core::fault_periods::FaultPeriods;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
 use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{Action, Body, Guarantee, HostRole, Link, Name, Nanos, Skew, SkewedClocks};
+use splitbrain_core::{Action, Anomaly, Body, Guarantee, HostRole, Link, Name, Nanos, Skew, SkewedClocks};
 use std::collections::BTreeMap;
 
 /// Time by which an event can be late on a busy machine.
@@ -218,9 +218,39 @@ impl<'a> Course<'a> {
             && deploy.judged_signal().is_none_or(|signal| signal.command.is_none())
     }
 
+    /// Returns `false` if the plan observes only the work, so that an idle replica may hold the lock.
+    pub fn shows_elections(&self) -> bool {
+        let signal = self.plan.deploy.judged_signal();
+        signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled())
+    }
+
+    /// Returns the longest double work that the checkers have proven.
+    pub fn double_work(&self) -> Option<Nanos> {
+        let mut figures = self.run.verdicts.iter().flat_map(|verdict| &verdict.measurements);
+        let longest = figures.find(|it| it.name == "longest double work" && it.value > 0.0)?;
+        Some(Nanos((longest.value * 1e9) as u64))
+    }
+
+    /// Returns how long two reigns overlapped while both hosts ran, as the checkers have stated it. They list only the
+    /// most important overlaps, so the others are measured here.
+    pub fn overlap(&self, a: &Reign, b: &Reign) -> Nanos {
+        let (from, to) = (a.from.max(b.from), a.until.min(b.until));
+        let is_own = |it: &&Anomaly| {
+            it.hosts.len() == 2 && it.hosts.contains(&a.host) && it.hosts.contains(&b.host) && it.from == from
+        };
+        let anomalies = self.run.verdicts.iter().flat_map(|verdict| &verdict.anomalies);
+        let stated = anomalies.filter(is_own).find_map(|it| it.overlap);
+        stated.map_or(to - from, |it| it.running)
+    }
+
     /// Returns a share of the lease.
     pub fn share(&self, percent: u64) -> Nanos {
         Nanos(self.lease.0 / 100 * percent)
+    }
+
+    /// Returns `true` if two events are too close for a lease to have ended between them.
+    pub fn is_at_once(&self, a: Nanos, b: Nanos) -> bool {
+        a.max(b) - a.min(b) <= self.share(5)
     }
 
     /// Returns the time that a running leader may need to notice its loss.

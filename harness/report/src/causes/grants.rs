@@ -52,6 +52,14 @@ pub(super) fn lease(course: &Course) -> Option<Nanos> {
     (most - least <= Nanos(most.0 / 4)).then_some(most)
 }
 
+/// Returns the median time between two renewals of the election lock.
+pub(super) fn renewal_period(course: &Course) -> Option<Nanos> {
+    let gaps = holds(course).flat_map(|hold| renewals(hold.grant).zip(renewals(hold.grant).skip(1)));
+    let mut gaps = Vec::from_iter(gaps.map(|(earlier, later)| later - earlier));
+    gaps.sort();
+    gaps.get(gaps.len() / 2).copied()
+}
+
 /// Returns the clue of an anomaly of `lock-owner`, `lock-expiry` or `bounded-expiry`.
 pub(super) fn of_request(course: &Course, guarantee: OwnGuarantee, anomaly: &Anomaly) -> Option<Clue> {
     let event = |index: &u64| match course.run.events.get(*index as usize)?.added()? {
@@ -112,7 +120,7 @@ pub(super) fn of_loss(course: &Course, old: &Reign, new: &Reign) -> Option<Clue>
     let (at, end) = grant
         .end()
         .filter(|(at, _)| old.from < at.time && at.time <= new.from + NEAR)?;
-    let clue = |fact| Clue::new(fact, old.host).beside(new.host, old.until - new.from);
+    let clue = |fact| Clue::new(fact, old.host).beside(new.host, course.overlap(old, new));
     let hits = course.hits(old.host, grant.from().time, at.time);
     if end.change == LockChange::Released && end.sender == Some(old.host) {
         let goes_on = at.time + SLACK < old.until && course.hits(old.host, at.time, new.from).is_empty();
@@ -152,6 +160,19 @@ pub(super) fn was_free(course: &Course, time: Nanos) -> bool {
     let (from, to) = (time - course.notice(), time - SLACK);
     let is_outside = |hold: &Hold| hold.grant.until() < from || to < began(hold.grant);
     !course.locks.is_empty() && holds(course).all(is_outside) && was_watched(course, from, to)
+}
+
+/// Returns `true` if an undisturbed holder had released the lock before `time`, and it was taken again later. A program
+/// that takes its lock for each run of a task leaves it free on purpose.
+pub(super) fn is_between_runs(course: &Course, time: Nanos) -> bool {
+    let last = (holds(course).filter(|hold| began(hold.grant) < time)).max_by_key(|hold| began(hold.grant));
+    let is_released = |hold: &Hold| match (hold.grant.end(), hold.holder) {
+        (Some((at, end)), Some(holder)) => {
+            end.change == LockChange::Released && course.hits(holder, began(hold.grant), at.time).is_empty()
+        }
+        _ => false,
+    };
+    last.is_some_and(is_released) && holds(course).any(|hold| began(hold.grant) >= time)
 }
 
 /// Returns the hold that the servers showed for the notice time before `time`.

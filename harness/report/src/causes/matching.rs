@@ -104,12 +104,14 @@ impl Cause {
         let settings = settings.filter(|(library, _)| CATALOGUE.libraries[*library].fits(&reading.terms.stack));
         let settings = settings.map(|(library, advice)| format!("{library}: {}", fill(advice)));
         let write = clue.protocol.and_then(|protocol| self.writes.get(&protocol));
+        let neutral = self.without_lock.as_ref().filter(|_| !reading.has_seen_lock);
+        let title = neutral.and_then(|it| it.title.as_ref()).unwrap_or(&self.title);
         Diagnosis {
             name: self.name.clone(),
             kind: self.kind,
-            title: self.title.clone(),
+            title: title.clone(),
             evidence: fill(&rule.evidence),
-            remedy: fill(remedy),
+            remedy: fill(neutral.map_or(remedy, |it| &it.remedy)),
             settings: settings.chain(write.cloned()).collect(),
             rows,
         }

@@ -42,8 +42,11 @@ use clue::{Clue, Fact};
 use course::Course;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Environment, Guarantee, Severity};
+use splitbrain_core::{Anomaly, Environment, Guarantee, Severity, Validity};
 use terms::Terms;
+
+/// Name of the checker that tests the patterns of the plan.
+const SIGNALS: &str = "signals";
 
 /// What one run shows about causes.
 #[derive(Clone, Debug, Default)]
@@ -52,6 +55,8 @@ pub struct Reading {
     terms: Terms,
     /// Whether a witness has seen the election lock.
     has_grants: bool,
+    /// Whether a witness has seen any lock, such as that of a job.
+    has_seen_lock: bool,
     /// Drawing of the run. With keys, it shows the key of the first anomaly.
     pub sketch: Option<Sketch>,
 }
@@ -69,6 +74,10 @@ impl Reading {
                 use OwnGuarantee::{BoundedExpiry, LockExpiry, LockOwner};
                 matches!(it.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
             });
+        // A pattern that misses the step-down makes each old leader seem to go on.
+        let doubts_claims = (run.verdicts.iter()).any(|it| it.checker == SIGNALS && it.validity == Validity::Unknown);
+        others
+            .retain(|it| !doubts_claims || !matches!(it.anomaly.guarantee, Guarantee::Exclusion | Guarantee::StepDown));
         let of_caught_writes = Vec::from_iter(others.iter().filter_map(|it| caught_writes::clue(run, it)));
         others.retain(|it| caught_writes::clue(run, it).is_none());
         let mut anomalies = Vec::from_iter(others.into_iter().map(|it: &NumberedAnomaly| it.anomaly));
@@ -94,7 +103,8 @@ impl Reading {
         Reading {
             clues,
             has_grants: !course.locks.is_empty(),
-            terms: Terms::of(run, grants::lease(&course)),
+            has_seen_lock: !log.grants().is_empty(),
+            terms: Terms::of(&course),
             sketch: Some(Sketch::of(&course, &anomalies)),
         }
     }

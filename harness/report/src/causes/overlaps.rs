@@ -5,7 +5,7 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
-use splitbrain_core::{Anomaly, Name, Nanos};
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity};
 
 /// Fewest work lines after a step-down that show more than the end of one unit of work.
 const LATE_LINES: usize = 2;
@@ -23,9 +23,10 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
             continue;
         };
         let clue = match course.has_lock() {
-            true => (intrusion(course, new, old).or_else(|| intrusion(course, old, new)))
+            true => grants::of_loss(course, old, new)
+                .or_else(|| intrusion(course, new, old).or_else(|| intrusion(course, old, new)))
                 .or_else(|| grants::without_grant(course, new, old).or_else(|| grants::without_grant(course, old, new)))
-                .or_else(|| grants::of_loss(course, old, new))
+                .or_else(|| race(course, old, new))
                 .or_else(|| overstay(course, old, new)),
             false => without_lock(course, old, new),
         };
@@ -39,6 +40,15 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
                 .iter()
                 .find_map(|host| unelected_work(course, *host, anomaly)),
         );
+    }
+    // Without a line for the election, an old leader that resumes its work looks like a new one.
+    if let [host, other] = anomaly.hosts[..]
+        && clues.is_empty()
+        && (anomaly.guarantee, anomaly.severity) == (Guarantee::ExclusiveWork, Severity::Violation)
+        && !course.shows_elections()
+        && course.faults.iter().any(|fault| fault.from < anomaly.from)
+    {
+        clues.push(Clue::new(Fact::KeptWriting, host).beside(other, Nanos::ZERO));
     }
     clues
 }
@@ -93,13 +103,16 @@ fn late_work(course: &Course, reign: &Reign, anomaly: &Anomaly) -> Option<Clue> 
     let late = Vec::from_iter(course.work.get(&host)?.iter().filter(|at| from < **at && **at < to));
     let last = **late.last().filter(|_| late.len() >= LATE_LINES)?;
     let other = *anomaly.hosts.iter().find(|other| **other != host)?;
-    (anomaly.from <= last && stopped <= anomaly.to)
-        .then(|| Clue::new(Fact::WorkedAfterStepDown, host).beside(other, last - stopped))
+    let clue = match course.double_work() {
+        Some(time) => Clue::new(Fact::WorkedAfterStepDown, host).lasting(time),
+        None => Clue::new(Fact::WorkedLate, host),
+    };
+    (anomaly.from <= last && stopped <= anomaly.to).then(|| clue.beside(other, last - stopped))
 }
 
 /// Returns a clue if the circumstances of the election of `claim` show that no server has granted it.
 fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
-    let clue = |fact| Clue::new(fact, claim.host).beside(other.host, claim.until.min(other.until) - claim.from);
+    let clue = |fact| Clue::new(fact, claim.host).beside(other.host, course.overlap(claim, other));
     let hits = course.hits(claim.host, claim.from - course.notice(), claim.from);
     let active = || hits.iter().filter(|(_, fault)| claim.from <= fault.to);
     // A grant from before the fault can be logged late.
@@ -146,6 +159,27 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     )
 }
 
+/// Returns a clue if two hosts that reached the servers took a free lock at once. A program that ignores its lock has
+/// no earlier reign without a rival.
+fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
+    let (since, mut earlier) = (
+        old.from - course.notice(),
+        course.reigns.iter().filter(|it| it.from < old.from),
+    );
+    let is_alone = |reign: &Reign| {
+        let mut others = course.reigns.iter().filter(|it| it.host != reign.host);
+        others.all(|it| it.until < reign.from || reign.until < it.from)
+    };
+    let was_elected_fairly = |reign: &Reign| {
+        let mut hits = course.hits(reign.host, since, new.from).into_iter();
+        hits.all(|(effect, fault)| effect == Effect::Silence && fault.to <= old.from)
+    };
+    let has_kept_apart = earlier.clone().next().is_some() && earlier.all(is_alone);
+    let is_race = course.is_at_once(old.from, new.from) && was_elected_fairly(old) && was_elected_fairly(new);
+    let clue = Clue::new(Fact::ElectedAtOnce, old.host).beside(new.host, course.overlap(old, new));
+    (is_race && has_kept_apart).then(|| clue.lasting(new.from - old.from))
+}
+
 /// Returns `true` if a reign may have begun without a grant. Its end then tells nothing about renewals and deadlines.
 fn is_doubtful(course: &Course, reign: &Reign) -> bool {
     let started = course.start_of(reign.host, reign.from);
@@ -164,7 +198,7 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let clue = |fact| Clue {
         is_idle: last_work.is_some_and(|at| *at < new.from),
         has_ended: old.gave_up.is_some(),
-        ..Clue::new(fact, old.host).beside(new.host, old.until - new.from)
+        ..Clue::new(fact, old.host).beside(new.host, course.overlap(old, new))
     };
     if is_doubtful(course, old) {
         return Some(clue(Fact::Overstayed));
@@ -255,7 +289,7 @@ fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos
 /// Explains two primaries, or two holders of an address.
 fn without_lock(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let clue = |fact, fault: &Fault| {
-        let clue = Clue::new(fact, old.host).beside(new.host, old.until - new.from);
+        let clue = Clue::new(fact, old.host).beside(new.host, course.overlap(old, new));
         clue.lasting(old.until - fault.from).about(&fault.description)
     };
     let hits = course.hits(old.host, new.from, new.from);

@@ -5,7 +5,7 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
 use splitbrain_core::added::AddedEvent;
-use splitbrain_core::{Action, Anomaly};
+use splitbrain_core::{Action, Anomaly, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of runs of one job that are read.
@@ -39,7 +39,11 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });
-    let is_calm = hits.is_empty() && matches!(fact, None | Some(Fact::JobRepeatedLate | Fact::JobsRanEverywhere));
+    let is_calm = hits.is_empty()
+        && matches!(
+            fact,
+            None | Some(Fact::JobRepeatedLate | Fact::JobsRanEverywhere | Fact::JobTakenAtOnce | Fact::KeptWriting)
+        );
     let (fact, time) = match grants::job_lock(course, first, second).filter(|_| is_calm) {
         Some(lasted) => (Fact::JobLockEnded, lasted),
         None => (fact?, gap),
@@ -89,11 +93,13 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
 
 /// Explains the repetition of a job whose worker no fault has hit.
 fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
-    if course.faults.iter().all(|fault| fault.from > second.from) {
+    if is_race(course, first, second) {
+        return Some(Fact::JobTakenAtOnce);
+    } else if course.faults.iter().all(|fault| fault.from > second.from) {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
             true => Some(Fact::OutlivedLease),
-            false => repeats_most(course).then_some(Fact::JobsRanEverywhere),
+            false => repeats_most(&course.jobs).then_some(Fact::JobsRanEverywhere),
         };
     }
     let is_late = |job: &Job| {
@@ -102,7 +108,45 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
             .filter(|end| *end - job.from > course.lease && job.from < first.from);
         end.is_some_and(|end| !course.hits(job.host, job.from, end).is_empty())
     };
-    course.jobs.iter().any(is_late).then_some(Fact::JobRepeatedAfterLateEnd)
+    match course.jobs.iter().any(is_late) {
+        true => Some(Fact::JobRepeatedAfterLateEnd),
+        false => repeats_since_fault(course, first, second).then_some(Fact::KeptWriting),
+    }
+}
+
+/// Returns `true` if two undisturbed hosts started a job at once, although they usually agree on who runs it.
+fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
+    let is_calm = |since| {
+        [first, second]
+            .iter()
+            .all(|it| course.hits(it.host, since, second.from).is_empty())
+    };
+    // An earlier fault can have left two schedulers, which repeat each job for a while.
+    let is_alone = || {
+        let others = || course.jobs.iter().filter(|job| job.key != first.key);
+        let neighbours = [
+            others().rfind(|job| job.from < first.from),
+            others().find(|job| job.from > second.from),
+        ];
+        let ran_once = |job: &Job| course.jobs.iter().filter(|it| it.key == job.key).count() == 1;
+        neighbours.into_iter().all(|job| job.is_some_and(ran_once))
+    };
+    first.host != second.host
+        && course.is_at_once(first.from, second.from)
+        && (is_calm(Nanos::ZERO) || (is_calm(first.from - course.notice()) && is_alone()))
+        && !repeats_most(&course.jobs)
+}
+
+/// Returns `true` if most jobs have run twice since the end of a fault of one of the two hosts, and not before it.
+fn repeats_since_fault(course: &Course, first: &Job, second: &Job) -> bool {
+    let hits = [first, second]
+        .map(|it| course.hits(it.host, Nanos::ZERO, first.from))
+        .concat();
+    let split = |time: Nanos| course.jobs.split_at(course.jobs.partition_point(|job| job.from < time));
+    hits.iter().any(|(_, fault)| {
+        let (before, after) = (split(fault.from).0, split(fault.to + course.notice()).1);
+        !before.is_empty() && !repeats_most(before) && repeats_most(after)
+    })
 }
 
 /// Explains why a job lost its lock while it ran.
@@ -149,14 +193,14 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
         () if began_cut_off(first) || began_cut_off(second) => return None,
         () if has_ends && has(is_cut) => Fact::JobNotRecorded,
         () if !has_ends && is_isolated => Fact::JobInterrupted,
-        () if matches!(hits, [(Effect::LosesLock, _)]) && !repeats_most(course) => Fact::JobLockLost,
+        () if matches!(hits, [(Effect::LosesLock, _)]) && !repeats_most(&course.jobs) => Fact::JobLockLost,
         () => Fact::JobRepeatedAfterFault,
     })
 }
 
-fn repeats_most(course: &Course) -> bool {
+fn repeats_most(jobs: &[Job]) -> bool {
     let mut hosts = BTreeMap::<&str, Vec<_>>::new();
-    (course.jobs.iter()).for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
+    (jobs.iter()).for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
     let repeated = hosts.values().filter(|own| own.iter().any(|host| *host != own[0]));
     repeated.count() * 2 > hosts.len()
 }

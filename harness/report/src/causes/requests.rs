@@ -96,7 +96,6 @@ pub(super) fn of_rivals(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             .iter()
             .find_map(|(own, other)| in_shutdown(course, own.host, other.host, anomaly))
     };
-    of_grants.or_else(of_shutdown).or(Some(
-        Clue::new(fact, old.host).beside(new.host, anomaly.to - anomaly.from),
-    ))
+    let time = course.double_work().unwrap_or(anomaly.to - anomaly.from);
+    (of_grants.or_else(of_shutdown)).or(Some(Clue::new(fact, old.host).beside(new.host, time)))
 }

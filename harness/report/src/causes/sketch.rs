@@ -4,7 +4,7 @@ use super::course::{Course, SLACK};
 use crate::text::{show_hidden_chars, truncate_text};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::{Anomaly, Name, Nanos};
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
 
 const MAX_LANES: usize = 6;
 const MAX_SPANS: usize = 24;
@@ -52,6 +52,14 @@ fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> 
     Vec::from_iter(joined.into_iter().take(MAX_SPANS).map(|(from, to)| span(from, to)))
 }
 
+/// Returns the time from which `anomaly` is drawn. Double work begins when the old leader has resumed its work.
+fn start(course: &Course, anomaly: &Anomaly) -> Nanos {
+    let resumed = |host: &Name| course.work.get(host)?.iter().copied().find(|at| *at >= anomaly.from);
+    let last = anomaly.hosts.iter().filter_map(resumed).max();
+    last.filter(|at| anomaly.guarantee == Guarantee::ExclusiveWork && *at < anomaly.to)
+        .unwrap_or(anomaly.from)
+}
+
 impl Sketch {
     pub(super) fn of(course: &Course, anomalies: &[&Anomaly]) -> Sketch {
         let gap = Nanos(course.end.0 / RESOLUTION).max(SLACK);
@@ -74,7 +82,7 @@ impl Sketch {
             seconds: span(course.end, course.end)[0],
             lanes: hosts.into_iter().take(MAX_LANES).map(lane).collect(),
             faults: Vec::from_iter(faults.map(|it| (truncate_text(&it.description, 80), span(it.from, it.to)))),
-            anomalies: merged(anomalies.iter().map(|it| (it.from, it.to)), Nanos::ZERO),
+            anomalies: merged(anomalies.iter().map(|it| (start(course, it), it.to)), Nanos::ZERO),
         }
     }
 

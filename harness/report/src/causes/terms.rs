@@ -1,5 +1,7 @@
 //! Fills the sentences of the catalogue with the figures of a run, and with the names of the user.
 use super::clue::Clue;
+use super::course::Course;
+use super::grants;
 use crate::TypedRun;
 use crate::text::truncate_text;
 use splitbrain_core::Nanos;
@@ -11,6 +13,8 @@ const MAX_QUOTE: usize = 60;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
     pub lease: Nanos,
+    /// The usual time between two renewals, if a witness has seen some.
+    pub renewals: Option<Nanos>,
     /// The pattern of the work, or else the kind of the first write.
     pub work: Option<String>,
     /// The pattern of a step-down.
@@ -43,15 +47,16 @@ pub(crate) fn seconds(time: Nanos) -> String {
 }
 
 impl Terms {
-    /// `granted` is the lease that the servers have seen.
-    pub fn of(run: &TypedRun, granted: Option<Nanos>) -> Terms {
+    pub(super) fn of(course: &Course) -> Terms {
+        let run = course.run;
         let signal = run.header.plan.deploy.judged_signal();
         let kind = || {
             let mut writes = run.events.iter().filter_map(|event| event.write());
             writes.find(|(_, it)| it.is_work()).map(|(_, it)| it.kind.clone())
         };
         Terms {
-            lease: granted.unwrap_or(run.header.failure_timeout()),
+            lease: grants::lease(course).unwrap_or(course.lease),
+            renewals: grants::renewal_period(course),
             work: signal.and_then(|signal| signal.work.clone().or_else(kind)),
             deposed: signal.and_then(|signal| signal.deposed.clone()),
             stack: stack(run),
@@ -81,6 +86,10 @@ impl Terms {
             "lease" => share(100),
             "deadline" => share(75),
             "period" | "timeout" => share(20),
+            "Renew" => match self.renewals.filter(|period| *period <= Nanos(self.lease.0 / 4)) {
+                Some(period) => format!("Keep renewing every {}", seconds(period)),
+                None => format!("Renew at least every {}", share(20)),
+            },
             "work" => self.work.as_ref().map_or("the work".into(), quoted),
             "deposed" => {
                 (self.deposed.as_ref()).map_or("it".into(), |it| format!("'{}'", truncate_text(it, MAX_QUOTE)))

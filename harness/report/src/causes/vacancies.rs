@@ -18,6 +18,8 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     };
     if !course.has_lock() || course.plan.shape.holders() > 1 {
         return None;
+    } else if anomaly.guarantee == Guarantee::Progress && grants::is_between_runs(course, time) {
+        return None;
     } else if let Some(clue) = of_witness() {
         return Some(clue);
     } else if let Some((effect, fault)) = removal {
@@ -30,7 +32,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
                 .lasting(time - fault.from)
                 .about(&fault.description),
         );
-    } else if anomaly.guarantee == Guarantee::Standbys && shows_elections(course) {
+    } else if anomaly.guarantee == Guarantee::Standbys && course.shows_elections() {
         return Some(stays_out(course, host, time).unwrap_or(Clue::new(Fact::Vacant, host)));
     }
     let middle = anomaly.from + Nanos((time - anomaly.from).0 / 2);
@@ -40,7 +42,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         return Some(clue.about(&fault.description));
     } else if !course.plan.shape.has_leaders() {
         return without_jobs(course, anomaly);
-    } else if !shows_elections(course) {
+    } else if !course.shows_elections() {
         return Some(Clue::new(Fact::Vacant, host));
     }
     let last = course.reigns.iter().rfind(|reign| reign.from < time)?;
@@ -82,7 +84,7 @@ fn removal<'a>(course: &'a Course, anomaly: &Anomaly) -> Option<(Effect, &'a Fau
 
 /// Returns `true` unless the lock was free, or an idle standby may have taken it unseen.
 fn may_be_held(course: &Course, time: Nanos) -> bool {
-    shows_elections(course) && !grants::was_free(course, time)
+    course.shows_elections() && !grants::was_free(course, time)
 }
 
 /// Returns `true` if the servers still showed the lock of an earlier reign, so that no replica could get it.
@@ -119,12 +121,6 @@ fn is_ready(course: &Course, host: Name, from: Nanos, to: Nanos) -> bool {
     course.start_of(host, to) < from && course.hits(host, from, to).is_empty()
 }
 
-/// If a plan observes only the work, an idle replica may hold the lock.
-fn shows_elections(course: &Course) -> bool {
-    let signal = course.plan.deploy.judged_signal();
-    signal.is_none_or(|signal| signal.elected.is_some() || signal.is_sampled())
-}
-
 /// Returns `true` if a process started when the lease of a killed holder was over, and had time to take the lock.
 fn has_new_process(course: &Course, kill: &Fault, time: Nanos) -> bool {
     let is_in_time = |start: Nanos| kill.from + course.lease <= start && start + course.notice() <= time;
@@ -149,6 +145,12 @@ fn stays_out(course: &Course, host: Name, time: Nanos) -> Option<Clue> {
     Some(Clue::new(Fact::StayedOutAfterErrors, host).about(&fault.description))
 }
 
+/// Returns `true` if the process that `host` had at `time` still ran at the end.
+fn has_lived(course: &Course, host: Name, time: Nanos) -> bool {
+    let ends = |(effect, _): &(Effect, &Fault)| matches!(effect, Effect::Killed | Effect::Terminated);
+    course.start_of(host, course.end) <= time && !course.hits(host, time, course.end).iter().any(ends)
+}
+
 /// A leader that has never worked may wait for something else, so `host` must be the one that has worked last.
 fn without_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> {
     let last = course.work.values().filter_map(|times| times.last()).max().copied();
@@ -156,7 +158,8 @@ fn without_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> 
     let has_worked = course.work.get(&host).and_then(|it| it.last()) == Some(&last)
         || course.jobs.last().is_some_and(|job| job.host == host);
     let hits = course.hits(host, last, last + course.lease);
-    let (_, fault) = hits.first().filter(|_| has_worked && last <= anomaly.from)?;
+    let is_idle = has_worked && last <= anomaly.from && has_lived(course, host, last);
+    let (_, fault) = hits.first().filter(|_| is_idle)?;
     Some(
         Clue::new(Fact::WorkEnded, host)
             .lasting(course.end - last)
@@ -166,15 +169,31 @@ fn without_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> 
 
 fn without_jobs(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let last = course.jobs.last().filter(|last| last.from < anomaly.to)?;
+    let clue = |fact, since: Nanos, fault: &Fault| {
+        let clue = Clue::new(fact, last.host).lasting(course.end - since);
+        Some(clue.about(&fault.description))
+    };
+    let is_crash = |fault: &&Fault| {
+        let is_back = |host: Name| {
+            let start = course.start_of(host, anomaly.to);
+            fault.from < start && start.max(fault.from + course.lease) + course.notice() <= anomaly.to
+        };
+        let mut killed = (course.candidates()).filter(|host| course.effect(fault, *host) == Some(Effect::Killed));
+        last.from < fault.from && killed.any(is_back)
+    };
+    if let Some(crash) = course
+        .faults
+        .iter()
+        .find(is_crash)
+        .filter(|_| !grants::all_expire(course))
+    {
+        return clue(Fact::JobsEndedWithCrash, crash.from, crash);
+    }
     let (effect, fault) = *course.hits(last.host, last.from, anomaly.to).first()?;
     let is_of_all = course.candidates().all(|host| course.effect(fault, host).is_some());
     let fact = match effect {
-        Effect::Silence | Effect::Errors if is_of_all => Fact::WorkEnded,
+        Effect::Silence | Effect::Errors if is_of_all && has_lived(course, last.host, last.from) => Fact::WorkEnded,
         _ => Fact::Vacant,
     };
-    Some(
-        Clue::new(fact, last.host)
-            .lasting(course.end - last.from)
-            .about(&fault.description),
-    )
+    clue(fact, last.from, fault)
 }

@@ -209,7 +209,9 @@ fn a_leader_whose_work_stops_in_time_must_only_step_down() {
 fn the_catalogue_is_complete() {
     let clue = Clue::new(Fact::Vacant, "c1".parse().unwrap());
     for cause in &CATALOGUE.causes {
-        let general = cause.settings.values().chain([&cause.remedy]);
+        let neutral = cause.without_lock.iter().map(|it| &it.remedy);
+        assert!(neutral.clone().all(|remedy| !remedy.contains(" lock")));
+        let general = cause.settings.values().chain([&cause.remedy]).chain(neutral);
         let general = general.map(|text| Terms::default().fill(text, None));
         let evidence = cause
             .rules
@@ -456,5 +458,62 @@ fn the_end_of_the_first_run_tells_why_a_job_ran_again() {
     assert_eq!(
         by_row([later]),
         "a: job-outlives-lock; a: foreign-release job-lock-too-short?"
+    );
+}
+
+#[test]
+fn a_job_that_two_hosts_start_at_once_is_a_race_only_if_it_is_an_exception() {
+    let jobs = |repeated: std::ops::Range<u32>, gap: f64| {
+        let story = Story::new(JOBS).job("c2", f64::from(repeated.start) + gap, &repeated.start.to_string());
+        let again = |story: Story, n: u32| story.job("c2", f64::from(n) + gap, &n.to_string());
+        let story = repeated.clone().skip(1).fold(story, again);
+        let story = (1..30).fold(story, |story, n| story.job("c1", f64::from(n), &n.to_string()));
+        let mut story = story.shows(Guarantee::ExactlyOnce, &["c1", "c2"], 0.0, 30.0);
+        story.anomalies[0].evidence.clear();
+        (story, repeated.start)
+    };
+    let found = |(mut story, first): (Story, u32)| {
+        let before = story.events.iter().filter(|it| it.0 < f64::from(first)).count();
+        story.anomalies[0].evidence.push(before as u64);
+        by_row([story])
+    };
+    let paused = |(story, first): (Story, u32)| (story.fault(act("pause", "c2"), 5.5, 12.5), first);
+    assert_eq!(found(jobs(20..21, 0.01)), "a: claim-not-atomic");
+    assert_eq!(found(paused(jobs(20..21, 0.01))), "a: claim-not-atomic");
+    assert_eq!(found(jobs(20..21, 0.5)), "");
+    assert_eq!(found(jobs(2..30, 0.01)), "a: job-not-locked");
+    assert_eq!(found(paused(jobs(17..21, 0.01))), "");
+    assert_eq!(
+        found(paused(jobs(17..30, 0.01))),
+        "a: works-after-loss never-notices no-deadline?"
+    );
+}
+
+#[test]
+fn two_elections_at_once_are_a_race_only_if_the_lock_has_worked_before() {
+    let both = |story: Story, gap: f64| {
+        let story = story.leads("c1", 10.0, 11.5).leads("c2", 10.0 + gap, 30.0);
+        named([story.shows(Guarantee::Exclusion, &["c1", "c2"], 10.0 + gap, 11.5)])
+    };
+    let earlier = || story().leads("c3", 1.0, 5.0);
+    assert_eq!(both(earlier(), 0.01), "claim-not-atomic");
+    assert_eq!(both(earlier(), 0.5), "");
+    assert_eq!(both(story(), 0.01), "");
+    assert_eq!(both(earlier().fault(act("pause", "c1"), 4.0, 9.9), 0.01), "");
+}
+
+#[test]
+fn a_sketch_draws_double_work_from_the_return_of_the_old_leader() {
+    let work = |story: Story, (time, host)| story.says(time, host, "worked", json!({"line": ""}));
+    let story = [(4.0, "c1"), (7.0, "c2"), (20.0, "c1"), (25.0, "c2")]
+        .into_iter()
+        .fold(story().handover(6.0), work);
+    let sketch = story
+        .shows(Guarantee::ExclusiveWork, &["c1", "c2"], 7.0, 25.0)
+        .read()
+        .sketch;
+    assert_eq!(
+        serde_json::to_value(sketch).unwrap()["anomalies"],
+        json!([[20.0, 25.0]])
     );
 }
