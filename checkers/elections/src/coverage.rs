@@ -7,6 +7,7 @@
 //! - All faults were aimed at the leader, but hit another host.
 //! - A fault disabled the leader for longer than the promised failover time, but no election followed. With
 //!   `await-takeover`, [`crate::takeovers`] judges this.
+//! - A scenario has moved the clocks of the lock servers ahead, and the witnesses show that this has ended no lock.
 //! - A fault failed or has no recorded outcome.
 //! - A helper process exited, or a host violated the candidate protocol.
 //!
@@ -16,6 +17,7 @@ use crate::figures::figure;
 use crate::findings::count;
 use crate::rate::RateMeter;
 use crate::state::State;
+use crate::witness::idle_clock_jump;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{RunPhase, TargetMatch};
@@ -31,6 +33,9 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     applies: |_| true,
     new: || Box::<Coverage>::default(),
 };
+
+/// Name of the figure of a run whose only flaw is that its fault has tested nothing.
+pub const IDLE_CLOCK_JUMPS: &str = "clock jumps that ended no lock";
 
 #[derive(Default)]
 struct Coverage {
@@ -228,9 +233,20 @@ impl Checker for Coverage {
 
     fn finish(&mut self, state: &State) -> Verdict {
         let reasons = self.reasons(state);
-        let mut verdict = match reasons.is_empty() {
-            true => Verdict::new(CHECKER.name, self.summary(state), Vec::new()),
-            false => Verdict::unknown(CHECKER.name, reasons.join("; ")),
+        let mut verdict = match idle_clock_jump(state) {
+            _ if !reasons.is_empty() => Verdict::unknown(CHECKER.name, reasons.join("; ")),
+            Some(jump) => {
+                let why = format!(
+                    "no effect: '{}' ended no lock; with the key server in [deploy.witness], the scenario \
+                     lock-server-forgets revokes the lock",
+                    jump.description
+                );
+                Verdict {
+                    measurements: vec![figure(IDLE_CLOCK_JUMPS, 1.0, "")],
+                    ..Verdict::unknown(CHECKER.name, why)
+                }
+            }
+            None => Verdict::new(CHECKER.name, self.summary(state), Vec::new()),
         };
         if self.stalled > Nanos::ZERO {
             verdict.summary += &format!("; the control process was stopped for {} in total", self.stalled);

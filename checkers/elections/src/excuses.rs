@@ -268,10 +268,26 @@ fn explained_until(state: &State, fault: &LoggedFault, rivals: &Rivals, now: Nan
     let misled_until = match servers.map(lingers_until).max() {
         Some(end) if has_replicas && !rivals.stale.iter().any(|host| is_server(state, *host)) => end,
         None if fault.kind != FaultKind::Clock => return None,
+        Some(_) if !has_replicas && were_elected_after_pause(state, rivals, fault) => return None,
         _ => fault.to.min(rivals.began),
     };
     let shift = pause_duration(fault).or(clock_error(fault)).unwrap_or(Nanos::MAX);
     Some((misled_until.min(lost_contact(state, rivals)) + notice).min(now + shift))
+}
+
+/// Returns `true` if the reigns of all rivals began after the start of a pause of their only server. It granted
+/// nothing in the pause, so the pause cannot have ended one of their leases.
+fn were_elected_after_pause(state: &State, rivals: &Rivals, fault: &LoggedFault) -> bool {
+    let is_later = |host: &Name| {
+        let mut reigns = state.beliefs.reigns().iter();
+        let reign = reigns.rfind(|it| it.host == *host && it.first_evidence.time <= rivals.began);
+        reign.is_some_and(|it| it.first_evidence.time > fault.from + TOLERANCE + state.scheduling_delay)
+    };
+    fault.kind == FaultKind::Pause
+        && rivals
+            .hosts
+            .iter()
+            .all(|host| !is_server(state, *host) && is_later(host))
 }
 
 /// Returns a time after which no fault so far excuses an overlap.

@@ -94,6 +94,8 @@ mod tests;
 
 pub use checker::{CheckerInfo, Judge};
 #[doc(hidden)]
+pub use coverage::IDLE_CLOCK_JUMPS;
+#[doc(hidden)]
 pub use job_gaps::JOB_OUTAGE;
 #[doc(hidden)]
 pub use judgement::rules;
@@ -168,6 +170,7 @@ const JOB_CHECKERS: &[CheckerInfo] = &[
     work_gaps::CHECKER,
     write_order::CHECKER,
     takeovers::CHECKER,
+    witness::UNCONFIRMED_LEADERS,
 ];
 
 /// Returns `true` if a replica counts as a leader only because it works.

@@ -32,6 +32,8 @@ use splitbrain_core::{Body, Guarantee, Name, Nanos};
 const PROOF_LINES: u32 = 5;
 /// Rounds of work that contain four lines in a certain order. A buffer could have held each line for one round.
 const PROOF_ROUNDS: u64 = 8;
+/// Most keys for whose lines a run waits. With more, the first lines of each come soon enough.
+const MAX_KEYS: usize = 8;
 /// Time from a line to an answer that shows that the next line is later, without the delay of the lines.
 const ANSWER_TIME: Nanos = Nanos::millis(200);
 /// Shortest silence after which a host has stopped its work.
@@ -84,6 +86,21 @@ impl OpenAnomalies {
         &self.state.activity.work.rhythm
     }
 
+    /// Returns the number of workers that run side by side. A proof needs lines of one of them, and the rhythm is that
+    /// of all.
+    fn strands(&self) -> u64 {
+        (self.holders.declared_keys().take(MAX_KEYS).count().max(1) * self.state.shape.holders()) as u64
+    }
+
+    /// Returns the longest normal time between two lines of one worker.
+    fn round(&self) -> Nanos {
+        self.rhythm().longest_gap() * self.strands()
+    }
+
+    fn lacks_lines(&self) -> bool {
+        self.state.has_work && self.lines_since_change < Rhythm::BEATS * self.strands()
+    }
+
     fn note_work(&mut self, event: &TypedEvent) {
         let (Some(host), time) = (event.worker(), event.time) else {
             return;
@@ -113,7 +130,7 @@ impl OpenAnomalies {
 
     /// Returns the time without a line after which work has stopped.
     fn silence(&self) -> Nanos {
-        MIN_SILENCE.max(self.rhythm().longest_gap() * 2) + self.line_delay
+        MIN_SILENCE.max(self.round() * 2) + self.line_delay
     }
 
     fn lacks_rhythm(&self, since: Nanos, now: Nanos) -> bool {
@@ -127,7 +144,7 @@ impl OpenAnomalies {
             let last = jobs.starts.last().map_or(since, |start| start.time);
             (jobs.starts.len() as u64) < Rhythm::BEATS && now < last + patience
         });
-        let lacks_work = self.state.has_work && self.lines_since_change < Rhythm::BEATS;
+        let lacks_work = self.lacks_lines();
         let expects_work = is_early || Some((now - since) * 3) < self.state.max_recovery_time();
         lacks_jobs || (expects_work && lacks_work) || (is_early && self.holders.declared_keys().any(lacks_leader))
     }
@@ -138,7 +155,7 @@ impl OpenAnomalies {
         // A single line is a proof only after two reports of a witness.
         let reports = self.state.header.plan.witness_heartbeat().unwrap_or_default() * 3;
         let (time_of_proof, silence) = (time_of_proof.max(reports), self.silence().max(reports));
-        let time_of_proof = time_of_proof.max(self.rhythm().longest_gap() * PROOF_ROUNDS);
+        let time_of_proof = time_of_proof.max(self.round() * PROOF_ROUNDS);
         let is_proven = |(first, lines)| lines >= PROOF_LINES && now >= first + time_of_proof;
         self.last_stray.is_some_and(|last| now < last + silence) && !self.unexcused.is_some_and(is_proven)
     }
@@ -147,9 +164,9 @@ impl OpenAnomalies {
     fn awaits_work(&self, since: Nanos, now: Nanos) -> bool {
         let patience = match self.state.has_steady_work() {
             true => self.state.max_recovery_time().unwrap_or_default(),
-            false => self.rhythm().longest_gap() * Rhythm::BEATS,
+            false => self.round() * Rhythm::BEATS,
         };
-        self.state.has_work && self.lines_since_change < Rhythm::BEATS && now < since + patience + self.line_delay
+        self.lacks_lines() && now < since + patience + self.line_delay
     }
 
     fn awaits_rare_work(&self, now: Nanos) -> bool {
@@ -157,7 +174,7 @@ impl OpenAnomalies {
             .rhythm()
             .last
             .is_some_and(|(last, _)| now < last.time + self.silence());
-        goes_on && self.lines < PROOF_ROUNDS
+        goes_on && self.lines < PROOF_ROUNDS * self.strands()
     }
 
     /// An old leader that waits for a retransmission shows only afterwards whether it goes on.

@@ -311,7 +311,8 @@ impl State {
     pub fn shifts(&self) -> Vec<Shift<'_>> {
         let work = &self.activity.work;
         let silence = match self.step_downs.is_missing {
-            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3),
+            // The rhythm is that of all holders together.
+            true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3 * self.shape.holders() as u64),
             false => Nanos::MAX,
         };
         work.shifts(|host, from, to| to - from > silence && self.time_at_once(&[host], from, to) > silence)

@@ -38,6 +38,8 @@ table! {
     Trespass: Promised, Overlap, [LockedWork];
     /// this work is one late write, or ends before the replica had to notice a lost lock
     BriefTrespass: Hazard, None, [LockedWork];
+    /// a leader goes on for three failure timeouts while all servers of its lock are down
+    Unconfirmed: Hazard, None, [StepDown];
     /// a program uses its lock in an unsafe way
     Misuse: Hazard, None, [LockOwner, LockExpiry, BoundedExpiry, LockContinuity];
 

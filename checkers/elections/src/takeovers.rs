@@ -1,7 +1,9 @@
 //! Checks that another replica takes over from a leader that a fault has removed. The plan needs `await-takeover`.
 //!
-//! A leader is *removed* while a fault on it lasts, and it is dead, stopped or cut off, or has stepped down. Its own
-//! return is no takeover. The lookout uses the same rules to delay the healing until the answer is known.
+//! A leader is *removed* while a fault on it lasts, and it is dead, stopped or cut off, or has stepped down. A witness
+//! can also show that it is cut off. Its own return is no takeover.
+//!
+//! The lookout uses the same rules to delay the healing until the answer is known.
 //!
 //! A missing takeover is a hazard of `recovery`. As proof, a standby that has reached a majority for the whole bound
 //! must answer a later request. Without such a standby, no system has to fail over.
@@ -10,7 +12,7 @@ use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::state::State;
-use crate::table;
+use crate::{table, witness};
 use splitbrain_analysis::election_locks::lock_servers;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::action::ProcessSignal;
@@ -20,7 +22,7 @@ use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::failover::servers;
 use splitbrain_core::model::{Subject, TypedEvent};
-use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, Kind, Name, Nanos, Proof, Verdict};
+use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, HostRole, Kind, Link, Name, Nanos, Proof, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -84,6 +86,10 @@ fn voters(state: &State) -> Vec<Name> {
     servers(&hosts)
 }
 
+fn is_candidate(name: Name, state: &State) -> bool {
+    (state.header.hosts.iter()).any(|host| host.name == name && host.role == HostRole::Candidate)
+}
+
 impl Removal {
     /// A shorter fault can end before the lease does.
     fn is_long(&self, now: Nanos, state: &State) -> bool {
@@ -112,7 +118,9 @@ impl Removal {
             || plan.deploy.server_system.is_some()
             || !state.grants.grants().is_empty();
         let servers = self.lock_servers.as_ref().unwrap_or(&self.voters);
-        servers.iter().copied().all(is_lost) && (needs_servers || state.observed_hosts().all(is_lost))
+        let is_silent = |action| witness::has_lost_its_server(self.victim, action, self.began.time, state);
+        (servers.iter().copied().all(is_lost) && (needs_servers || state.observed_hosts().all(is_lost)))
+            || (state.shape.has_leaders() && self.faults.values().any(is_silent))
     }
 
     /// A program that shuts down may keep its lock until it exits.
@@ -247,7 +255,15 @@ impl Takeovers {
         let only_disturbs = matches!(step.kind, FaultKind::Packet | FaultKind::Clock | FaultKind::Cpu);
         let stops_all =
             step.action.cut_links().is_none() && state.observed_hosts().all(|it| step.targets.contains(&it));
-        let Some(holders) = self.holders.as_ref().filter(|_| !only_disturbs && !stops_all) else {
+        // Replicas that elect through built-in servers do not need the links between them.
+        let is_between_replicas = |link: &Link| [link.src, link.dst].iter().all(|it| is_candidate(*it, state));
+        let is_unused = state.header.plan.deploy.server_system.is_some()
+            && (step.action.cut_links()).is_some_and(|links| links.to_vec().iter().all(is_between_replicas));
+        let Some(holders) = self
+            .holders
+            .as_ref()
+            .filter(|_| !only_disturbs && !stops_all && !is_unused)
+        else {
             return;
         };
         for &victim in &step.targets {

@@ -66,7 +66,9 @@ fn requirement(guarantee: OwnGuarantee) -> &'static str {
         OwnGuarantee::Outage => return "the key max-outage in [deploy.client]",
         OwnGuarantee::WrittenValues => return "[deploy.client], or the commands set and get",
         OwnGuarantee::LockedWork => return "a witness, one holder, and the key work or writes in the table observe",
-        OwnGuarantee::LockContinuity => return "a witness, one holder, and a log with the keys elected and deposed",
+        OwnGuarantee::LockContinuity => {
+            return "a witness, one holder, and a status page or the keys elected and deposed";
+        }
         OwnGuarantee::LockOwner | OwnGuarantee::LockExpiry | OwnGuarantee::BoundedExpiry => {
             return "a witness, and a program with leaders";
         }

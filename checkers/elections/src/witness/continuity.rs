@@ -8,7 +8,9 @@
 //! - A majority of the servers had such a gap at one moment, unless they replicate their locks.
 //! - The leader kept no other election lock.
 //!
-//! Only a log with a pattern for the step-down can show this. A sampled signal misses a short step-down.
+//! The signal must show the step-down: a log with a pattern for it, or a status page.
+//!
+//! Caveat: a page is sampled, so it misses a step-down that ends before the next sample. The finding says so.
 use super::{ElectionLock, Hold, NEAR, began, election_locks, is_promised, quorum, without_lock};
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::notice_time;
@@ -29,9 +31,13 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "a leader that has lost its lock steps down before it takes the lock again",
     applies: |header| {
-        let logs_both = |it: &Observe| it.elected.is_some() && it.deposed.is_some() && !it.is_sampled();
+        // A Lease shows the holder, and not what the replica believes.
+        let shows_step_down = |it: &Observe| match it.is_sampled() {
+            true => it.lease.is_none(),
+            false => it.elected.is_some() && it.deposed.is_some(),
+        };
         let plan = &header.plan;
-        plan.has_witnesses() && plan.shape.holders() == 1 && plan.deploy.judged_signal().is_some_and(logs_both)
+        plan.has_witnesses() && plan.shape.holders() == 1 && plan.deploy.judged_signal().is_some_and(shows_step_down)
     },
     new: || Box::new(AtEnd(judge)),
 };
@@ -137,7 +143,19 @@ impl Gap<'_> {
                     granted.index
                 ),
             },
-            format!("{host} logged no step-down. Another replica could have led between the two grants."),
+            match state
+                .header
+                .plan
+                .deploy
+                .judged_signal()
+                .is_some_and(Observe::is_sampled)
+            {
+                true => format!(
+                    "Each sample of its status showed {host} as the leader. Unless it stepped down between two \
+                     samples, it did not notice that another replica could have led."
+                ),
+                false => format!("{host} logged no step-down. Another replica could have led between the two grants."),
+            },
         ];
         let found = fact(GUARANTEE, title, story, &[elected, *ended, granted], &[host]);
         found.lasting(ended.time, granted.time).judge(state)

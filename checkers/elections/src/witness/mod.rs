@@ -1,12 +1,16 @@
 //! Checkers that read what the lock servers have told their witnesses. They judge only the election locks.
 mod continuity;
+mod fault_effects;
 mod lock_use;
 mod locked_work;
 mod margin;
+mod unconfirmed;
 
 pub(crate) use continuity::CHECKER as LOCK_CONTINUITY;
+pub(crate) use fault_effects::{has_lost_its_server, idle_clock_jump};
 pub(crate) use lock_use::{BOUNDED_EXPIRY, LOCK_EXPIRY, LOCK_OWNER};
 pub(crate) use locked_work::CHECKER as LOCKED_WORK;
+pub(crate) use unconfirmed::CHECKER as UNCONFIRMED_LEADERS;
 
 use crate::lock_promises::is_promised;
 use crate::state::State;

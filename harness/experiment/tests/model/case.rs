@@ -32,11 +32,11 @@ const ALL: &[Shape] = &[Shape::OneLeader, Shape::Keys, Shape::Holders, Shape::Jo
 
 mistakes! {
     NoRenewal LEADERS ["no-renewal", "never-notices", "no-deadline"],
-    LeadsWithoutServer LEADERS ["leads-without-server"],
+    LeadsWithoutServer LEADERS ["leads-without-server", "no-deadline"],
     ResumesRole LEADERS ["resumes-role", "works-without-lock"],
     WorksWithoutLock LEADERS ["works-without-lock", "works-after-loss"],
     WorksAfterLoss LEADERS ["works-after-loss"],
-    ForeignRenewal LEADERS ["foreign-renewal"],
+    ForeignRenewal LEADERS ["foreign-renewal", "never-notices"],
     RenewalEnds LEADERS ["renewal-ends", "never-notices", "no-deadline"],
     NeverNotices LEADERS ["never-notices", "no-deadline"],
     WallClock LEADERS ["wall-clock"],
@@ -110,6 +110,10 @@ pub struct Case {
     pub lease: Nanos,
     /// Time between two units of work, or two ticks.
     pub pace: Nanos,
+    /// Time between two renewals.
+    pub renewal: Nanos,
+    /// Mean time between two attempts of a standby.
+    pub retry: Nanos,
     /// Timeout of a request.
     pub patience: Nanos,
     /// Time for which a log line waits in a buffer.
@@ -202,6 +206,8 @@ impl Case {
                 (_, true) => dice.millis(1000, 2500),
             },
             patience: Nanos(lease.0 / 4 * dice.pick(&[1, 1, 12])),
+            renewal: Nanos(lease.0 / dice.pick(&[2, 3, 3])),
+            retry: Nanos(lease.0 / dice.pick(&[2, 10, 10])),
             line_lag: dice.millis(0, 80),
             releases: dice.one_in(2),
             is_eager: dice.one_in(2),
@@ -222,7 +228,20 @@ impl Case {
             (Jobs, _) => OF_JOBS.to_vec(),
         };
         case.scenario = dice.pick(&[OF_ALL, &own].concat());
-        case
+        if dice.one_in(2) { case.with_occasion() } else { case }
+    }
+
+    /// Some mistakes show in few scenarios, which chance would rarely pick.
+    fn with_occasion(mut self) -> Case {
+        match self.mistake {
+            Some(Mistake::CheckThenTake) => (self.scenario, self.patience) = ("lock-server-freezes", self.lease * 3),
+            Some(Mistake::SilentGrant) => (self.scenario, self.retry) = ("lock-server-forgets", self.lease),
+            Some(Mistake::SessionLock) => self.scenario = "connection-goes-silent",
+            Some(Mistake::TokenNotChecked) => self.scenario = "lock-server-forgets",
+            Some(Mistake::WallClock) => self.scenario = "leader-clock-steps-back",
+            _ => {}
+        }
+        self
     }
 
     /// Returns the same program in the same scenario, with other sources of evidence.

@@ -17,7 +17,7 @@ mod truth;
 mod world;
 
 use case::{Case, Evidence};
-use oracle::Oracle;
+use oracle::{Harm, Oracle};
 use properties::{Breach, Property};
 use run::{Judgement, Laboratory, Run};
 use splitbrain_core::Validity;
@@ -26,9 +26,12 @@ use std::ops::Range;
 
 /// The variable has one seed, or a range such as `0..100000`.
 const SEEDS_VARIABLE: &str = "SPLITBRAIN_MODEL_SEEDS";
-const USUAL_SEEDS: Range<u64> = 0..1500;
+const USUAL_SEEDS: Range<u64> = 0..3000;
 /// One seed in this many also runs with other evidence.
 const TWINS: u64 = 8;
+
+/// A known fault fails the test too, if more than one run in this many has it.
+const RARITY: usize = 200;
 
 /// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches.
 const KNOWN_FAULTS: &[(Property, &str)] = &[
@@ -196,7 +199,7 @@ fn verdicts_agree_with_the_truth() {
     }
     let mut new = Vec::new();
     for ((property, subject), all) in &tally.breaches {
-        let is_known = KNOWN_FAULTS.contains(&(*property, subject));
+        let is_known = KNOWN_FAULTS.contains(&(*property, subject)) && all.len() <= tally.lines["runs"].len() / RARITY;
         println!(
             "{:7} breaches of {property:?}, {subject}{}",
             all.len(),
@@ -223,5 +226,11 @@ fn verdicts_agree_with_the_truth() {
         "the verdicts of the seeds {new:?} contradict the truth. To see one with its history:\n  \
          {SEEDS_VARIABLE}={} cargo t --test model -- --nocapture",
         new[0]
+    );
+    // A model that does no harm would pass each property.
+    let harms = tally.lines.keys().filter(|line| line.starts_with("runs with the harm"));
+    assert!(
+        seeds != USUAL_SEEDS || harms.count() == Harm::COUNT,
+        "a harm no longer occurs"
     );
 }

@@ -1,7 +1,7 @@
 //! Says from the truth alone which harm a run has, and which sources of evidence can show it.
 //!
 //! The limits here are those of any observer. Each one is stated in docs/internals/testing.md.
-use crate::case::{Case, Server, Shape};
+use crate::case::{Case, Mistake, Server, Shape};
 use crate::truth::{Done, Replicas, Span, State, Truth};
 use splitbrain_core::Nanos;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,8 @@ pub enum Harm {
     NoWork,
     /// A leader has been dead, paused or without its server for three leases, and no healthy standby has replaced it.
     NoSuccessor,
+    /// A leader has gone on for three leases while the server was down.
+    LeaderWithoutServer,
     RepeatedJob,
     /// The resource has accepted an old token, or one token from two replicas.
     WrongToken,
@@ -32,7 +34,7 @@ pub enum Harm {
 }
 
 impl Harm {
-    pub const COUNT: usize = 10;
+    pub const COUNT: usize = 11;
 }
 
 #[derive(Clone, Copy)]
@@ -50,8 +52,11 @@ impl Oracle<'_> {
     pub fn harms(&self) -> BTreeSet<Harm> {
         let (Oracle { case, truth }, evidence) = (*self, self.case.evidence);
         let (shows_work, shows_leaders) = (evidence.work.is_some(), evidence.signal.is_some());
-        let (has_witness, has_leaders) = (evidence.server == Server::Witnessed, case.shape != Shape::Jobs);
-        let double_work = self.crowds(|state| state.working);
+        let (has_witness, has_leaders) = (self.has_witness(), case.shape != Shape::Jobs);
+        // A run must end at some time. What begins in its last moments, it cannot see.
+        let is_in_time = |span: &Span| span.from + case.pace + LAG * 2 < truth.end;
+        let crowds = |set: fn(&State) -> [Replicas; 3]| Vec::from_iter(self.crowds(set).into_iter().filter(is_in_time));
+        let double_work = crowds(|state| state.working);
         let is_proof = |span: Span| span.length() >= self.time_of_proof();
         let is_unexcused = |span: &Span| {
             let from = span.from.max(self.end_of_excuses());
@@ -68,11 +73,12 @@ impl Oracle<'_> {
             ),
             (
                 Harm::TwoLeaders,
-                shows_leaders && longest(self.crowds(|state| state.leading)) >= Nanos::secs(1),
+                shows_leaders && longest(crowds(|state| state.leading)) >= Nanos::secs(1),
             ),
             (Harm::NoLeader, has_leaders && self.ends_without(|state| state.leading)),
             (Harm::NoWork, shows_work && self.ends_without(|state| state.working)),
             (Harm::NoSuccessor, has_leaders && self.lacks_successor()),
+            (Harm::LeaderWithoutServer, self.leads_without_server()),
             (Harm::RepeatedJob, self.repeated_jobs(|it| self.is_reported(it)) > 0),
             (Harm::WrongToken, case.has_tokens && self.has_wrong_token()),
             (
@@ -81,7 +87,7 @@ impl Oracle<'_> {
             ),
             (
                 Harm::NothingForgotten,
-                has_witness && case.scenario == "lock-server-forgets" && truth.forgotten == 0,
+                has_witness && has_leaders && case.scenario == "lock-server-forgets" && truth.forgotten == 0,
             ),
         ];
         let is_of_leaders = |harm| matches!(harm, Harm::NoLeader | Harm::NoSuccessor);
@@ -142,17 +148,42 @@ impl Oracle<'_> {
     }
 
     fn lacks_successor(&self) -> bool {
+        let Oracle { case, truth } = *self;
         self.seats().any(|(key, leader)| {
             let is_open = |state: &State| {
                 let healthy = state.running & state.connected;
                 healthy & leader == 0 && healthy != 0 && state.leading[key] & !leader == 0
             };
-            self.truth.spans_in_run(is_open).iter().any(|span| {
-                span.length() >= self.case.lease * 3
-                    && self.truth.before(span.from).leading[key] == leader
-                    && self.truth.at(span.to).leading[key] & !leader == 0
+            truth.spans_in_run(is_open).iter().any(|span| {
+                let state = truth.at(span.from);
+                let is_known = match (state.running & leader == 0, state.cut_off & leader != 0) {
+                    (true, _) => true,
+                    // Nothing says that an unknown server has a part in the election.
+                    (_, true) => case.evidence.server != Server::Unknown,
+                    // Only a session, or renewals that stop, show that a replica has opened no new connection.
+                    _ => self.has_witness() && !case.has(Mistake::NoExpiry) && truth.repairs.contains(&span.to),
+                };
+                is_known
+                    && span.length() >= case.lease * 3
+                    && truth.before(span.from).leading[key] == leader
+                    && truth.at(span.to).leading[key] & !leader == 0
             })
         })
+    }
+
+    /// Only a witness shows that the leadership rests on the server.
+    fn leads_without_server(&self) -> bool {
+        let lasts = |span: &Span| span.length() >= self.case.lease * 3 + Nanos::secs(1) + self.case.pace + LAG * 2;
+        self.has_witness()
+            && self.seats().any(|(key, leader)| {
+                let holds = |state: &State| state.leading[key] & state.working[key] & state.running & leader != 0;
+                let spans = self.truth.spans(|state| state.is_server_down && holds(state));
+                (spans.iter()).any(|span| lasts(span) && holds(&self.truth.before(span.from - LAG - self.case.pace)))
+            })
+    }
+
+    fn has_witness(&self) -> bool {
+        self.case.evidence.server == Server::Witnessed
     }
 
     fn has_silent_grant(&self) -> bool {

@@ -210,7 +210,9 @@ impl Program {
             }
             return;
         }
-        let mut pause = agenda.dice.between(case.share(7), case.share(13));
+        let mut pause = agenda
+            .dice
+            .between(Nanos(case.retry.0 * 7 / 10), Nanos(case.retry.0 * 13 / 10));
         match (command, answer) {
             (Command::Peek, Answer::Yes(_)) => return self.send(key, Command::Overwrite, lock, agenda),
             (Command::Take, Answer::No(expiry)) if case.has(ComparesClocks) && expiry < agenda.wall_clock() => {
@@ -225,7 +227,7 @@ impl Program {
                 };
                 self.lead_until(key, deadline, agenda);
                 let sets_expiry = case.has(ExpirySetLater) && command == Command::Take;
-                pause = if sets_expiry { Nanos::ZERO } else { case.share(33) };
+                pause = if sets_expiry { Nanos::ZERO } else { case.renewal };
             }
             (Command::Renew, Answer::No(_)) if case.has(NeverNotices) => {}
             (Command::Renew, Answer::Error) if !case.has(NoTimeout) && !case.has(SessionLock) => {

@@ -1,7 +1,8 @@
 //! Compares what the checkers say with the truth.
-use crate::case::Case;
+use crate::case::{Case, Server};
 use crate::oracle::{Harm, Oracle, longest};
 use crate::run::{Judgement, Run};
+use crate::truth::Span;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Validity};
 use std::collections::BTreeSet;
 
@@ -68,7 +69,7 @@ pub fn of_run(oracle: Oracle, said: &Judgement) -> Vec<Breach> {
 fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
     use Guarantee::*;
     let Oracle { case, truth } = oracle;
-    let (has_repetition, meets) = (oracle.repeated_jobs(|_| true) > 0, |spans: Vec<crate::truth::Span>| {
+    let (has_repetition, meets) = (oracle.repeated_jobs(|_| true) > 0, |spans: Vec<Span>| {
         spans
             .iter()
             .any(|span| span.from <= violation.to && violation.from <= span.to + case.lease)
@@ -122,12 +123,10 @@ pub fn of_twins(runs: [(Oracle, &Judgement); 2]) -> Option<Breach> {
     (first != second).then(|| breach(Property::SourcesAgree, format!("{shared:?}"), detail))
 }
 
-/// Judges the run again without its unrelated fault.
+/// Judges the run again without its unrelated fault. With an unknown server, nobody can tell that it is unrelated.
 pub fn of_unrelated_fault(case: &Case, run: &Run, said: &Judgement) -> Option<Breach> {
-    let plain = case
-        .has_unrelated_fault
-        .then(|| run.without_unrelated_fault())??
-        .judge();
+    let is_unrelated = case.has_unrelated_fault && case.evidence.server != Server::Unknown;
+    let plain = is_unrelated.then(|| run.without_unrelated_fault())??.judge();
     let outline = |said: &Judgement| {
         let notable = said.verdicts.iter().filter(|it| it.validity != Validity::Valid);
         let verdicts = notable.map(|it| format!("{} {:?}", it.checker, it.validity));

@@ -17,6 +17,9 @@ pub struct State {
     pub working: [Replicas; MAX_KEYS],
     /// For each key, the replicas that have a lock on the server.
     pub holding: [Replicas; MAX_KEYS],
+    /// The replicas whose links to the server are cut.
+    pub cut_off: Replicas,
+    pub is_server_down: bool,
     pub has_wrong_clock: bool,
 }
 
@@ -49,6 +52,8 @@ pub struct Truth {
     pub work: Vec<Done>,
     /// The times at which faults began.
     pub faults: Vec<Nanos>,
+    /// The times at which faults of a connection were healed.
+    pub repairs: Vec<Nanos>,
     /// Number of locks that a jump of the clock or a revocation has ended.
     pub forgotten: u32,
     /// The end of the run.

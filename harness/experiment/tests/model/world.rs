@@ -247,6 +247,7 @@ impl Cluster {
 
     fn act(&mut self, action: &Action) -> Vec<Proof> {
         match action {
+            Action::Repair { .. } => self.truth.repairs.push(self.agenda.now),
             Action::Block { links } => self.set_links(links, |link| link.is_blocked = true),
             Action::Unblock { links } => self.set_links(links, |link| link.is_blocked = false),
             Action::Shape { links, shape } => self.set_links(links, |link| link.delay = shape.delay),
@@ -312,6 +313,7 @@ impl Cluster {
             let is_silent = host.broken == Some((host.program.connection, ConnectionMode::Blackhole));
             let when = |holds: bool| if holds { bit } else { 0 };
             state.running |= when(host.runs());
+            state.cut_off |= when(links[0].is_blocked || links[1].is_blocked);
             state.paused |= when(host.paused.is_some());
             state.connected |= when(self.hosts[SERVER].runs() && !is_cut && !is_silent);
             for key in 0..case.keys() {
@@ -322,6 +324,7 @@ impl Cluster {
         for (id, lock) in self.server.locks.iter().take_while(|_| case.shape != Shape::Jobs) {
             state.holding[*id as usize % case.keys()] |= 1 << lock.holder.host;
         }
+        state.is_server_down = !self.hosts[SERVER].is_up || self.hosts[SERVER].paused.is_some();
         state.has_wrong_clock = self.hosts.iter().any(|host| host.skew != 0);
         state
     }

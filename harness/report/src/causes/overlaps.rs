@@ -121,6 +121,11 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
         matches!(effect, Effect::Silence | Effect::Errors) && fault.from + SLACK < claim.from && !was_paused
     };
     if let Some((_, fault)) = active().find(is_cut_off) {
+        // An old leader that starts during the fault may also have resumed its role.
+        let has_led = (course.reigns.iter()).any(|it| it.host == claim.host && it.from < claim.from);
+        if has_led && course.start_of(claim.host, claim.from) + SLACK * 2 > claim.from {
+            return None;
+        }
         let clue = clue(Fact::ClaimedWithoutServer).lasting(claim.from - fault.from);
         return Some(clue.about(&fault.description));
     }
@@ -128,7 +133,9 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     if other.from > claim.from || !course.hits(other.host, other.from, claim.from).iter().all(is_healthy) {
         return None;
     }
-    if let Some((_, fault)) = active().find(|(effect, _)| *effect == Effect::ClockAhead) {
+    if has_lapsed_lease(course) {
+        return None;
+    } else if let Some((_, fault)) = active().find(|(effect, _)| *effect == Effect::ClockAhead) {
         return Some(clue(Fact::ClaimedWithClockAhead).about(&fault.description));
     }
     let started = course.start_of(claim.host, claim.from);
@@ -178,6 +185,21 @@ fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let is_race = course.is_at_once(old.from, new.from) && was_elected_fairly(old) && was_elected_fairly(new);
     let clue = Clue::new(Fact::ElectedAtOnce, old.host).beside(new.host, course.overlap(old, new));
     (is_race && has_kept_apart).then(|| clue.lasting(new.from - old.from))
+}
+
+/// Returns `true` if a standby got the lock one lease after the leader, and no fault had affected either. A leader that
+/// seems healthy may then have no lock.
+fn has_lapsed_lease(course: &Course) -> bool {
+    course
+        .reigns
+        .iter()
+        .zip(course.reigns.iter().skip(1))
+        .any(|(old, new)| {
+            let is_calm =
+                |host| course.start_of(host, new.from) < old.from && course.hits(host, old.from, new.from).is_empty();
+            let is_one_lease = (course.share(80)..=course.share(150)).contains(&(new.from - old.from));
+            is_one_lease && new.from < old.until && is_calm(old.host) && is_calm(new.host)
+        })
 }
 
 /// Returns `true` if a reign may have begun without a grant. Its end then tells nothing about renewals and deadlines.
@@ -255,6 +277,8 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
         Effect::Paused if fault.duration() >= course.share(50) => in_contact(fault.to, Fact::BrieflyAfterPause),
         Effect::LosesLock => in_contact(new.from, Fact::BrieflyAfterLostLock),
         _ if !is_cut || fault.duration() < course.lease => (Fact::Overstayed, Nanos::ZERO),
+        // A deadline that is only late can outlast a short fault too.
+        _ if old.ended >= fault.to && fault.duration() < course.lease * 2 => (Fact::Overstayed, Nanos::ZERO),
         Effect::Errors if old.ended >= fault.to => (Fact::LedThroughErrors, fault.duration()),
         _ if old.ended >= fault.to => (Fact::LedThroughSilence, fault.duration()),
         // A leader that has stopped within its lease is not late: its successor is early.

@@ -15,6 +15,7 @@ use splitbrain_core::model::TypedHeader;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
+use splitbrain_elections::IDLE_CLOCK_JUMPS;
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
 use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +43,7 @@ pub struct FinishedRun {
     pub figures: BTreeMap<String, f64>,
     /// Summary of the first checker without a verdict.
     pub why_unknown: String,
-    /// Whether the only reason for an unknown verdict is that the fault of a write has tested nothing.
+    /// Whether the only reason for an unknown verdict is that the fault has tested nothing.
     pub is_untested: bool,
     /// Whether a line has matched the pattern `deposed`.
     pub has_step_down_line: bool,
@@ -164,6 +165,9 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         let is_liveness = matches!(it.checker.parse(), Ok(Guarantee::Recovery | Guarantee::FinalAgreement));
         is_liveness && it.validity == Validity::Unknown
     };
+    let is_untested = |it: &Verdict| {
+        it.checker.parse::<WriteFault>().is_ok() || it.measurements.iter().any(|it| it.name == IDLE_CLOCK_JUMPS)
+    };
     let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
     let observation = observer.finish(verdicts, script.clone(), None);
     let first_fault = history.events.iter().find(|it| matches!(it.body, Body::Fault(_)));
@@ -183,7 +187,9 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         effective_faults: effects.effective_faults().map(|(id, _)| id).collect(),
         figures: figures.map(|figure| (figure.name.clone(), figure.value)).collect(),
         is_untested: unknown.is_some()
-            && (verdicts.iter()).all(|it| it.validity != Validity::Unknown || it.checker.parse::<WriteFault>().is_ok()),
+            && verdicts
+                .iter()
+                .all(|it| it.validity != Validity::Unknown || is_untested(it)),
         why_unknown: unknown.map(|verdict| verdict.summary).unwrap_or_default(),
         has_step_down_line: (history.events.iter()).any(|it| {
             matches!(

@@ -6,7 +6,7 @@ use crate::runs::event_loop::create_history_header;
 use crate::runs::plan_check::process_names;
 use crate::runs::run;
 use splitbrain_core::deploy::HoldsText;
-use splitbrain_core::model::{Deploy, Model, Subject, TypedHeader, Written};
+use splitbrain_core::model::{Deploy, Model, Subject, TypedHeader, Written, has_group};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{Environment, FaultKind, Guarantee, Holds, Name, Nanos, Plan, seed};
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
@@ -208,7 +208,10 @@ impl Setting {
         let Some(excuse) = excuse.filter(|_| is_described) else {
             return Vec::new();
         };
+        // Tokens exist to keep the order of the writes when a lock ends early.
+        let has_tokens = (self.header.plan.deploy.write_patterns().iter()).any(|it| has_group(it, "token"));
         let promises = self.header.promises.iter();
+        let promises = promises.filter(|it| !has_tokens || it.guarantee != Guarantee::OrderedEffects);
         let strict = promises.filter(|it| EXCUSABLE.contains(&it.guarantee) && !it.holds.excludes(excuse));
         Vec::from_iter(strict.filter_map(|promise| {
             let kinds = match &promise.holds {

@@ -21,7 +21,7 @@ pub struct Attempt {
     doubt: Option<String>,
     /// Whether the doubt is about the system, so that no other run can remove it.
     is_doubt_lasting: bool,
-    /// Whether the doubt is only about a caught write, so that the hazards of the run stand.
+    /// Whether the doubt is only about a fault that has tested nothing, so that the hazards of the run stand.
     is_untested: bool,
     pub command: String,
     pub folder: Option<PathBuf>,
