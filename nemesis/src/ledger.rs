@@ -67,6 +67,8 @@ struct OpenFault {
     healed: usize,
     /// Whether the nemesis has already tried to heal this fault in the heal phase.
     last_try: bool,
+    /// Whether the fault of a step has caught its request.
+    is_narrowed: bool,
 }
 
 impl OpenFault {
@@ -81,6 +83,7 @@ impl OpenFault {
                 self.ends
             }
             (_, FaultKind::Terminate, _) | (_, _, 0) => self.ends,
+            (injection, ..) if injection.step_fault().is_some() => self.ends,
             _ => now,
         };
         self.state = State::ActiveUntil(due.max(now).max(self.not_before));
@@ -164,6 +167,7 @@ impl Ledger {
             state: State::Injecting,
             healed: 0,
             last_try: false,
+            is_narrowed: false,
         };
         let step = fault.step(fault.effect.injection.clone());
         self.open.push(fault);
@@ -209,9 +213,36 @@ impl Ledger {
         self.open.iter().any(|fault| moves(fault) && fault.effect.is_cut())
     }
 
-    /// A grace period ends in any case.
+    /// Returns `true` while the fault of a step is not in place. The next fault would provoke the step too early.
+    pub(crate) fn is_arming(&self) -> bool {
+        (self.open.iter()).any(|it| it.state == State::Injecting && it.effect.injection.step_fault().is_some())
+    }
+
+    /// Leaves the fault of a step only on `host`, which has sent the request. Returns its planned duration, once.
+    pub(crate) fn narrow(&mut self, number: u32, host: Name) -> Option<Nanos> {
+        let fault = self.open.iter_mut().find(|it| it.number == number && !it.is_narrowed)?;
+        let (State::ActiveUntil(_), [Action::Repair { hosts, impairment, .. }]) =
+            (fault.state, &fault.effect.healing[..])
+        else {
+            return None;
+        };
+        let others = Vec::from_iter(hosts.iter().copied().filter(|other| *other != host));
+        let parts = [others, vec![host]].into_iter().filter(|hosts| !hosts.is_empty());
+        fault.effect.healing = Vec::from_iter(parts.map(|hosts| Action::Repair {
+            hosts,
+            fault: number,
+            impairment: impairment.clone(),
+        }));
+        (fault.effect.targets, fault.is_narrowed) = (vec![host], true);
+        fault.state = State::ActiveUntil(Nanos::ZERO);
+        Some(fault.lasting)
+    }
+
+    /// A grace period and the hold of a step end in any case.
     fn is_held(&self, fault: &OpenFault) -> bool {
-        self.held_hosts.iter().any(|host| fault.effect.targets.contains(host)) && !fault.awaits_exit()
+        self.held_hosts.iter().any(|host| fault.effect.targets.contains(host))
+            && !fault.awaits_exit()
+            && fault.effect.injection.step_fault().is_none()
     }
 
     /// Returns the time at which the next fault can be healed. Two partitions are never healed at the same time.
@@ -277,7 +308,9 @@ impl Ledger {
         let fault = self.open.iter_mut().find(|fault| fault.number == number);
         if let Some(fault) = fault.filter(|it| matches!(it.state, State::ActiveUntil(_)) && it.lasting > Nanos::ZERO) {
             fault.ends = end(fault.lasting);
-            fault.state = State::ActiveUntil(fault.ends);
+            if fault.healed + 1 == fault.effect.healing.len() {
+                fault.state = State::ActiveUntil(fault.ends);
+            }
         }
     }
 

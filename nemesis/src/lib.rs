@@ -67,6 +67,8 @@ pub use released::{faults_that_seed_lost, recorded_faults};
 pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_analysis::caught_writes::CaughtWrites;
+use splitbrain_analysis::steps::CaughtSteps;
+use splitbrain_core::added::Disturbance;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
 use splitbrain_core::model::{Model, TypedEvent};
@@ -113,6 +115,7 @@ pub struct Nemesis {
     leader_timeout: Nanos,
     follows_exits: bool,
     caught_writes: CaughtWrites,
+    caught_steps: CaughtSteps,
     recovery_timeout: Nanos,
 }
 
@@ -144,6 +147,7 @@ impl Nemesis {
             leader_timeout: LEADER_TIMEOUT,
             follows_exits: plan.follows_exits(),
             caught_writes: CaughtWrites::default(),
+            caught_steps: CaughtSteps::default(),
             recovery_timeout: Nanos::secs(15),
         })
     }
@@ -190,6 +194,7 @@ impl Nemesis {
 
     /// Returns the faults of the finished run as script entries, in order of time.
     pub fn into_script(mut self) -> Vec<ScheduledFault> {
+        self.recorded.retain(|(_, position)| *position != PlannedFault::DERIVED);
         // Faults with the same time start in the order of the script.
         self.recorded
             .sort_by_key(|(entry, position)| (entry.episode, entry.at, *position));
@@ -208,7 +213,7 @@ impl Nemesis {
         loop {
             // Only one fault without a trigger is prepared at a time. Later faults wait, but not for an upgrade.
             let can_overlap = |fault: &PendingFault| fault.is_triggered() || fault.is_blocked_upgrade(&self.ledger);
-            if at == self.pending.len() && self.pending.iter().all(can_overlap) {
+            if at == self.pending.len() && self.pending.iter().all(can_overlap) && !self.ledger.is_arming() {
                 let due = self.schedule.next_due().map(|at| view.phase_start + self.offset + at);
                 if due.is_some_and(|at| at <= now) {
                     let covered = || {
@@ -357,6 +362,22 @@ impl Nemesis {
         self.faults_start.map(|start| time - start - self.offset)
     }
 
+    fn follow_steps(&mut self, event: &TypedEvent) {
+        let shape = self.leaders.holders.shape();
+        self.caught_steps.apply_event(event, shape);
+        for (fault, catch) in &self.caught_steps.0 {
+            if let Some(host) = catch.host()
+                && let Some(lasting) = self.ledger.narrow(*fault, host)
+                && catch.fault.disturbance == Disturbance::Crash
+            {
+                self.schedule.insert_crash(host, lasting, &self.topology);
+            }
+            (self.ledger).move_end(*fault, |lasting| {
+                faults::end_of_step(catch, lasting, self.recovery_timeout, !shape.has_leaders())
+            });
+        }
+    }
+
     #[inline(never)]
     fn apply_event(&mut self, event: &TypedEvent) {
         self.idle_until = Nanos::ZERO;
@@ -367,6 +388,7 @@ impl Nemesis {
                 faults::end_of_catch(catch, lasting, self.recovery_timeout)
             });
         }
+        self.follow_steps(event);
         self.effects.apply_event(event);
         let elapsed = self.faults_start.map(|start| event.time - start);
         match &event.body {

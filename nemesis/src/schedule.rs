@@ -39,6 +39,9 @@ pub(crate) struct PlannedFault {
 }
 
 impl PlannedFault {
+    /// The position of a fault that another one has caused.
+    pub(crate) const DERIVED: usize = usize::MAX - 1;
+
     fn new(mut entry: ScheduledFault, scope: FaultScope, target: Target, fault: Box<dyn Fault>) -> PlannedFault {
         (entry.shape, entry.target, entry.injected) = (scope.shape, Some(target), None);
         fault.write_keys(&mut entry);
@@ -122,7 +125,8 @@ impl Schedule {
         let mut streams = Streams::new(seed);
         let mut script = Vec::with_capacity(plan.script.len());
         for (position, entry) in plan.script_with_upgrades(topology.hosts()).iter().enumerate() {
-            if let Some(obstacle) = entry.write_fault().and_then(|fault| plan.obstacle_to(fault)) {
+            let of_write = entry.write_fault().and_then(|fault| plan.obstacle_to(fault));
+            if let Some(obstacle) = of_write.or(entry.step_fault().and(plan.obstacle_to_steps())) {
                 return Err(format!("the fault {} needs {obstacle}", entry.own_kind().name()));
             }
             let planned = match entry.at < plan.time_limit {
@@ -210,6 +214,15 @@ impl Schedule {
         let planned = PlannedFault::from_entry(entry, topology, &mut Streams::new(0))?;
         self.script.push_front(planned);
         Ok(())
+    }
+
+    /// Adds the kill of a host that has reached its step. A replay gets it from the fault of the step.
+    pub(crate) fn insert_crash(&mut self, host: Name, lasting: Nanos, topology: &Topology) {
+        let entry = ScheduledFault::new(FaultKind::Kill, Nanos::ZERO, lasting).with_target(Target::Host(host));
+        let planned = PlannedFault::from_entry(&entry, topology, &mut Streams::new(0));
+        let position = PlannedFault::DERIVED;
+        let planned = planned.expect("each candidate can be killed");
+        self.script.push_front(PlannedFault { position, ..planned });
     }
 
     /// Returns the time from the start of the faults phase to the next fault.

@@ -13,5 +13,6 @@ pub mod grants;
 pub mod keys;
 pub mod revocable;
 pub mod speed;
+pub mod steps;
 pub mod ticks;
 pub mod writers;

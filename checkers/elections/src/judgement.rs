@@ -16,7 +16,7 @@ use splitbrain_core::{Anomaly, FaultKind, Guarantee, Holds, Severity, promise};
 type Doubt = fn(&Fact, &State) -> bool;
 
 /// The circumstances in which a fact proves too little for a violation.
-const DOUBTS: [(&str, Doubt); 5] = [
+const DOUBTS: [(&str, Doubt); 6] = [
     (
         "A wrong pattern can explain the fact: no replica has shown a step-down, or a line has contradicted a guessed \
          pattern. This doubt ends if work or effects prove two leaders.",
@@ -38,6 +38,11 @@ const DOUBTS: [(&str, Doubt); 5] = [
     (
         "Only writes show the leaders, and they stop during a fault. The leader may exist, and have no work.",
         |fact, state| fact.guarantee == Guarantee::Progress.into() && state.shape.has_only_writers(),
+    ),
+    (
+        "The fault of a step has held a request inside the work for most of a lease, and the fact has ended at most N \
+         after the hold.",
+        crate::step_faults::follows_held_work,
     ),
     (
         "A read returns a value that nobody wrote, after a fault has corrupted a file.",

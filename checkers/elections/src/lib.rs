@@ -75,6 +75,7 @@ mod standbys;
 mod state;
 mod step_down;
 mod step_down_evidence;
+mod step_faults;
 mod stonith;
 mod storage_order;
 mod table;
@@ -106,6 +107,8 @@ use splitbrain_core::model::TypedHeader;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
 #[doc(hidden)]
+pub use step_faults::STEPS;
+#[doc(hidden)]
 pub use takeovers::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 pub use unjudged::check_promises;
 
@@ -118,6 +121,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
     effects::CHECKER,
     write_faults::LATE_WRITE,
     write_faults::LOST_ANSWER,
+    step_faults::CHECKER,
     witness::LOCKED_WORK,
     witness::LOCK_OWNER,
     witness::LOCK_EXPIRY,

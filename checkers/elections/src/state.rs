@@ -7,6 +7,7 @@ use splitbrain_analysis::clients::ClientLog;
 use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
+use splitbrain_analysis::steps::CaughtSteps;
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
@@ -60,6 +61,7 @@ pub(crate) struct State {
     pub faults: ActiveFaults,
     pub fault_log: FaultLog,
     pub fault_effects: FaultEffects,
+    pub caught_steps: CaughtSteps,
     /// A server that has no part in the election.
     pub receiver: Option<Name>,
     /// The hosts of each kind of built-in servers, if there are several.
@@ -124,6 +126,7 @@ impl State {
             faults: ActiveFaults::default(),
             fault_log: FaultLog::default(),
             fault_effects: FaultEffects::default(),
+            caught_steps: CaughtSteps::default(),
             receiver: header.plan.receiver(&header.hosts),
             server_kinds: Vec::from_iter(header.plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts)),
             grants: Rc::default(),
@@ -208,6 +211,7 @@ impl State {
         self.pauses.apply_event(event);
         self.fault_log.apply_event(event, &self.faults.periods);
         self.fault_effects.apply_event(event);
+        self.caught_steps.apply_event(event, self.shape);
         Rc::make_mut(&mut self.grants).apply_event(event);
         if event.added().is_some() {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan);

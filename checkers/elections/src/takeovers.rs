@@ -252,7 +252,8 @@ impl Takeovers {
     }
 
     fn begin(&mut self, step: &FaultStep, began: Position, state: &State) {
-        let only_disturbs = matches!(step.kind, FaultKind::Packet | FaultKind::Clock | FaultKind::Cpu);
+        let only_disturbs = matches!(step.kind, FaultKind::Packet | FaultKind::Clock | FaultKind::Cpu)
+            || step.action.step_fault().is_some();
         let stops_all =
             step.action.cut_links().is_none() && state.observed_hosts().all(|it| step.targets.contains(&it));
         // Replicas that elect through built-in servers do not need the links between them.

@@ -64,7 +64,8 @@ impl WriteLog {
         match event.added() {
             Some((host, AddedEvent::Wrote(write))) => self.add(host, write, event.time, plan),
             Some((_, AddedEvent::Requested { kind })) => _ = self.kinds.insert(kind.clone()),
-            Some((host, AddedEvent::Unread(traffic))) => {
+            // A tap that only reads the steps misses no write.
+            Some((host, AddedEvent::Unread(traffic))) if !plan.deploy.write_patterns().is_empty() => {
                 let first = if traffic.lost {
                     &mut self.lost
                 } else {

@@ -3,15 +3,15 @@ use crate::clock::Clock;
 use crate::mailbox::{Item, Mailbox};
 use crate::samples::Samples;
 use anyhow::{Result, anyhow};
-use splitbrain_core::added::{AddedEvent, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, StepEvent, WriteEvent, WriteOutcome};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Name, Nanos, WorldEvent};
 use splitbrain_host::backend::HostBackend;
 use splitbrain_host::network::stand_in;
-use splitbrain_host::network::tap::Finding;
+use splitbrain_host::network::tap::{Finding, Patterns};
 use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The taps of a run.
@@ -22,13 +22,17 @@ pub struct Taps {
     pub hosts: Vec<Name>,
     /// The settings of the stand-in, and the hosts on which it has to start.
     pub stand_in: Option<(stand_in::Settings, Vec<Name>)>,
-    /// The patterns of the requests that are writes. Without any, the taps take samples for a survey.
+    /// The patterns of the requests that are writes. Without any, and without steps, the taps take samples for a survey.
     pub patterns: Vec<String>,
+    /// Whether the history gets the steps.
+    pub has_steps: bool,
 }
 
 impl Taps {
     pub(crate) fn start(&self, backend: &dyn HostBackend, clock: &Clock, mailbox: &Arc<Mailbox>) -> Result<()> {
-        let first_uses = FirstUses::default();
+        let (first_uses, has_steps) = (FirstUses::default(), self.has_steps);
+        let only_steps = (has_steps && self.patterns.is_empty()).then(|| vec![Patterns::NO_WRITES.to_string()]);
+        let (patterns, has_writes) = (only_steps.as_ref().unwrap_or(&self.patterns), only_steps.is_none());
         let start = |&host: &Name| {
             let (places, mailbox) = (&backend.cluster_layout().host_locations, mailbox.clone());
             let translator = Translator {
@@ -38,8 +42,16 @@ impl Taps {
                 host,
                 first_uses: first_uses.clone(),
             };
-            let samples = self.patterns.is_empty().then(Samples::default);
+            let samples = patterns.is_empty().then(Samples::default);
             let post = move |finding| {
+                let is_wanted = match finding {
+                    Finding::Step(..) | Finding::StepCaught(..) => has_steps,
+                    Finding::Unread(..) => true,
+                    _ => has_writes,
+                };
+                if !is_wanted {
+                    return;
+                }
                 let event = translator.event(finding).and_then(|event| match &samples {
                     Some(samples) => samples.select(event),
                     None => Some(event),
@@ -54,8 +66,8 @@ impl Taps {
                     event: WorldEvent::EventReported { host, what },
                 });
             };
-            let started = backend.start_tap(host, &self.patterns, Arc::new(post));
-            // A survey still has the lines and the pages.
+            let started = backend.start_tap(host, patterns, Arc::new(post));
+            // Without writes, the run still has the lines and the pages.
             let started = started.or_else(|why| if self.patterns.is_empty() { Ok(()) } else { Err(why) });
             started.map_err(|why| anyhow!("observe.writes cannot read the requests of {host}: {why}"))
         };
@@ -99,8 +111,16 @@ impl Translator {
         (write.ended > Nanos::ZERO || write.job.is_some()).then_some(AddedEvent::Wrote(self.masked(write)))
     }
 
+    fn step(&self, to: SocketAddr, mut step: StepEvent) -> StepEvent {
+        (step.sent, step.ended) = self.clock.period_around(step.sent, step.ended);
+        (step.step, step.to) = (self.secrets.mask(&step.step), self.names.get(&to.ip()).copied());
+        step
+    }
+
     fn event(&self, finding: Finding) -> Option<AddedEvent> {
         match finding {
+            Finding::Step(to, step) => Some(AddedEvent::Step(self.step(to, step))),
+            Finding::StepCaught(to, step) => Some(AddedEvent::StepCaught(self.step(to, step))),
             Finding::Wrote(to, mut write) => {
                 write.to = self.names.get(&to.ip()).copied();
                 self.wrote(write)

@@ -15,7 +15,7 @@ use crate::requests::{OWN_MARK, Proxy};
 use crate::sockets::{self, TcpSocket};
 use crate::tap::TapHandle;
 use rand::seq::IndexedRandom;
-use splitbrain_core::added::WriteFault;
+use splitbrain_core::added::{Prey, Trap};
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, DnsFailure, FailingRequests, WhichConnection};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Name, Proof};
@@ -218,19 +218,24 @@ impl FlowFaults {
         ))
     }
 
-    /// Sends the packets of all `peers` through a gate that catches the next write (module `gate`).
+    /// Sends the packets of all `peers` through a gate that catches one request (module `gate`).
     #[doc(hidden)]
-    pub fn catch_write(
+    pub fn catch_request(
         &mut self,
         fault: u32,
-        kind: WriteFault,
+        trap: Trap,
         peers: &BTreeMap<Name, IpAddr>,
         tap: TapHandle,
         bypass: bool,
     ) -> io::Result<String> {
         let peers = Vec::from_iter(peers.values().chain(self.further_addresses.keys()).copied());
-        let (gate, mut rules) = (Gate::start(fault, kind, peers.clone(), tap)?, Vec::new());
-        // The rules for answers come first, so that no caught write precedes them.
+        let what = if matches!(trap.prey, Prey::Step(_)) {
+            "request"
+        } else {
+            "write"
+        };
+        let (gate, mut rules) = (Gate::start(fault, trap, peers.clone(), tap)?, Vec::new());
+        // The rules for answers come first, so that no caught request precedes them.
         for direction in [Direction::In, Direction::Out] {
             for rule in peers.iter().map(|ip| Rule::new(direction).peer(*ip)) {
                 let both = [rule.clone().protocol(true, TCP), except_probes(rule)];
@@ -242,7 +247,9 @@ impl FlowFaults {
             ..Active::default()
         };
         self.inject(fault, &rules, active, bypass)?;
-        Ok("the rules were read back, and a queue waits for the next write".to_string())
+        Ok(format!(
+            "the rules were read back, and a queue waits for the next {what}"
+        ))
     }
 
     fn select(&self, wanted: ConnectionFault, candidates: &mut Candidates) -> io::Result<Vec<TcpSocket>> {

@@ -109,7 +109,12 @@ pub fn search(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<
 fn scorecard_options(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<ScorecardOptions, Failure> {
     let mut card = ScorecardOptions::default();
     let takes_all = args.only_scorecard && flags.faults().kinds.is_none() && flags.faults().targets.is_none();
-    let names = (args.scenario.as_ref()).map(|names| Vec::from_iter(names.iter().map(|it| it.trim().to_lowercase())));
+    // The name of a trial ends with its step, which keeps its letters.
+    let fold = |name: &String| match name.trim() {
+        name if name.starts_with("steps/") => name.to_string(),
+        name => name.to_lowercase(),
+    };
+    let names = (args.scenario.as_ref()).map(|names| Vec::from_iter(names.iter().map(fold)));
     card.selected = names.or(takes_all.then(|| vec!["all".into()]));
     card.scenarios = Scenarios::read(&args.folders.folders)?;
     (card.rounds, card.is_alone, card.shrink_time) = (args.rounds, args.only_scorecard, args.shrink_time);

@@ -468,6 +468,9 @@ impl Proof {
     /// Text that is recorded while the fault of a write has caught none.
     #[doc(hidden)]
     pub const NO_WRITE: &str = "the rules are in place, but have caught no write";
+    /// The same for the fault of a step.
+    #[doc(hidden)]
+    pub const NO_STEP: &str = "the rules are in place, but have caught no request of the step";
     /// Text that is recorded if a corruption found no file, or if the old copy equals the file.
     pub const NO_FILE_DAMAGED: &str = "the host was killed, but no matching file could be damaged";
     /// Text that is recorded if no process has made the call of a point.
@@ -490,6 +493,7 @@ impl Proof {
             Proof::NO_CONNECTION,
             Proof::RULES_WITHOUT_EFFECT,
             Proof::NO_WRITE,
+            Proof::NO_STEP,
             Proof::NO_FILE_DAMAGED,
             Proof::POINT_NOT_REACHED,
         ]

@@ -150,6 +150,8 @@ impl FaultStep {
             FaultKind::Membership => matches!(self.action, Action::Reconfigure { step: s, .. } if s == step),
             FaultKind::Terminate => matches!(self.action, Action::Start { .. } | Action::Signal { .. }),
             FaultKind::Corrupt => matches!(self.action, Action::Repair { .. }),
+            // The fault of a step first leaves the hosts on which it has caught nothing.
+            _ if self.action.step_fault().is_some() => self.action.hosts() == self.targets,
             _ => true,
         }
     }

@@ -16,10 +16,12 @@ mod pause;
 mod point;
 mod resign;
 mod revoke;
+mod step;
 mod terminate;
 mod write;
 
 pub(crate) use partition::{StandIns, check_named_hosts};
+pub(crate) use step::end_of_step;
 pub use terminate::downtime;
 pub(crate) use write::end_of_catch;
 
@@ -126,6 +128,7 @@ pub(crate) fn of_entry(
         None | Some(AddedFault::Requests(_)) => drawn.configure(entry).map(|()| drawn),
         Some(AddedFault::Revoke) => Ok(Box::new(revoke::Revoke)),
         Some(AddedFault::Write(fault)) => Ok(Box::new(*fault)),
+        Some(AddedFault::Step(fault)) => Ok(Box::new(fault.clone())),
     }
 }
 

@@ -95,6 +95,7 @@ impl Ledger {
             batches: if is_cut { Vec::new() } else { batches },
             is_cut,
             idempotency_key: line.idempotency_key,
+            detail: std::mem::take(&mut line.detail),
             line: line.finish(),
             kind,
             read_only: !matches!(access, Access::Write(_)),

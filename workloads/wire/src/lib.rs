@@ -24,6 +24,7 @@ mod mysql;
 mod postgres;
 mod redis;
 mod sql;
+mod step;
 mod stream;
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,8 @@ pub struct Line {
     /// Whether the request has values that are not shown, although the line has room.
     pub is_partial: bool,
     pub idempotency_key: Option<u64>,
+    /// See [`crate::Request::detail`].
+    pub detail: String,
 }
 
 impl Line {

@@ -5,6 +5,7 @@ use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
 use splitbrain_core::added::{LockChange, LockServer};
 use splitbrain_core::impairment::{ConnectionMode, Impairment, WhichConnection};
+use splitbrain_core::model::AddedFault;
 use splitbrain_core::{Action, Name, Nanos};
 
 /// Returns a fault of a scenario that moved the clocks of lock servers ahead, if each election lock has outlasted it.
@@ -29,8 +30,8 @@ pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
 /// Returns `true` if `action` has broken the connections of `host` at `since`, and the lock of this host still lasts
 /// without any sign of it. A host can open new connections, so the fault alone does not prove this.
 pub(crate) fn has_lost_its_server(host: Name, action: &Action, since: Nanos, state: &State) -> bool {
-    let is_of_connections = !action.is_revocation() && action.write_fault().is_none();
-    let Some(Impairment::Connection(fault)) = action.impairment().filter(|_| is_of_connections) else {
+    let is_of_connections = |it: &&Impairment| it.added().is_none_or(|it| matches!(it, AddedFault::Requests(_)));
+    let Some(Impairment::Connection(fault)) = action.impairment().filter(is_of_connections) else {
         return false;
     };
     let is_silenced = |grant: &Grant| {

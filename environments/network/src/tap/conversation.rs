@@ -1,8 +1,9 @@
 //! Turns the bytes of one connection into writes. It knows nothing of packets.
 use super::findings::Findings;
 use super::patterns::{Patterns, ProvenBy};
+use super::steps::Steps;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{WriteEvent, WriteFault, WriteOutcome};
+use splitbrain_core::added::{Prey, Trap, WriteEvent, WriteOutcome};
 use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -41,6 +42,7 @@ pub struct Conversation {
     uncommitted: BTreeSet<u64>,
     /// Those that the latest packet has completed or committed.
     decided: BTreeSet<u64>,
+    steps: Steps,
 }
 
 impl Conversation {
@@ -56,6 +58,7 @@ impl Conversation {
             open_writes: 0,
             uncommitted: BTreeSet::new(),
             decided: BTreeSet::new(),
+            steps: Steps::default(),
         }
     }
 
@@ -93,6 +96,10 @@ impl Conversation {
                 Event::Sent(request) => {
                     findings.add_kind(&request.kind);
                     self.add(&request, patterns, findings);
+                    // No fault can catch a request to the stand-in.
+                    if !self.is_served && !patterns.is_survey() {
+                        self.steps.add(&request, self.open.contains_key(&request.id), now);
+                    }
                     if request.commits {
                         self.decided.append(&mut self.uncommitted);
                     }
@@ -101,6 +108,7 @@ impl Conversation {
                 Event::Continued(request) if self.open.contains_key(&request.id) => {}
                 Event::Continued(request) => self.add(&request, patterns, findings),
                 Event::Settled(settled) => {
+                    self.steps.settle(&settled, self.server, now, findings);
                     self.uncommitted.remove(&settled.id);
                     self.decided.remove(&settled.id);
                     let open = self.open.remove(&settled.id).unwrap_or_default();
@@ -163,15 +171,19 @@ impl Conversation {
     /// Forgets which writes the earlier bytes have decided.
     pub(super) fn begin_packet(&mut self) {
         self.decided.clear();
+        self.steps.begin_packet();
     }
 
-    /// Marks the writes that the latest packet has decided. Returns `false` if the fault has no use for them.
-    pub(super) fn catch(&mut self, fault: u32, kind: WriteFault, findings: &mut Findings) -> bool {
+    /// Marks what the latest packet has decided. Returns `false` if the fault has no use for it.
+    pub(super) fn catch(&mut self, fault: u32, trap: &Trap, findings: &mut Findings) -> bool {
+        if let Prey::Step(name) = &trap.prey {
+            return self.steps.catch(fault, name, trap.disturbance, self.server, findings);
+        }
         let mut has_caught = false;
         for id in std::mem::take(&mut self.decided) {
             let writes = self.open.get_mut(&id).into_iter().flat_map(|open| &mut open.writes);
-            for (write, _) in writes.filter(|(write, _)| kind == WriteFault::Late || write.job.is_some()) {
-                (write.fault, write.unacknowledged) = (Some(fault), kind == WriteFault::LostAnswer);
+            for (write, _) in writes.filter(|(write, _)| trap.prey == Prey::Write || write.job.is_some()) {
+                (write.fault, write.unacknowledged) = (Some(fault), trap.disturbance.is_of_answer());
                 findings.add_caught(fault, write);
                 has_caught = true;
             }

@@ -1,7 +1,7 @@
 //! What a tap reports, and the limits that keep a busy program from flooding the history.
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{UnreadTraffic, WriteEvent};
+use splitbrain_core::added::{Disturbance, StepEvent, UnreadTraffic, WriteEvent, WriteOutcome};
 use splitbrain_wire::Unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,6 +31,10 @@ pub enum Finding {
     Unread(Option<SocketAddr>, UnreadTraffic),
     /// The host has sent its first request of this kind.
     Requested(String),
+    /// A request to this receiver has its outcome.
+    Step(SocketAddr, StepEvent),
+    /// A fault has caught this request.
+    StepCaught(SocketAddr, StepEvent),
 }
 
 impl Finding {
@@ -40,7 +44,7 @@ impl Finding {
     }
 }
 
-/// What has become of the writes that one fault has caught.
+/// What has become of the requests that one fault has caught.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Caught {
     /// Number of those without an outcome.
@@ -88,6 +92,11 @@ pub struct Findings {
     unmerged: Credit<2_000, 200>,
     pub(super) lost_packets: u64,
     lost_writes: u64,
+    /// A frequent step must not hide the rare ones, so each name has its own credit.
+    steps: BTreeMap<String, Credit<50, 40>>,
+    all_steps: Credit<1_000, 200>,
+    /// The step that each fault has caught last.
+    caught_steps: BTreeMap<u32, (Disturbance, SocketAddr, StepEvent)>,
     next_merge: Nanos,
     next_losses: Nanos,
 }
@@ -161,6 +170,40 @@ impl Findings {
         }
     }
 
+    pub(super) fn add_caught_step(&mut self, fault: u32, how: Disturbance, to: SocketAddr, step: &StepEvent) {
+        // Only the commit decides a request in a transaction, and it cannot come before the answer.
+        let caught = self.caught.entry(fault).or_default();
+        (caught.open, caught.is_accepted) = (caught.open + 1, step.in_transaction && how.is_of_answer());
+        self.caught_steps.insert(fault, (how, to, step.clone()));
+    }
+
+    pub(super) fn announce(&mut self, fault: u32) {
+        let caught = self.caught_steps.get(&fault).cloned();
+        (self.ready).extend(caught.map(|(_, to, step)| Finding::StepCaught(to, step)));
+    }
+
+    pub(super) fn add_step(&mut self, to: SocketAddr, mut step: StepEvent) {
+        if let Some(fault) = step.fault
+            && let Some((caught, (how, ..))) = self.caught.get_mut(&fault).zip(self.caught_steps.get(&fault))
+        {
+            caught.open -= 1;
+            caught.is_accepted |= step.reads || step.outcome != WriteOutcome::Fail;
+            // The gate delivers a refusal, and waits for the next request.
+            if caught.is_accepted || !how.is_of_answer() {
+                return self.ready.push(Finding::Step(to, step));
+            }
+            step.fault = None;
+        }
+        if self.steps.len() < MAX_NOTES || self.steps.contains_key(&step.step) {
+            let credit = self.steps.entry(step.step.clone()).or_default();
+            credit.refill(step.ended);
+            let is_rare = credit.used < 5;
+            if credit.spend() && (self.all_steps.spend() || is_rare) {
+                self.ready.push(Finding::Step(to, step));
+            }
+        }
+    }
+
     /// Returns `false` unless a fault has caught the write.
     fn settle_caught(&mut self, write: &WriteEvent) -> bool {
         let Some(caught) = write.fault.and_then(|fault| self.caught.get_mut(&fault)) else {
@@ -203,6 +246,7 @@ impl Findings {
     pub fn take(&mut self, now: Nanos) -> Vec<Finding> {
         self.events.refill(now);
         self.unmerged.refill(now);
+        self.all_steps.refill(now);
         if now >= self.next_merge {
             self.next_merge = now + MERGE_PERIOD;
             (self.ready).extend(self.merging.drain(..).map(|(to, write)| Finding::Wrote(to, write)));

@@ -1,4 +1,4 @@
-//! The tap: reads the requests that a host sends, and reports those that are writes.
+//! The tap: reads the requests that a host sends, and reports their steps, and those that are writes.
 //!
 //! **Problem.** Most programs do not log their work, but it leaves them as a request. A proxy would change the timing
 //! and the faults of the connections.
@@ -26,6 +26,7 @@ mod reader;
 mod reassembly;
 mod reports;
 mod segment;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -43,7 +44,7 @@ use capture::{Capture, Packet};
 use nix::poll::{PollFd, PollFlags, poll};
 use reader::Reader;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::WriteFault;
+use splitbrain_core::added::Trap;
 use splitbrain_linux::threads::spawn_named;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -136,8 +137,8 @@ impl TapHandle {
     }
 
     /// Reads an outgoing IP packet that has not left the host yet. It counts as sent now, and its departure as a
-    /// retransmission. Returns whether the `wanted` fault has caught a write with it.
-    pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, WriteFault)>) -> bool {
+    /// retransmission. Returns whether the `wanted` fault has caught a request with it.
+    pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, &Trap)>) -> bool {
         let (now, mut state) = (monotonic_raw_now(), self.lock());
         state.catch_up();
         let packet = Packet {
@@ -158,7 +159,12 @@ impl TapHandle {
         self.lock().losing = fault;
     }
 
-    /// Returns the state of the writes that a fault has caught.
+    /// Reports the step that a fault has caught, once the gate has acted on it.
+    pub(crate) fn announce(&self, fault: u32) {
+        self.lock().reader.listener.findings.announce(fault);
+    }
+
+    /// Returns the state of the requests that a fault has caught.
     pub(crate) fn caught(&self, fault: u32) -> findings::Caught {
         let mut state = self.lock();
         state.catch_up();

@@ -41,6 +41,9 @@ impl ProvenBy {
 pub struct Patterns(Vec<Regex>);
 
 impl Patterns {
+    /// A pattern that matches nothing, for a tap that only reports steps.
+    pub const NO_WRITES: &str = r"[^\s\S]";
+
     /// Compiles the patterns.
     pub fn new(patterns: &[String]) -> Result<Patterns, regex::Error> {
         let compiled = patterns.iter().map(|pattern| Regex::new(pattern));
@@ -110,19 +113,23 @@ impl Patterns {
     }
 }
 
+pub(super) fn protocol_of(request: &Request) -> WriteProtocol {
+    match request.protocol {
+        Protocol::Postgres => WriteProtocol::Postgres,
+        Protocol::Mysql => WriteProtocol::MySql,
+        Protocol::Redis => WriteProtocol::Redis,
+        Protocol::Mongodb => WriteProtocol::MongoDb,
+        Protocol::Etcd => WriteProtocol::Etcd,
+        Protocol::Zookeeper => WriteProtocol::ZooKeeper,
+        Protocol::Http => WriteProtocol::Http,
+        Protocol::Smtp => WriteProtocol::Smtp,
+    }
+}
+
 fn write(request: &Request, (pattern, [key, job, token]): Match) -> WriteEvent {
     WriteEvent {
         kind: request.kind.clone(),
-        protocol: match request.protocol {
-            Protocol::Postgres => WriteProtocol::Postgres,
-            Protocol::Mysql => WriteProtocol::MySql,
-            Protocol::Redis => WriteProtocol::Redis,
-            Protocol::Mongodb => WriteProtocol::MongoDb,
-            Protocol::Etcd => WriteProtocol::Etcd,
-            Protocol::Zookeeper => WriteProtocol::ZooKeeper,
-            Protocol::Http => WriteProtocol::Http,
-            Protocol::Smtp => WriteProtocol::Smtp,
-        },
+        protocol: protocol_of(request),
         to: None,
         change: request.change,
         pattern,

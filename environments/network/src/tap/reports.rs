@@ -60,6 +60,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
         is_cut: served.is_cut,
         idempotency_key: served.idempotency_key,
         kind: served.kind,
+        detail: String::new(),
         read_only: served.read_only,
         change: served.change,
         commits: false,
@@ -72,7 +73,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
             .caught
             .get(&fault)
             .is_none_or(|it| it.open == 0 && !it.is_accepted);
-        is_waiting && conversation.catch(fault, WriteFault::LostAnswer, findings)
+        is_waiting && conversation.catch(fault, &WriteFault::LostAnswer.into(), findings)
     });
     let settled = Settled {
         id: 0,

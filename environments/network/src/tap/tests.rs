@@ -109,6 +109,7 @@ impl Link {
             Finding::Unread(_, traffic) if traffic.lost => Some(format!("lost: {}", traffic.why)),
             Finding::Unread(_, traffic) => Some(traffic.why),
             Finding::Requested(_) | Finding::Held(_) | Finding::Keyed(..) | Finding::Resolved(_) => None,
+            Finding::Step(..) | Finding::StepCaught(..) => None,
         };
         self.findings().into_iter().filter_map(text).collect()
     }
@@ -383,7 +384,7 @@ fn a_fault_catches_a_transaction_at_its_commit_and_no_write_that_has_passed() {
             earliest: now,
             latest: now,
         };
-        link.reader.catch(packet, Some((7, WriteFault::Late)))
+        link.reader.catch(packet, Some((7, &WriteFault::Late.into())))
     });
     assert_eq!(caught, [false, false, true]);
     link.send(IN, ACK, ":1\r\n+OK\r\n+QUEUED\r\n*1\r\n:2\r\n");
@@ -403,4 +404,26 @@ fn a_connection_that_becomes_unreadable_after_a_write_is_a_loss() {
         link.send(OUT, ACK, "POST /job-b HTTP/1.1\r\nContent-Encoding: br\r\n\r\n");
     }
     assert_eq!(link.summary(), ["it is compressed", "a Ok", "lost: it is compressed"]);
+}
+
+#[test]
+fn a_step_has_no_values_and_a_commit_has_the_name_of_its_last_change() {
+    let mut link = Link::connected();
+    for line in [
+        "PING",
+        "SET lock:17 secret NX",
+        "EVALSHA 0123456789abcdef 1 lock:18 secret",
+    ] {
+        link.ask(line);
+    }
+    link.send(OUT, ACK, &["MULTI", "DEL lease", "EXEC"].map(command).concat());
+    link.send(IN, ACK, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");
+    let steps = link.findings().into_iter().filter_map(|it| match it {
+        Finding::Step(_, step) => Some(step.step),
+        _ => None,
+    });
+    assert_eq!(
+        Vec::from_iter(steps),
+        ["SET lock:*", "EVALSHA lock:* (012345)", "EXEC of DEL lease"]
+    );
 }

@@ -9,6 +9,7 @@ use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::read_search;
 use splitbrain_experiment::scorecard::{Row, RowResult, Scorecard, compare};
 use splitbrain_report::causes::{CauseKind, Diagnosis, labelled};
+use splitbrain_report::scorecard::StepGrid;
 use splitbrain_report::text::{plural, truncate_text};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -161,6 +162,11 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
         format_undecided(card, failure, is_verbose),
         line(&card.summary())
     );
+    text.extend(
+        card.steps
+            .iter()
+            .map(|grid| line(&format!("steps: {}", grid.summary()))),
+    );
     text += &format_legend(card, is_verbose);
     text.extend(card.coverage().map(|coverage| line(&format!("covered {coverage}"))));
     let command = card
@@ -241,7 +247,14 @@ fn format_rows(card: &Scorecard) -> String {
     notable.retain(|row| !row.summary.is_empty());
     notable.sort_by_key(|row| (row.fails, row.is_calm, row.result));
     let details = String::from_iter(notable.into_iter().map(|row| format!("\n{}", format_row(row))));
-    format!("\n{}{details}", format_terminal_table(&head, cells))
+    let grids = card
+        .steps
+        .iter()
+        .map(StepGrid::cells)
+        .filter(|(_, rows)| !rows.is_empty());
+    let grid =
+        String::from_iter(grids.map(|(head, rows)| format!("\n{}", format_terminal_table(&head, rows.into_iter()))));
+    format!("\n{}{grid}{details}", format_terminal_table(&head, cells))
 }
 
 /// Says why rows have no result. A scenario that does not apply needs no action, unless none has run.

@@ -27,7 +27,12 @@ const CRATES: &[(&str, &str, bool, &[&str])] = &[
     (CORE, "harness/core", true, &[]),
     ("splitbrain-runner", "harness/runner", false, &[ANALYSIS]),
     ("splitbrain-report", "harness/report", true, &[ANALYSIS]),
-    ("splitbrain-search", "harness/search", true, &["splitbrain-nemesis"]),
+    (
+        "splitbrain-search",
+        "harness/search",
+        true,
+        &[ANALYSIS, "splitbrain-nemesis"],
+    ),
     (
         "splitbrain-serve",
         "harness/serve",

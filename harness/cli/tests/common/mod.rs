@@ -2,6 +2,7 @@
 #![allow(dead_code)] // each test target uses only some of the helpers
 
 pub mod failovers;
+pub mod lease;
 pub mod ledger;
 pub mod machines;
 pub mod manual;

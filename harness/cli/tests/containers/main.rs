@@ -15,5 +15,6 @@ mod outside;
 mod preflight;
 mod readme;
 mod ssh;
+mod steps;
 mod tap;
 mod write_faults;

@@ -41,6 +41,7 @@ mod shapes;
 mod shells;
 mod slow_start;
 mod speed;
+mod steps;
 mod sweep;
 mod systems;
 mod takeovers;

@@ -1,6 +1,7 @@
 //! The added events.
 use super::calendar::{Skip, TickEvent};
 use super::client_events::{ClientsStarted, ContentsPart, OperationBatch};
+use super::steps::StepEvent;
 use super::witness::{LockDemand, LockEvent, WitnessReport};
 use super::writes::{SampledRequest, UnreadTraffic, WriteEvent};
 use crate::deploy::WriterRun;
@@ -122,6 +123,12 @@ pub enum AddedEvent {
     /// A client wants a lock that is held on the server of this host.
     #[doc(hidden)]
     LockWanted(LockDemand),
+    /// A request of this host has its outcome.
+    #[doc(hidden)]
+    Step(StepEvent),
+    /// A fault has caught a request of this host. It has no outcome yet.
+    #[doc(hidden)]
+    StepCaught(StepEvent),
 }
 
 /// Content of the event `speed`.
@@ -168,6 +175,8 @@ impl AddedEvent {
         "unread",
         "requested",
         "lock-wanted",
+        "step",
+        "step-caught",
     ];
 
     /// Returns the key of an event about leadership, and the event as a run without keys has it.
@@ -240,6 +249,7 @@ impl AddedEvent {
                 write.job.iter_mut().for_each(|job| *job = secrets.mask(job));
                 (write.key.as_mut(), vec![&mut write.kind])
             }
+            AddedEvent::Step(it) | AddedEvent::StepCaught(it) => (Some(&mut it.step), Vec::new()),
             AddedEvent::Resolved { name } => (Some(name), Vec::new()),
             AddedEvent::Unread(traffic) => (None, vec![&mut traffic.peer, &mut traffic.why]),
             AddedEvent::Requested { kind } => (None, vec![kind]),

@@ -14,6 +14,7 @@ pub mod machines;
 mod plaintext;
 mod shapes;
 mod ssh;
+mod steps;
 mod witness;
 mod writes;
 
@@ -26,6 +27,8 @@ pub use deploy::{DeployKeys, EffectsKeys, ObserveKeys, ProgramKeys};
 pub use event::{AddedEvent, SpeedReport};
 pub use shapes::{Column, KeyList, KeySelector};
 pub use ssh::SshKeys;
+#[doc(hidden)]
+pub use steps::{Disturbance, Prey, StepEvent, StepFault, Trap};
 #[doc(hidden)]
 pub use witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
 #[doc(hidden)]

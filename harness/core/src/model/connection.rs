@@ -1,6 +1,6 @@
 //! The table that selects connections or requests, as files have it.
 use super::variants::AddedFault;
-use crate::added::WriteFault;
+use crate::added::{StepFault, WriteFault};
 use crate::impairment::{Answer, ConnectionFault, ConnectionMode, FailingRequests, WhichConnection};
 use crate::{Name, is_default};
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,10 @@ pub(crate) struct ConnectionKeys {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(skip))]
     write: Option<WriteFault>,
+    /// The same for the fault of a step.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(skip))]
+    step: Option<StepFault>,
 }
 
 impl TryFrom<ConnectionKeys> for ConnectionFault {
@@ -51,6 +55,8 @@ impl TryFrom<ConnectionKeys> for ConnectionFault {
         let is_method = |text: &String| text.split(',').all(|it| it.trim().chars().all(char::is_alphabetic));
         if let Some(fault) = keys.write {
             return Ok(AddedFault::Write(fault).into());
+        } else if let Some(fault) = keys.step {
+            return Ok(AddedFault::Step(fault).into());
         } else if keys.port == Some(0) {
             return Err("invalid connection.port 0: expected 1 to 65535");
         } else if !is_http && (keys.method.is_some() || keys.path.is_some() || keys.tls) {
@@ -96,6 +102,7 @@ impl From<ConnectionFault> for ConnectionKeys {
             },
             None if fault.added().is_some() => ConnectionKeys {
                 write: fault.added().and_then(AddedFault::of_write),
+                step: fault.added().and_then(AddedFault::of_step).cloned(),
                 ..ConnectionKeys::default()
             },
             None => ConnectionKeys {

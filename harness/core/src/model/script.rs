@@ -1,6 +1,7 @@
 //! An entry of `[[script]]` and a step of a fault, as files have them.
 use super::variants::{AddedFault, OwnKind};
 use crate::action::{Action, Disk, Proof, Skew, TrafficShape, UnsyncedWrites};
+use crate::added::StepFault;
 use crate::fault::{Grudge, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands};
 use crate::point::Point;
@@ -97,6 +98,12 @@ pub(crate) struct ScriptEntry {
     /// `requests`: [requests that fail](#scriptconnection); a stored plan has this table under the key `connection`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requests: Option<ConnectionFault>,
+    /// The [faults of a step](steps.md#in-a-script): name of the step, such as `"DEL lease"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub long: bool,
     /// `dns`: `fail` or `timeout`. Default: random.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<DnsFailure>,
@@ -129,6 +136,21 @@ pub(crate) struct ScriptEntry {
 impl ScriptEntry {
     /// Returns the parameters of the fault, if its kind is an added one.
     pub(crate) fn added_fault(&self) -> Result<Option<AddedFault>, &'static str> {
+        let disturbance = self.fault.disturbance();
+        if self.long && !disturbance.is_some_and(|it| it.is_hold()) {
+            return Err("long is only a key of request-is-late and answer-is-late");
+        } else if let Some(step) = self.step.as_deref().map(str::trim).filter(|it| !it.is_empty()) {
+            let only = "step is only a key of crash-at-step, request-is-late, answer-is-late and step-is-unanswered";
+            let fault = StepFault {
+                disturbance: disturbance.ok_or(only)?,
+                step: step.to_string(),
+                long: self.long,
+            };
+            return match self.requests.or(self.connection) {
+                Some(_) => Err("step selects the request of this fault: remove connection and requests"),
+                None => Ok(Some(AddedFault::Step(fault))),
+            };
+        }
         match (self.requests, self.connection) {
             (Some(_), _) if self.fault != OwnKind::Requests => Err("requests is only a key of fault = \"requests\""),
             (Some(_), Some(_)) => Err("requests and connection are the same table: remove one"),
@@ -215,6 +237,28 @@ mod tests {
                 let json = json.replace('}', &format!(r#","connection":{table}}}"#));
                 assert!(serde_json::from_str::<ScheduledFault>(&json).is_err(), "{json}");
             }
+        }
+    }
+
+    #[test]
+    fn a_fault_of_a_step_has_its_name_and_reaches_its_host() {
+        let parse = |keys| serde_json::from_str::<ScheduledFault>(&format!(r#"{{"at":"1s","lasting":"2s",{keys}}}"#));
+        let keys = r#""fault":"request-is-late","step":"DEL lease","long":true"#;
+        let fault = parse(keys).unwrap();
+        assert!(serde_json::to_string(&fault).unwrap().contains(keys));
+        let sent = serde_json::to_string(&fault.connection).unwrap();
+        assert_eq!(Some(serde_json::from_str(&sent).unwrap()), fault.connection);
+        for (keys, error) in [
+            (r#""fault":"crash-at-step""#, "needs the name of a step"),
+            (r#""fault":"crash-at-step","step":" ""#, "needs the name of a step"),
+            (r#""fault":"crash-at-step","step":"x","long":true"#, "long is only"),
+            (r#""fault":"kill","step":"x""#, "step is only"),
+            (
+                r#""fault":"answer-is-late","step":"x","connection":{}"#,
+                "remove connection",
+            ),
+        ] {
+            assert!(parse(keys).unwrap_err().to_string().contains(error), "{keys}");
         }
     }
 

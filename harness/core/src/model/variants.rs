@@ -1,7 +1,7 @@
 //! Kinds of fault, guarantees and workloads, including those that the released enums have no variant for.
 //!
 //! An added variant has its own name in files and reports. A released value shows it as its *nearest* released variant.
-use crate::added::WriteFault;
+use crate::added::{Disturbance, StepFault, Trap, WriteFault};
 use crate::impairment::{ConnectionFault, FailingRequests};
 use crate::plan::Workload;
 use crate::{Anomaly, FaultKind, Guarantee};
@@ -98,6 +98,14 @@ extended_enum! {
         LateWrite = "late-write" as Connection,
         /// The answer to an accepted write is lost.
         LostAnswer = "lost-answer" as Connection,
+        /// A replica dies just before a request.
+        CrashAtStep = "crash-at-step" as Connection,
+        /// One request waits while the others go on.
+        RequestIsLate = "request-is-late" as Connection,
+        /// A request takes effect, and its answer waits.
+        AnswerIsLate = "answer-is-late" as Connection,
+        /// A request takes effect, and its connection breaks.
+        StepIsUnanswered = "step-is-unanswered" as Connection,
     }
 }
 
@@ -122,7 +130,28 @@ impl OwnKind {
                 "lost answer",
                 "a write is accepted, but its sender gets no answer; only in a script",
             ),
+            OwnKind::CrashAtStep => (
+                "crash at a step",
+                "a replica dies just before the request of a step; only in a script",
+            ),
+            OwnKind::RequestIsLate => (
+                "late request",
+                "the request of a step waits while the other replicas go on; only in a script",
+            ),
+            OwnKind::AnswerIsLate => (
+                "late answer",
+                "the request of a step takes effect, and its answer waits; only in a script",
+            ),
+            OwnKind::StepIsUnanswered => (
+                "unanswered step",
+                "the request of a step takes effect, and its connection breaks; only in a script",
+            ),
         }
+    }
+
+    /// Returns what a fault of this kind does to a step.
+    pub fn disturbance(self) -> Option<Disturbance> {
+        Disturbance::ALL.into_iter().find(|it| it.name() == self.name())
     }
 
     /// Name of the kind of fault for messages, for example `kill` or `packet fault`.
@@ -160,6 +189,8 @@ pub enum AddedFault {
     Revoke,
     /// What happens to the next write.
     Write(WriteFault),
+    /// What happens to the next request of a step.
+    Step(StepFault),
 }
 
 impl AddedFault {
@@ -170,7 +201,26 @@ impl AddedFault {
             AddedFault::Revoke => OwnKind::Revoke,
             AddedFault::Write(WriteFault::Late) => OwnKind::LateWrite,
             AddedFault::Write(WriteFault::LostAnswer) => OwnKind::LostAnswer,
+            AddedFault::Step(fault) => match fault.disturbance {
+                Disturbance::Crash => OwnKind::CrashAtStep,
+                Disturbance::LateRequest => OwnKind::RequestIsLate,
+                Disturbance::LateAnswer => OwnKind::AnswerIsLate,
+                Disturbance::NoAnswer => OwnKind::StepIsUnanswered,
+            },
         }
+    }
+
+    /// Returns the parameters of the fault of a step.
+    pub fn of_step(&self) -> Option<&StepFault> {
+        match self {
+            AddedFault::Step(fault) => Some(fault),
+            _ => None,
+        }
+    }
+
+    /// Returns what a host does for a fault that catches one request.
+    pub fn trap(&self) -> Option<Trap> {
+        self.of_write().map(Trap::from).or(self.of_step().map(Trap::from))
     }
 
     /// Returns what the fault does to a write.
@@ -191,6 +241,11 @@ impl AddedFault {
             }
             OwnKind::LateWrite => AddedFault::Write(WriteFault::Late),
             OwnKind::LostAnswer => AddedFault::Write(WriteFault::LostAnswer),
+            OwnKind::CrashAtStep | OwnKind::RequestIsLate | OwnKind::AnswerIsLate | OwnKind::StepIsUnanswered => {
+                let own = table.and_then(|it| it.added()).filter(|it| it.kind() == kind);
+                own.ok_or("the fault needs the name of a step, as in step = \"DEL lease\"")?
+                    .clone()
+            }
             OwnKind::Revoke if table.is_some_and(|table| table != ConnectionFault::default()) => {
                 return Err("a revocation has no parameters: remove the key connection");
             }

@@ -34,6 +34,26 @@ impl Model {
         }
     }
 
+    /// Returns what this plan lacks for the fault of a step.
+    pub fn obstacle_to_steps(&self) -> Option<&'static str> {
+        use Placement::{ComposeProject, Containers, Sandbox};
+        if self.subject != Subject::ObservedProgram || !self.deploy.has_candidates() {
+            Some("unmodified replicas that send requests to a server")
+        } else if !matches!(self.placement, Sandbox | Containers | ComposeProject) {
+            Some("hosts that the run creates in local, docker or compose")
+        } else {
+            None
+        }
+    }
+
+    /// Returns `true` if the history gets the requests of the replicas, without their values.
+    pub fn records_steps(&self) -> bool {
+        let is_wanted = self.awaits_takeover || self.has_episodes();
+        let has_step = self.script.iter().any(|entry| entry.step_fault().is_some());
+        let is_survey = self.deploy.judged_signal().is_some_and(|it| it.survey);
+        (is_wanted || has_step) && !is_survey && self.obstacle_to_steps().is_none()
+    }
+
     /// Returns `true` if a run sees what the replicas say about their leadership, and nothing that they do.
     pub fn sees_only_claims(&self) -> bool {
         let deploy = &self.deploy;

@@ -8,7 +8,7 @@
 //!
 //! Caveat: a target and a connection fault are `Copy`, and their released accessors return `'static` references to
 //! texts of any length. They therefore hold a position in [`INTERNED`], which only grows.
-use crate::added::WriteFault;
+use crate::added::{StepFault, WriteFault};
 use crate::event::FaultStep;
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::impairment::{ConnectionFault, FailingRequests, Impairment};
@@ -167,6 +167,15 @@ impl Action {
         }
     }
 
+    /// Returns the fault of a step that the action injects or heals.
+    #[doc(hidden)]
+    pub fn step_fault(&self) -> Option<&'static StepFault> {
+        match self {
+            Action::Impair { impairment, .. } | Action::Repair { impairment, .. } => impairment.added()?.of_step(),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if the action injects or heals the fault `revoke`.
     #[doc(hidden)]
     pub fn is_revocation(&self) -> bool {
@@ -227,6 +236,12 @@ impl ScheduledFault {
         self.added()?.of_write()
     }
 
+    /// Returns what the fault does to a step.
+    #[doc(hidden)]
+    pub fn step_fault(&self) -> Option<&'static StepFault> {
+        self.added()?.of_step()
+    }
+
     /// Returns the table `connection`, unless the field only carries a kind of fault without parameters.
     #[doc(hidden)]
     pub fn connection_table(&self) -> Option<ConnectionFault> {
@@ -270,7 +285,9 @@ impl Serialize for ScheduledFault {
         }
         let fault = self.own_kind();
         let connection = self.connection_table();
-        with_keys_of_entry!(known => ScriptEntry { fault, connection, requests: None, cut }).serialize(serializer)
+        let (step, long) = (self.step_fault()).map_or((None, false), |it| (Some(it.step.clone()), it.long));
+        let entry = with_keys_of_entry!(known => ScriptEntry { fault, connection, requests: None, step, long, cut });
+        entry.serialize(serializer)
     }
 }
 

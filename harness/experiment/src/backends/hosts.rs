@@ -58,7 +58,7 @@ impl Launch<'_> {
             .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
     }
 
-    /// Returns the hosts of the judged election, if the plan asks for their writes.
+    /// Returns the hosts of the judged election, if the plan asks for their writes or their steps.
     fn tapped_hosts(&self) -> Vec<Name> {
         let deploy = &self.plan.deploy;
         let role = if deploy.has_candidates() {
@@ -68,7 +68,7 @@ impl Launch<'_> {
         };
         // The requests of an attached program have real data, and its connections are older than the tap.
         let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement.is_attached();
-        let has_taps = is_survey || !deploy.write_patterns().is_empty();
+        let has_taps = is_survey || !deploy.write_patterns().is_empty() || self.plan.records_steps();
         let hosts = (self.header.hosts.iter()).filter(|host| host.role == role && has_taps);
         hosts.map(|host| host.name).collect()
     }
@@ -135,6 +135,7 @@ impl Launch<'_> {
             stand_in: outside::prepare(self.plan, &self.header.hosts, hosts.as_ref(), &mut processes)?,
             hosts: self.tapped_hosts(),
             patterns: self.plan.deploy.write_patterns().to_vec(),
+            has_steps: self.plan.records_steps(),
         };
         // The hosts of the clients have the role of candidates too.
         (taps.hosts).retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));

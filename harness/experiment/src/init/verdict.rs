@@ -275,6 +275,7 @@ impl<'a> Transcript<'a> {
         });
         for [key, job, token] in BTreeSet::from_iter(matches) {
             let write = WriteEvent {
+                undecided: false,
                 kind: request.kind.clone(),
                 protocol: request.protocol,
                 to: request.to,

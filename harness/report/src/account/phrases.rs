@@ -36,6 +36,7 @@ pub fn injection(step: &FaultStep) -> String {
         Some(links) => partition(&links.to_vec()),
         None if step.action.is_revocation() => Some(format!("The server was made to {}.", step.description)),
         None if step.action.write_fault().is_some() => Some(format!("The network was set to {}.", step.description)),
+        None if step.action.step_fault().is_some() => Some(format!("The network was set to {}.", step.description)),
         None => action(&step.action, &step.targets),
     };
     sentence.unwrap_or_else(|| format!("Fault {} began: {}.", step.fault, step.description))

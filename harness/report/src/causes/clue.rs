@@ -131,6 +131,16 @@ pub(crate) enum Fact {
     HeldTokenAccepted,
     /// The resource accepted a job again after the answer to its write was lost.
     RetryAccepted,
+    /// A write that rests on a read was held until a rival had passed, and then did harm.
+    ActedOnOldCheck,
+    /// The same for a request that follows another change.
+    CameAfterRival,
+    /// An answer was held until a rival had passed, and its receiver then led or worked too.
+    ActedOnLateAnswer,
+    /// A host died between a change and its next request, and nobody went on.
+    CrashedBetweenSteps,
+    /// A request lost its answer, and harm followed.
+    HarmedByLostAnswer,
     /// A primary acknowledged writes beside its successor, and they are lost.
     WroteBesideSuccessor,
     /// A primary acknowledged writes that no other host had, and they are lost.
@@ -192,6 +202,8 @@ pub(crate) struct Clue {
     pub late: Nanos,
     /// Description of the fault, name of the job, or the tokens.
     pub detail: String,
+    /// The step before the one in `detail`.
+    pub earlier: String,
     /// Whether the fact belongs to an anomaly. Other facts show what the program does right, or what it could save.
     pub is_harm: bool,
     /// Whether the work of `host` had ended before the election of `other`.
@@ -214,6 +226,7 @@ impl Clue {
             time: Nanos::ZERO,
             late: Nanos::ZERO,
             detail: String::new(),
+            earlier: String::new(),
             is_harm: false,
             is_idle: false,
             has_ended: false,

@@ -2,8 +2,9 @@
 use crate::TypedRun;
 use splitbrain_analysis::election_locks::{self, ElectionLock};
 use splitbrain_analysis::grants::GrantLog;
+use splitbrain_analysis::steps::CaughtSteps;
 use splitbrain_analysis::writers::with_reigns;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::added::{AddedEvent, StepEvent};
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::FaultStep;
@@ -85,6 +86,9 @@ pub(super) struct Course<'a> {
     /// What the witnesses have seen, of all keys.
     pub grants: &'a GrantLog,
     pub locks: Vec<ElectionLock<'a>>,
+    /// The requests of each host, in the order of their sending.
+    pub steps: BTreeMap<Name, Vec<StepEvent>>,
+    pub caught_steps: CaughtSteps,
 }
 
 impl Fault {
@@ -120,7 +124,16 @@ impl<'a> Course<'a> {
             servers,
             grants,
             locks: Vec::new(),
+            steps: BTreeMap::new(),
+            caught_steps: CaughtSteps::default(),
         };
+        for event in run.events {
+            course.caught_steps.apply_event(event, plan.shape);
+            if let Some((host, AddedEvent::Step(step))) = event.added() {
+                course.steps.entry(host).or_default().push(step.clone());
+            }
+        }
+        course.steps.values_mut().for_each(|own| own.sort_by_key(|it| it.sent));
         let (mut beliefs, mut periods) = (Beliefs::default(), FaultPeriods::default());
         with_reigns(plan, events, |event| {
             beliefs.apply_event(event);
@@ -292,6 +305,9 @@ impl<'a> Course<'a> {
         };
         match (&fault.action, fault.action.cut_links()) {
             (action, _) if action.is_revocation() => Some(Effect::LosesLock),
+            (action, _) if action.step_fault().is_some() => {
+                (self.caught_steps.0.get(&fault.id)?.host() == Some(host)).then_some(Effect::Other)
+            }
             (action, Some(_)) if Course::cuts_off(fault, host, self.servers.iter().copied()) => {
                 Some(action.impairment().map_or(Effect::Silence, |_| Effect::Errors))
             }

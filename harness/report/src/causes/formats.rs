@@ -1,5 +1,5 @@
 //! Formats a cause or a doubt for the terminal, for Markdown and for a page. Runs and scorecards share these forms.
-use super::{CauseKind, Diagnosis, Doubt};
+use super::{CauseKind, Diagnosis, Doubt, Sequence};
 use crate::text::{escape_markdown as escape, show_hidden_chars, truncate_text, wrap};
 use maud::{Markup, html};
 
@@ -57,6 +57,7 @@ impl Diagnosis {
             wrap(&self.headline(), width),
             labelled("seen", &self.evidence, width)
         );
+        text.extend(self.sequence.iter().map(Sequence::to_text));
         text += &labelled(self.remedy_label(), &self.remedy, width);
         text.extend(self.settings.iter().map(|setting| labelled("with", setting, width)));
         text + &labelled("more", &self.manual(), width)
@@ -86,7 +87,8 @@ impl Diagnosis {
         };
         html! {
             h2 { span class={ "badge " (class) } { (word) } " " (truncate_text(&self.title, 200)) }
-            p { (truncate_text(&self.evidence, MAX_TEXT)) }
+            p { (with_code(&self.evidence)) }
+            @if let Some(sequence) = &self.sequence { (sequence.to_html()) }
             p.remedy {
                 b { @if self.kind == CauseKind::Limit { "Remedy: " } @else { "Change: " } } (with_code(&self.remedy))
             }

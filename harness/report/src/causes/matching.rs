@@ -5,10 +5,10 @@
 //!
 //! A run gets a cause only if it shows the fact of a rule itself. Other runs can only rule causes out, or cast doubt: a
 //! fact identifies nothing if a cause that they have shown produces it too.
-use super::Reading;
 use super::catalogue::{CATALOGUE, Cause, CauseKind, Rule};
 use super::clue::{Clue, Fact, Found};
 use super::doubts::{self, Doubt};
+use super::{Reading, Sequence};
 use serde::{Deserialize, Serialize};
 
 /// A cause that the runs have shown.
@@ -28,6 +28,9 @@ pub struct Diagnosis {
     /// The same for the libraries and the servers that the program uses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<String>,
+    /// The requests that matter in the run with the evidence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<Sequence>,
     /// Scenarios that the cause explains. The evidence is from the first one. A single run has none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rows: Vec<String>,
@@ -113,6 +116,7 @@ impl Cause {
             evidence: fill(&rule.evidence),
             remedy: fill(neutral.map_or(remedy, |it| &it.remedy)),
             settings: settings.chain(write.cloned()).collect(),
+            sequence: reading.sequence.clone().filter(|_| clue.is_harm),
             rows,
         }
     }

@@ -21,7 +21,9 @@ mod matching;
 mod overlaps;
 mod repetitions;
 mod requests;
+mod sequence;
 mod sketch;
+mod steps;
 mod terms;
 #[cfg(test)]
 mod tests;
@@ -33,6 +35,7 @@ pub use catalogue::{CauseKind, library_patterns, names, page, reference};
 pub use doubts::Doubt;
 pub use formats::labelled;
 pub use matching::{Diagnosis, Explanation, diagnose};
+pub use sequence::Sequence;
 pub use sketch::Sketch;
 
 use crate::TypedRun;
@@ -59,6 +62,8 @@ pub struct Reading {
     has_seen_lock: bool,
     /// Drawing of the run. With keys, it shows the key of the first anomaly.
     pub sketch: Option<Sketch>,
+    /// The requests before the worst anomaly.
+    pub sequence: Option<Sequence>,
 }
 
 impl Reading {
@@ -90,11 +95,27 @@ impl Reading {
         let mut log = GrantLog::default();
         run.events.iter().for_each(|event| log.apply_event(event));
         let course = Course::new(run, &log, of_key.as_deref().unwrap_or(run.events));
-        let mut clues = Vec::from_iter(anomalies.iter().flat_map(|anomaly| clues_of(&course, anomaly)));
+        // What follows from a blamed step needs no further cause.
+        let blamed = anomalies.iter().find_map(|it| Some((*it, steps::clue(&course, it)?)));
+        let sequence = (blamed.iter().map(|(anomaly, _)| anomaly).chain(&anomalies).next())
+            .and_then(|anomaly| Sequence::of(&course, anomaly));
+        let is_later = |it: &Anomaly| {
+            blamed
+                .as_ref()
+                .is_some_and(|(first, _)| first.from <= it.to + course::SLACK)
+        };
+        let unblamed = anomalies.iter().filter(|it| !is_later(it));
+        let mut clues = Vec::from_iter(unblamed.flat_map(|anomaly| clues_of(&course, anomaly)));
         let of_request = |it: &&NumberedAnomaly| {
             grants::of_request(&course, it.guarantee(), it.anomaly).or_else(|| unexplained(&course))
         };
-        clues.extend(of_locks.iter().filter_map(of_request));
+        clues.extend(
+            of_locks
+                .iter()
+                .filter(|it| !is_later(it.anomaly))
+                .filter_map(of_request),
+        );
+        clues.extend(blamed.iter().map(|(_, clue)| clue.clone()));
         clues.extend(of_caught_writes);
         clues.iter_mut().for_each(|clue| clue.is_harm = true);
         clues.extend(handovers::clues(&course));
@@ -106,6 +127,7 @@ impl Reading {
             has_seen_lock: !log.grants().is_empty(),
             terms: Terms::of(&course),
             sketch: Some(Sketch::of(&course, &anomalies)),
+            sequence,
         }
     }
 

@@ -99,6 +99,7 @@ impl Terms {
             "time" => seconds(clue?.time),
             "late" => seconds(clue?.late),
             "detail" => truncate_text(&clue?.detail, MAX_QUOTE),
+            "earlier" => truncate_text(&clue?.earlier, MAX_QUOTE),
             _ => return None,
         })
     }

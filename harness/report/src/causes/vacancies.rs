@@ -16,9 +16,8 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         (grants::idle_holder(course, time).or_else(|| grants::silent_session(course, time)))
             .or_else(|| free_lock(course, anomaly, time, removal.is_some()))
     };
-    if !course.has_lock() || course.plan.shape.holders() > 1 {
-        return None;
-    } else if anomaly.guarantee == Guarantee::Progress && grants::is_between_runs(course, time) {
+    let is_idle = anomaly.guarantee == Guarantee::Progress && grants::is_between_runs(course, time);
+    if !course.has_lock() || course.plan.shape.holders() > 1 || is_idle {
         return None;
     } else if let Some(clue) = of_witness() {
         return Some(clue);

@@ -1,10 +1,13 @@
 //! The scorecard of a search: its causes and one row for each scenario, as a page, as Markdown and as JUnit XML.
 mod comparison;
 mod page;
+mod steps;
 
 #[doc(hidden)]
 pub use comparison::{Comparison, compare};
 pub use page::{render_html, table_html};
+#[doc(hidden)]
+pub use steps::{StepGrid, StepTrial};
 
 use crate::causes::{CauseKind, Diagnosis, Doubt, Explanation, Reading, Sketch, diagnose};
 use crate::junit::{CaseStatus, TestCase, suite_xml};
@@ -40,6 +43,10 @@ pub struct Scorecard {
     pub doubts: Vec<Doubt>,
     /// One row for each scenario, and for each role or process to which it applies.
     pub rows: Vec<Row>,
+    /// The trials of the steps. Only those with a finding or without a verdict also have a row.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub steps: Option<StepGrid>,
     /// Seconds from the start of the search to the end of the last run of a scenario.
     pub seconds: f64,
     /// Coverage of the product of who, fault, duration and load, if the search went on after the scenarios.
@@ -423,6 +430,14 @@ impl Scorecard {
             "### Scenarios\n\n"
         };
         text += &table(head, rows);
+        if let Some(grid) = &self.steps {
+            let (head, rows) = grid.cells();
+            text += &format!(
+                "Steps: {}.\n\n{}",
+                escape(&grid.summary()),
+                table(head, rows.into_iter())
+            );
+        }
         text += &table(
             ["found after the scenarios"],
             self.other_failures

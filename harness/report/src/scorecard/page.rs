@@ -12,8 +12,13 @@ type Link<'a> = &'a dyn Fn(&Path) -> Option<String>;
 impl Row {
     /// Returns the CSS class for the result.
     pub fn class(&self) -> &'static str {
-        match self.result {
-            _ if self.fails => "invalid",
+        if self.fails { "invalid" } else { self.result.class() }
+    }
+}
+
+impl RowResult {
+    pub(super) fn class(self) -> &'static str {
+        match self {
             RowResult::Survived => "valid",
             RowResult::Hazard => "hazard",
             RowResult::Violation => "invalid",
@@ -106,6 +111,7 @@ pub fn table_html(card: &Scorecard, link: Link) -> Markup {
             }
         }
         @for text in &card.other_unconfirmed { p.warning { (truncate_text(text, 400)) } }
+        @if let Some(grid) = &card.steps { (grid.to_html()) }
         h2 { "Scenarios" }
         @if has_sketches {
             p.quiet {

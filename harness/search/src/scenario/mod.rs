@@ -6,6 +6,8 @@ mod stage;
 #[cfg(test)]
 mod tests;
 mod times;
+#[doc(hidden)]
+pub mod trials;
 
 pub use stage::{Case, ServerRole, Stage};
 
@@ -69,6 +71,7 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "summer-time-begins",
     "write-arrives-late",
     "answer-is-lost",
+    "steps",
     "two-leaders-crash",
     "rebalance-without-leader",
     "leader-dies-unreplicated",
@@ -116,6 +119,9 @@ pub struct Scenario {
     #[doc(hidden)]
     #[serde(default)]
     pub ends_early: bool,
+    /// Replaces the script by trials of the steps of the program. A scorecard with all scenarios has this many.
+    #[doc(hidden)]
+    pub trials: Option<usize>,
     #[serde(default)]
     needs_servers: bool,
     /// Whether the faults are meant for a server that holds the locks.
@@ -167,6 +173,10 @@ impl Scenario {
             return Err(invalid(
                 "rename the file: expected 1 to 60 of a-z, 0-9 and '-', and not 'all'",
             ));
+        } else if scenario.trials.is_some() != (name == trials::STEPS) {
+            return Err(invalid("the key trials belongs to the file steps.toml, and only to it"));
+        } else if scenario.trials.is_some() {
+            return Ok(scenario);
         } else if scenario.script.is_empty() && scenario.lasting.is_none() {
             return Err(invalid("the script is empty: add a table [[script]]"));
         } else if !scenario.script.is_empty() && scenario.lasting.is_some() {

@@ -1,11 +1,12 @@
 //! Fits a scenario to a cluster.
 use super::times::Times;
+use super::trials::STEPS;
 use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
 use splitbrain_core::added::{LockServer, WriteFault};
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, Placement, TypedHeader};
+use splitbrain_core::model::{Model, Placement, Subject, TypedHeader};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{FaultKind, Guarantee, HostRole, HostSpec, Name, Nanos};
@@ -70,6 +71,10 @@ pub struct Stage {
     can_revoke: bool,
     /// What the plan lacks for each fault of a write.
     write_obstacles: Vec<(WriteFault, &'static str)>,
+    /// The same for the faults of steps.
+    step_obstacle: Option<&'static str>,
+    /// Whether the replicas are programs of the user.
+    is_observed: bool,
     /// Grace period of a termination that names none. Simulated hosts exit at once.
     grace: Option<Nanos>,
     /// A server that only receives the work of the replicas.
@@ -121,6 +126,8 @@ impl Stage {
             write_obstacles: (WriteFault::ALL.into_iter())
                 .filter_map(|it| Some((it, plan.obstacle_to(it)?)))
                 .collect(),
+            step_obstacle: plan.obstacle_to_steps(),
+            is_observed: plan.subject == Subject::ObservedProgram,
             grace: (plan.placement != Placement::Simulator).then(|| deploy.grace.unwrap_or(GRACE)),
             receiver: plan.receiver(&header.hosts),
             timeout,
@@ -166,6 +173,8 @@ impl Stage {
             has_separate_roles: false,
             can_revoke: false,
             write_obstacles: Vec::new(),
+            step_obstacle: None,
+            is_observed: true,
             grace: None,
             receiver: None,
         }
@@ -245,7 +254,7 @@ impl Scenario {
     /// Returns `true` if the scenario is only for another kind of system.
     #[doc(hidden)]
     pub fn is_foreign(&self, stage: &Stage) -> bool {
-        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
+        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape)) || (self.name == STEPS && !stage.is_observed)
     }
 
     /// Returns `true` if the scenario injects a fault.
@@ -257,7 +266,7 @@ impl Scenario {
     /// Returns `true` if nothing unusual happens in the scenario.
     #[doc(hidden)]
     pub fn is_calm(&self) -> bool {
-        !self.has_faults() && self.time_change.is_none()
+        !self.has_faults() && self.time_change.is_none() && self.trials.is_none()
     }
 
     /// Returns the cases of this scenario in a cluster.
@@ -277,6 +286,14 @@ impl Scenario {
             }));
         } else if let Some((_, lack)) = stage.write_obstacles.iter().find(|(fault, _)| self.injects(*fault)) {
             return Err(ScenarioError::Needs(lack));
+        } else if let Some(lack) = stage.step_obstacle.filter(|_| self.name == STEPS) {
+            return Err(ScenarioError::Needs(lack));
+        } else if self.name == STEPS && stage.skips_waits {
+            return Err(ScenarioError::Needs(
+                "leaders or steady jobs, because a hold cannot be skipped",
+            ));
+        } else if self.trials.is_some() {
+            return Ok(Vec::new());
         }
         if stage.skips_waits && self.script.iter().any(|entry| entry.contains_key("packets")) {
             return Err(ScenarioError::Needs(

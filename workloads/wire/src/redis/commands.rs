@@ -4,15 +4,22 @@ use super::replies::Value;
 use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
+use crate::step::without_values;
 use splitbrain_core::added::WriteChange;
 use std::ops::Range;
 
-const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME KEYS SCAN DBSIZE DUMP GETBIT \
-    BITCOUNT PFCOUNT HGET HMGET HGETALL HEXISTS HKEYS HVALS HLEN HSCAN LINDEX LLEN LPOS LRANGE SCARD SDIFF SINTER \
-    SUNION SISMEMBER SMISMEMBER SMEMBERS SRANDMEMBER SSCAN ZCARD ZCOUNT ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK \
-    ZREVRANGE ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZMSCORE XINFO XLEN XPENDING XRANGE XREAD XREVRANGE PING ECHO \
-    AUTH HELLO SELECT CLIENT INFO TIME ROLE COMMAND CONFIG CLUSTER SENTINEL ASKING READONLY QUIT RESET SCRIPT PUBSUB \
-    WAIT WAITAOF WATCH UNWATCH MULTI DISCARD";
+const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME KEYS SCAN DBSIZE DUMP \
+    GETBIT BITCOUNT PFCOUNT HGET HMGET HGETALL HEXISTS HKEYS HVALS HLEN HSCAN LINDEX LLEN LPOS LRANGE SCARD SDIFF \
+    SINTER SUNION SISMEMBER SMISMEMBER SMEMBERS SRANDMEMBER SSCAN ZCARD ZCOUNT ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK \
+    ZREVRANGE ZREVRANGEBYSCORE ZREVRANK ZSCAN ZSCORE ZMSCORE XINFO XLEN XPENDING XRANGE XREAD XREVRANGE WATCH";
+/// The commands that name no key.
+const OF_SESSIONS: &str = "PING ECHO AUTH HELLO SELECT CLIENT INFO TIME ROLE COMMAND CONFIG CLUSTER SENTINEL ASKING \
+    READONLY QUIT RESET SCRIPT PUBSUB WAIT WAITAOF UNWATCH MULTI DISCARD";
+const SCRIPTS: &str = "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO";
+/// Number of characters of a hash that name its script.
+const HASH_NAME: usize = 6;
+/// Number of bytes of a key that its name can show.
+const KEY_BYTES: usize = 400;
 /// The commands that have changed nothing if they return 0.
 const COUNTING: &str = "SETNX MSETNX HSETNX RENAMENX DELEX DELIFEQ COPY MOVE SMOVE EXPIRE PEXPIRE EXPIREAT \
     PEXPIREAT PERSIST LPUSHX RPUSHX LINSERT LREM XTRIM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE";
@@ -23,8 +30,8 @@ const CONDITIONAL: &str = "SETNX MSETNX HSETNX SADD RENAME RENAMENX COPY MOVE SM
     HDEL HGETDEL SREM SPOP LREM LTRIM LPOP RPOP BLPOP BRPOP LMPOP BLMPOP RPOPLPUSH BRPOPLPUSH LMOVE BLMOVE ZREM \
     ZPOPMIN ZPOPMAX BZPOPMIN BZPOPMAX ZMPOP BZMPOP ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE XDEL XTRIM XACK \
     XREADGROUP XCLAIM XAUTOCLAIM";
-const OVERWRITING: &str = "SET SETEX PSETEX MSET GETSET GETEX SETBIT SETRANGE HSET HMSET LSET ZADD PFADD GEOADD EXPIRE \
-    PEXPIRE EXPIREAT PEXPIREAT PERSIST";
+const OVERWRITING: &str = "SET SETEX PSETEX MSET GETSET GETEX SETBIT SETRANGE HSET HMSET LSET ZADD PFADD GEOADD \
+    EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST";
 const OPTIONS: [&str; 12] = [
     "NX", "XX", "GT", "LT", "CH", "INCR", "GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE", "REPLY",
 ];
@@ -76,6 +83,8 @@ pub struct Command {
     options: Vec<&'static str>,
     /// What the text of a script shows.
     script: Option<WriteChange>,
+    /// Whether the next word after the number of keys of a script is a key.
+    has_keys: bool,
     line: Line,
     /// The place of each word after the name.
     places: Vec<Range<usize>>,
@@ -94,6 +103,7 @@ impl Command {
         if self.words == 1 && self.name == "EVAL" {
             self.script = change_of_script(word);
         }
+        self.note_detail(word);
         let can_be_option = match self.name.as_str() {
             "SET" => (3..10).contains(&self.words),
             "ZADD" => self.words < 10 && self.words == 2 + self.options.len() as u64,
@@ -110,12 +120,32 @@ impl Command {
         self.words += 1;
     }
 
+    /// The detail of a script is its first key, and what it changes or the start of its hash.
+    fn note_detail(&mut self, word: &[u8]) {
+        if !(1..=3).contains(&self.words) {
+            return;
+        }
+        let key = || without_values(&String::from_utf8_lossy(&word[..word.len().min(KEY_BYTES)]));
+        let detail = &mut self.line.detail;
+        match (self.words, lists(SCRIPTS, &self.name)) {
+            (1, false) if lists(OF_SESSIONS, &self.name) || self.name.ends_with("SUBSCRIBE") => {}
+            (1, false) => *detail = key(),
+            (1, true) if self.name.starts_with("EVALSHA") => *detail = format!("({:.HASH_NAME$})", name(word)),
+            (1, true) if self.name.starts_with("FCALL") => *detail = format!("({})", key()),
+            (1, true) => *detail = format!("({})", changes_of_script(word)),
+            (2, true) => self.has_keys = word != b"0",
+            (3, true) if self.has_keys => detail.insert_str(0, &format!("{} ", key())),
+            _ => {}
+        }
+    }
+
     pub fn send(mut self, ledger: &mut Ledger) -> Result<(u64, Rule)> {
         let rule = self.rule()?;
         let access = match rule {
             Rule::Exec => Access::Commit,
             Rule::Subscription(_) => Access::Read,
-            _ if lists(READS, &self.name) || self.name.ends_with("_RO") => Access::Read,
+            _ if lists(READS, &self.name) || lists(OF_SESSIONS, &self.name) => Access::Read,
+            _ if self.name.ends_with("_RO") => Access::Read,
             _ => Access::Write(self.change()),
         };
         if matches!(rule, Rule::Multi | Rule::Discard) {
@@ -190,6 +220,17 @@ fn change_of(command: &str) -> Option<WriteChange> {
     ];
     let class = classes.into_iter().find(|(commands, _)| lists(commands, command));
     class.map(|(_, change)| change)
+}
+
+/// Returns the first changing commands that a script quotes, such as `hincrby pexpire`.
+fn changes_of_script(script: &[u8]) -> String {
+    let script = String::from_utf8_lossy(script).to_ascii_uppercase();
+    let quoted = script.split(['\'', '"']).skip(1).step_by(2);
+    let changes = Vec::from_iter(quoted.filter(|word| change_of(word).is_some()).take(2));
+    match changes.is_empty() {
+        true => "script".into(),
+        false => changes.join(" ").to_ascii_lowercase(),
+    }
 }
 
 /// A script that compares is conditional. Otherwise, the commands that it quotes decide.

@@ -29,6 +29,8 @@ const OTHER_VERBS: &str = "CREATE ALTER DROP RENAME TRUNCATE GRANT REVOKE COMMEN
 const MAX_OUTLINE: usize = 4096;
 /// The most tokens of a statement that are read to tell what it changes.
 const MAX_TOKENS: usize = MAX_LINE;
+/// The most columns in the name of a step.
+const MAX_COLUMNS: usize = 3;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Action {
@@ -69,6 +71,8 @@ pub struct Statement {
     /// The lists in the line that was sent last.
     lists: Lists,
     kind: String,
+    /// The first columns that an `UPDATE` sets.
+    columns: String,
 }
 
 impl Statement {
@@ -129,6 +133,7 @@ impl Statement {
             rows: outline.rows,
             upserts: outline.upserts,
             hides_changes,
+            columns: if verb == "UPDATE" { columns(main) } else { String::new() },
             kind,
         }
     }
@@ -145,6 +150,7 @@ impl Statement {
     pub fn send(&mut self, mut line: Line, ledger: &mut Ledger) -> Result<u64> {
         // The file of a `LOAD DATA` is not read.
         line.is_partial |= self.kind == "LOAD";
+        line.detail.clone_from(&self.columns);
         self.lists = Lists {
             lengths: line.batches.iter().map(|it| batch::length(it) as u64).collect(),
             is_cut: line.is_cut(),
@@ -275,6 +281,15 @@ fn folded(token: &Token, dialect: Dialect) -> String {
     } else {
         text.into()
     }
+}
+
+fn columns(update: &[Token]) -> String {
+    let pairs = update.windows(2).skip_while(|pair| !pair[0].is("SET"));
+    let set = pairs
+        .take_while(|pair| !pair[0].is("WHERE"))
+        .filter(|pair| pair[1].is("="));
+    let names = Vec::from_iter(set.filter_map(|pair| pair[0].name()).map(name).take(MAX_COLUMNS));
+    format!("({})", names.join(" "))
 }
 
 fn kind(verb: &str, tokens: &[Token]) -> String {

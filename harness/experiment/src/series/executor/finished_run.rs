@@ -7,6 +7,7 @@ use crate::plan_file;
 use crate::runs::judge::Run;
 use crate::runs::run::SCHEDULE_FILE;
 use splitbrain_analysis::speed::SpeedLog;
+use splitbrain_analysis::steps::Learned;
 use splitbrain_core::added::WriteFault;
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::effects::FaultEffects;
@@ -15,7 +16,7 @@ use splitbrain_core::model::TypedHeader;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
-use splitbrain_elections::IDLE_CLOCK_JUMPS;
+use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
 use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,6 +66,8 @@ pub struct FinishedRun {
     pub remarks: Vec<String>,
     /// Kinds of finding whose anomalies had all ended before the first fault.
     pub before_faults: Vec<FindingKind>,
+    /// The steps that the replicas have taken.
+    pub steps: Learned,
 }
 
 impl FinishedRun {
@@ -117,6 +120,7 @@ impl FinishedRun {
             was_cut_short: false,
             remarks: Vec::new(),
             before_faults: Vec::new(),
+            steps: Learned::default(),
             effects: BTreeMap::new(),
             crashes: Vec::new(),
             folder: None,
@@ -166,7 +170,9 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         is_liveness && it.validity == Validity::Unknown
     };
     let is_untested = |it: &Verdict| {
-        it.checker.parse::<WriteFault>().is_ok() || it.measurements.iter().any(|it| it.name == IDLE_CLOCK_JUMPS)
+        it.checker.parse::<WriteFault>().is_ok()
+            || it.checker == STEPS
+            || it.measurements.iter().any(|it| it.name == IDLE_CLOCK_JUMPS)
     };
     let has_stalled = (history.events.iter()).any(|event| matches!(event.body, Body::Stalled { .. }));
     let observation = observer.finish(verdicts, script.clone(), None);
@@ -204,6 +210,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         doubts_signals: (verdicts.iter()).any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
         validity_without_idle_kinds,
         reading,
+        steps: judged.view(Learned::of),
         speed: judged.view(|_, events| SpeedLog::of(events)),
         unconfirmed: Vec::new(),
         was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),

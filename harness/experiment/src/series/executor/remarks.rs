@@ -3,9 +3,9 @@ use splitbrain_core::added::WriteFault;
 use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, Header, History, Kind, Plan, Proof, Verdict};
-use splitbrain_elections::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
+use splitbrain_elections::{STEPS, WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 
-/// Returns the remarks about caught writes, missing takeovers and ticks, and the ways in which programs have ended.
+/// Returns the remarks about caught requests, missing takeovers and ticks, and the ways in which programs have ended.
 pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -> Vec<String> {
     let model = Model::of(&header.plan);
     let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
@@ -18,7 +18,9 @@ pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -
         _ => None,
     });
     let forced = (0..events.len()).find_map(|at| forced_kill(&events[at..], &header.plan));
-    let of_writes = verdicts.iter().filter(|it| it.checker.parse::<WriteFault>().is_ok());
+    let of_writes = verdicts
+        .iter()
+        .filter(|it| it.checker.parse::<WriteFault>().is_ok() || it.checker == STEPS);
     (of_writes.map(|it| it.summary.clone()).chain(of_figures))
         .chain(forced)
         .chain(have_all_crashed(header, verdicts).then(|| "each replica exited, and needed a restart".into()))

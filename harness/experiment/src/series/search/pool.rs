@@ -21,6 +21,7 @@ use crate::series::executor::scheduler::{Queue, Room, schedule};
 use crate::series::executor::{FinishedRun, RunExecutor, Viewer};
 use splitbrain_core::{FaultKind, Nanos, Plan};
 use splitbrain_search::Search;
+use splitbrain_search::scenario::trials::STEPS;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -105,10 +106,10 @@ pub fn run_on_hosts(
         next: None,
     };
     let most = schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
-        let scenario = if let Purpose::Row(index) = purpose {
-            &scenarios[*index]
-        } else {
-            ""
+        let scenario = match purpose {
+            // The trials get their rows later.
+            Purpose::Row(index) => scenarios.get(*index).map_or(STEPS, String::as_str),
+            _ => "",
         };
         let announce: Viewer = &|preview| accelerator.announce_first(scenario, preview);
         let viewer = matches!(purpose, Purpose::Row(index) if telling.contains(index)).then_some(announce);
@@ -208,7 +209,12 @@ impl HostSearch<'_, '_, '_> {
     /// Handles a run that could not start. Returns it as a failed run, or `None` if it does not count.
     fn refuse(&mut self, plan: &Plan, purpose: &Purpose, refusal: Error) -> Result<Option<Confirmed>, Error> {
         let is_basic = |kind: &FaultKind| matches!(kind, FaultKind::Partition | FaultKind::Kill | FaultKind::Pause);
-        let OnHosts { proposals, card, .. } = &mut *self.hosts;
+        let OnHosts {
+            proposals,
+            card,
+            setting,
+            ..
+        } = &mut *self.hosts;
         if let Purpose::Group(_) = purpose {
             // Each row finds out on its own whether it can start.
             self.remaining += 1;
@@ -219,7 +225,7 @@ impl HostSearch<'_, '_, '_> {
         }
         let is_avoided = match (purpose, card) {
             (Purpose::Row(index), Some(card)) if !plan.fault_kinds().iter().all(is_basic) => {
-                card.give_up(*index, refusal.message());
+                card.give_up(*index, refusal.message(), setting);
                 true
             }
             (Purpose::Row(_) | Purpose::Group(_), _) => false,

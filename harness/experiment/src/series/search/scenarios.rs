@@ -9,6 +9,7 @@ use splitbrain_core::deploy::HoldsText;
 use splitbrain_core::model::{Deploy, Model, Subject, TypedHeader, Written, has_group};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{Environment, FaultKind, Guarantee, Holds, Name, Nanos, Plan, seed};
+use splitbrain_search::scenario::trials::{STEPS, Trial};
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
 use splitbrain_systems::System;
@@ -186,10 +187,26 @@ impl Setting {
         Ok(plan)
     }
 
+    pub fn case_of(&self, trial: &Trial) -> Result<Case, ScenarioError> {
+        let mut case = trial.scenario().cases(&self.stage)?.remove(0);
+        case.name = trial.name();
+        Ok(case)
+    }
+
     /// Returns the case with this name. The name of a scenario is enough if it has only one case.
     fn find_case(&self, scenarios: &Scenarios, name: &str) -> Result<Case, Error> {
-        let scenario = scenarios.find(name)?;
         let unfit = |why| Error::usage_error(format!("the scenario {name} does not apply: it {why}"));
+        if let Some(trial) = Trial::parse(name) {
+            return self.case_of(&trial).map_err(unfit);
+        }
+        let name = &*name.trim().to_lowercase();
+        let scenario = scenarios.find(name)?;
+        if scenario.name == STEPS {
+            return Err(Error::usage_error(format!(
+                "'{name}' names no trial: `splitbrain test --scenario steps` runs all, and prints the name of each \
+                 one that fails"
+            )));
+        }
         let cases = scenario.cases(&self.stage).map_err(unfit)?;
         let is_only = cases.len() == 1 && name == scenario.name;
         cases
@@ -241,7 +258,7 @@ impl Harness {
         };
         let plan = self.prepare_series(&plain, true)?;
         let setting = Setting::new(&plan, self.registry.system_of(&plan)?.as_ref());
-        let find = |name: &str| setting.find_case(scenarios, &name.trim().to_lowercase());
+        let find = |name: &str| setting.find_case(scenarios, name);
         let cases: Vec<Case> = names.split(',').map(find).collect::<Result<_, _>>()?;
         let plan = setting.plan_of(&Vec::from_iter(&cases), plan.seed.unwrap_or_else(run::random_seed))?;
         let unfit = |why: Error| Error::usage_error(format!("the scenario {names} does not apply: {}", why.message()));

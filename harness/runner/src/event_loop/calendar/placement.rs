@@ -23,7 +23,7 @@ pub(super) fn has_two_ticks(plan: &Model, episode: u32) -> bool {
 
 /// Returns the time from the start of an episode to its tick.
 pub(super) fn lead(plan: &Model, episode: u32) -> Nanos {
-    let needs_job = |it: &&ScheduledFault| it.when.is_some() || it.write_fault().is_some();
+    let needs_job = |it: &&ScheduledFault| it.when.is_some() || it.added().is_some_and(|it| it.trap().is_some());
     let last = faults(plan, episode).max_by_key(|it| it.at);
     plan.deploy
         .tick_at

@@ -12,6 +12,7 @@ mod files;
 mod permission;
 mod rows;
 mod sharing;
+mod steps;
 #[cfg(test)]
 mod tests;
 
@@ -34,11 +35,13 @@ use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::causes::{CauseKind, Diagnosis};
 use splitbrain_report::scorecard::{Change, Row, Scorecard};
+use splitbrain_search::scenario::trials::{STEPS, Trial};
 use splitbrain_search::scenario::{Case, Scenario};
 use splitbrain_search::{Finding, FindingKind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use steps::{Steps, TEACHERS};
 
 /// Number of rows at the start whose findings are reported before their runs end. This costs processor time.
 const FIRST_ROWS: usize = 4;
@@ -89,6 +92,25 @@ struct Entry {
     /// Whether the scorecard is complete without this row.
     is_optional: bool,
     family: Family,
+    trial: Option<Trial>,
+}
+
+impl Entry {
+    /// `why` is the summary for as long as the row has no run.
+    fn new(name: &str, scenario: &Scenario, case: Option<Case>, why: String) -> Entry {
+        let mut row = Row::default();
+        (row.is_calm, row.is_pending) = (scenario.is_calm(), case.is_some());
+        (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
+        Entry {
+            row,
+            case,
+            attempts: Vec::new(),
+            state: RowState::default(),
+            is_optional: false,
+            family: Family::default(),
+            trial: None,
+        }
+    }
 }
 
 /// The scorecard while its runs are active.
@@ -101,6 +123,8 @@ pub struct Card<'a> {
     /// The next run of each of these entries.
     waiting: VecDeque<(usize, Plan)>,
     prologue: Option<Case>,
+    /// `None` unless the scorecard learns the steps.
+    steps: Option<Steps>,
     /// Kinds of finding that need no fault.
     calm: Vec<FindingKind>,
     /// Entries whose newest result is not reported yet.
@@ -132,7 +156,7 @@ impl<'a> Card<'a> {
     ) -> Result<Card<'a>, Error> {
         let selected = options.selected.as_deref();
         let names = selected.filter(|names| names.iter().all(|name| name != "all"));
-        let mut entries = Vec::new();
+        let (mut entries, mut steps) = (Vec::new(), None);
         let is_named = |scenario: &str| {
             names
                 .into_iter()
@@ -143,18 +167,9 @@ impl<'a> Card<'a> {
         let is_wanted =
             |it: &&Scenario| (!it.is_foreign(&setting.stage) && (!it.deep || has_time)) || is_named(&it.name);
         for scenario in options.scenarios.0.iter().filter(is_wanted) {
-            let entry = |name: &str, case: Option<Case>, why: String| {
-                let mut row = Row::default();
-                (row.is_calm, row.is_pending) = (scenario.is_calm(), case.is_some());
-                (row.scenario, row.incident, row.summary) = (name.into(), scenario.incident.clone(), why);
-                Entry {
-                    row,
-                    case,
-                    attempts: Vec::new(),
-                    state: RowState::default(),
-                    is_optional: scenario.deep && !is_named(&scenario.name),
-                    family: Family::default(),
-                }
+            let entry = |name: &str, case: Option<Case>, why: String| Entry {
+                is_optional: scenario.deep && !is_named(&scenario.name),
+                ..Entry::new(name, scenario, case, why)
             };
             let inapplicable = |name: &str, why: String| {
                 let mut entry = entry(name, None, why);
@@ -188,6 +203,15 @@ impl<'a> Card<'a> {
                 }
             };
             match scenario.cases(&setting.stage) {
+                Ok(_) if scenario.name == STEPS => {
+                    let named = names.into_iter().flatten().filter_map(|name| Trial::parse(name));
+                    let named = named.map(|trial| Entry::of_trial(trial, setting, &permission));
+                    entries.extend(Result::<Vec<_>, _>::from_iter(named).map_err(Error::usage_error)?);
+                    let is_alone = names.is_some_and(|names| names.iter().any(|name| name == STEPS));
+                    let budget = scenario.trials.filter(|_| !is_alone && !has_time);
+                    let is_wanted = (is_alone || names.is_none()) && shard.contains(0);
+                    steps = is_wanted.then(|| Steps::new(&scenario.incident, budget, permission.clone()));
+                }
                 Ok(cases) => entries.extend(cases.into_iter().map(check)),
                 Err(why) => entries.push(inapplicable(&scenario.name, why.to_string())),
             }
@@ -195,7 +219,7 @@ impl<'a> Card<'a> {
         let selects = |name: &String, row: &str| row == name || row.split('/').next() == Some(name);
         for name in selected.into_iter().flatten().filter(|name| *name != "all") {
             let scenario = options.scenarios.find(name)?;
-            if entries.iter().all(|entry| !selects(name, &entry.row.scenario)) {
+            if name != STEPS && entries.iter().all(|entry| !selects(name, &entry.row.scenario)) {
                 let remedy = format!("--scenario {} runs all that exist", scenario.name);
                 return Err(Error::usage_error(format!(
                     "unknown choice in the scenario '{name}': {remedy}"
@@ -204,11 +228,12 @@ impl<'a> Card<'a> {
         }
         let is_selected = |row: &str| names.is_none_or(|names| names.iter().any(|name| selects(name, row)));
         let (calm, mut others): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|it| it.row.is_calm);
-        others.retain(|it| is_selected(&it.row.scenario));
-        let own = others
-            .into_iter()
-            .enumerate()
-            .filter(|(index, _)| shard.contains(*index));
+        let is_teacher = |entry: &Entry| TEACHERS.contains(&entry.row.scenario.as_str());
+        others.retain(|it| is_selected(&it.row.scenario) || (steps.is_some() && is_teacher(it)));
+        // The first shard has the steps, so it needs their teachers.
+        let has_steps = setting.header.plan.obstacle_to_steps().is_none();
+        let own = (others.into_iter().enumerate())
+            .filter(|(index, entry)| shard.contains(if has_steps && is_teacher(entry) { 0 } else { *index }));
         let mut card = Card {
             options,
             name: setting.header.plan.name.clone(),
@@ -217,6 +242,7 @@ impl<'a> Card<'a> {
             entries: calm.into_iter().chain(own.map(|(_, entry)| entry)).collect(),
             waiting: VecDeque::new(),
             prologue: None,
+            steps,
             calm: Vec::new(),
             news: BTreeSet::new(),
             names: BTreeMap::new(),
@@ -302,12 +328,13 @@ impl<'a> Card<'a> {
     }
 
     /// Notes that the runs of a row cannot start or have no effect, and drops the waiting ones.
-    pub fn give_up(&mut self, index: usize, why: &str) {
+    pub fn give_up(&mut self, index: usize, why: &str, setting: &Setting) {
         let Entry { row, state, .. } = &mut self.entries[index];
         if state.next(RowFact::Futile) == Some(RowAction::GiveUp) {
             (row.summary, row.is_pending) = (why.to_string(), false);
             self.waiting.retain(|(other, _)| *other != index);
             self.news.insert(index);
+            self.queue_trials(setting);
         }
     }
 
@@ -335,16 +362,19 @@ impl<'a> Card<'a> {
         ) {
             Ok(attempt) => attempt,
             Err(why) => {
-                self.give_up(index, &why);
+                self.give_up(index, &why, setting);
                 return false;
             }
         };
         if plan.environment == Environment::Local && run.has_left_setup {
             self.local_start = Some(run.speed.real_setup.min(self.local_start.unwrap_or(Nanos::MAX)));
         }
+        if self.teaches(index) {
+            self.steps.iter_mut().for_each(|steps| steps.learned.merge(&run.steps));
+        }
         let has_early_news = self.charge_early_findings(index, &mut attempt, run);
         let is_survived = attempt.judge(self.charges(index)).0 == Standing::Survived;
-        if self.prologue.is_none() && run.has_step_down_line && is_survived {
+        if self.prologue.is_none() && run.has_step_down_line && is_survived && self.entries[index].trial.is_none() {
             let case = self.entries[index].case.clone();
             self.prologue = case.filter(|case| case.scenario.excuse.is_none() && case.scenario.has_faults());
             if self.prologue.is_some() {
@@ -385,6 +415,7 @@ impl<'a> Card<'a> {
         };
         let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
         self.queue_after(index, fact, setting);
+        self.queue_trials(setting);
         needs_folder || has_early_news
     }
 
@@ -426,7 +457,9 @@ impl<'a> Card<'a> {
         let (later, now): (BTreeSet<usize>, _) =
             (self.news.iter()).partition(|index| awaits_calm && has_findings(index));
         self.news = later;
-        now.into_iter().map(|index| self.row(index)).collect()
+        let rows = now.into_iter().map(|index| (index, self.row(index)));
+        let own = rows.filter(|(index, row)| self.entries[*index].has_own_row(row));
+        own.map(|(_, row)| row).collect()
     }
 
     /// Returns the mistakes and the limits that the reported rows are the first to show.
@@ -503,6 +536,9 @@ impl<'a> Card<'a> {
         }
         card.unchecked = splitbrain_report::typed::unchecked_work(plan);
         self.diagnose(&mut card);
+        let mut entries = self.entries.iter();
+        (card.rows).retain(|row| entries.next().is_some_and(|entry| entry.has_own_row(row)));
+        self.add_steps(&mut card);
         (card.name, card.title, card.seconds) = (self.name, plan.title(), self.seconds);
         card
     }

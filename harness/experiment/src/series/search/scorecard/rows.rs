@@ -49,6 +49,7 @@ impl Charges<'_> {
 fn explain_idle(fault: &ScheduledFault) -> String {
     let requests = fault.connection.and_then(|it| it.failing_requests());
     let why = match (fault.fault, requests.map(|it| it.answer.http_status())) {
+        _ if fault.step_fault().is_some() => return "not reached".into(),
         _ if fault.write_fault().is_some() => "the target sent no write that the fault could catch",
         (_, Some(Some(_))) => "the target sent no such request of HTTP/1",
         (_, Some(None)) => "the target sent no write to Redis or PostgreSQL",

@@ -1,0 +1,112 @@
+//! Follows the faults of steps: which request they have caught, and when a rival has passed it.
+use super::winner;
+use splitbrain_core::added::{AddedEvent, Disturbance, StepEvent, StepFault};
+use splitbrain_core::event::Position;
+use splitbrain_core::model::{LeaderShape, TypedEvent};
+use splitbrain_core::{Body, Kind, Name, Nanos};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The course of one fault.
+#[derive(Clone, Debug)]
+pub struct StepCatch {
+    pub fault: &'static StepFault,
+    pub injected: Nanos,
+    /// The first request that any target has sent. It has its outcome once that is known.
+    pub caught: Option<(Name, Position, StepEvent)>,
+    /// The first other host that has passed the step, was elected, or began work since. After a crash, the victim.
+    pub passed: Option<(Name, Position)>,
+    /// The request for the healing. Nothing that was held has arrived before it.
+    pub released: Option<Position>,
+    /// Whether a rival has used the object of the request on its way to its election.
+    pub is_of_lock: bool,
+    /// For each other host, the objects of its latest requests.
+    objects: BTreeMap<Name, BTreeSet<String>>,
+}
+
+impl StepCatch {
+    pub fn host(&self) -> Option<Name> {
+        self.caught.as_ref().map(|(host, ..)| *host)
+    }
+
+    /// Returns how long a request or its answer has waited.
+    pub fn hold(&self) -> Option<Nanos> {
+        let (_, caught, _) = self.caught.as_ref().filter(|_| self.fault.disturbance.is_hold())?;
+        Some(self.released?.time - caught.time)
+    }
+
+    /// Returns `true` if a request inside the work has waited beyond the lease, of which a part had passed before.
+    pub fn is_held_work(&self, lease: Nanos) -> bool {
+        !self.is_of_lock && self.hold().is_some_and(|hold| hold * 5 > lease * 3)
+    }
+
+    fn follow(&mut self, event: &TypedEvent, shape: LeaderShape) {
+        let Some((own, since, request)) = self.caught.as_ref().filter(|_| self.released.is_none()) else {
+            return;
+        };
+        let passer = match event.added() {
+            _ if self.fault.disturbance == Disturbance::Crash => {
+                let is_dead = event.killed_or_exited_hosts().contains(own);
+                self.passed = self.passed.or(is_dead.then_some((*own, event.position())));
+                return;
+            }
+            Some((host, AddedEvent::Step(step))) if step.sent > since.time => {
+                if !step.is_work && !self.is_of_lock && self.passed.is_none() {
+                    self.objects.entry(host).or_default().insert(step.object().into());
+                }
+                (step.step == request.step && step.may_change()).then_some(host)
+            }
+            Some((host, AddedEvent::Wrote(write))) if shape.follows_writes() => {
+                (write.is_work() && write.sent > since.time).then_some(host)
+            }
+            _ => winner(event, shape),
+        };
+        if let Some(rival) = passer.filter(|host| host != own && self.passed.is_none()) {
+            self.passed = Some((rival, event.position()));
+            let has_object = self.objects.get(&rival).is_some_and(|it| it.contains(request.object()));
+            self.is_of_lock = has_object && shape.has_leaders();
+        }
+    }
+}
+
+/// The faults of steps, by their ids.
+#[derive(Clone, Debug, Default)]
+pub struct CaughtSteps(pub BTreeMap<u32, StepCatch>);
+
+impl CaughtSteps {
+    pub fn apply_event(&mut self, event: &TypedEvent, shape: LeaderShape) {
+        if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind)
+            && let Some(fault) = step.action.step_fault()
+        {
+            let catch = StepCatch {
+                fault,
+                injected: event.time,
+                caught: None,
+                passed: None,
+                released: None,
+                is_of_lock: false,
+                objects: BTreeMap::new(),
+            };
+            self.0.insert(step.fault, catch);
+        }
+        for (id, catch) in &mut self.0 {
+            match (event.added(), &event.body) {
+                (Some((host, AddedEvent::StepCaught(step))), _) if step.fault == Some(*id) => {
+                    (catch.caught).get_or_insert_with(|| (host, event.position(), step.clone()));
+                }
+                (Some((host, AddedEvent::Step(step))), _) if step.fault == Some(*id) => {
+                    // The outcome of a late answer is known before the gate reports its catch.
+                    let caught = catch
+                        .caught
+                        .get_or_insert_with(|| (host, event.position(), step.clone()));
+                    if caught.0 == host {
+                        caught.2.clone_from(step);
+                    }
+                }
+                (_, Body::Heal(step)) if step.fault == *id && step.ends_fault() => {
+                    catch.released.get_or_insert(event.position());
+                }
+                _ => catch.follow(event, shape),
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Learns the steps of a program from its runs. Nothing here knows what a lock is.
+use super::winner;
+use crate::writers::with_reigns;
+use splitbrain_core::added::{AddedEvent, StepEvent};
+use splitbrain_core::belief::Beliefs;
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::{Action, Body, Kind, Name, Nanos};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// When a replica sends a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Situation {
+    /// A standby replaces the only leader.
+    Takeover,
+    /// The only leader goes on.
+    Holding,
+    /// The only leader has got SIGTERM.
+    Shutdown,
+    /// Any replica works, in a run with jobs, keys or several holders.
+    Job,
+    /// A replica has just started.
+    Start,
+}
+
+impl Situation {
+    pub const ALL: [Situation; 5] = {
+        use Situation::*;
+        [Takeover, Holding, Shutdown, Job, Start]
+    };
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Situation::Takeover => "takeover",
+            Situation::Holding => "holding",
+            Situation::Shutdown => "shutdown",
+            Situation::Job => "job",
+            Situation::Start => "start",
+        }
+    }
+}
+
+/// What the requests of one step have shown.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    pub count: u64,
+    pub hosts: BTreeSet<Name>,
+    /// Whether one may have changed something.
+    pub changes: bool,
+    pub is_work: bool,
+    pub in_transaction: bool,
+    /// Number of those that came directly after another step of their host.
+    pub follows: u64,
+    /// The same after a step that may have changed something.
+    pub follows_change: u64,
+    /// Number of those that came directly before or after an election, a job or a shutdown of their host.
+    pub surrounds: u64,
+}
+
+/// The steps of some runs.
+#[derive(Clone, Debug, Default)]
+pub struct Learned {
+    pub steps: BTreeMap<(Situation, String), Seen>,
+    /// The servers whose connections were not read, with the reasons.
+    pub unread: BTreeSet<String>,
+}
+
+/// The moments of a run that decide the situation of a request.
+#[derive(Default)]
+struct Moments {
+    beliefs: Beliefs,
+    faults_began: Option<Nanos>,
+    /// The elections and the jobs of each host.
+    wins: BTreeMap<Name, Vec<Nanos>>,
+    /// Each SIGTERM, with the next start of its host.
+    shutdowns: Vec<(Name, Nanos, Nanos)>,
+    steps: BTreeMap<Name, Vec<StepEvent>>,
+}
+
+impl Moments {
+    fn apply_event(&mut self, event: &TypedEvent, header: &TypedHeader) {
+        self.beliefs.apply_event(event);
+        if let Some(host) = winner(event, header.plan.shape) {
+            self.wins.entry(host).or_default().push(event.time);
+        }
+        match (&event.body, event.added()) {
+            (_, Some((host, AddedEvent::Step(step)))) => self.steps.entry(host).or_default().push(step.clone()),
+            (Body::Phase { phase }, _) if *phase == RunPhase::Faults => self.faults_began = Some(event.time),
+            (Body::Fault(step), _) if event.kind == Kind::Invoke && matches!(step.action, Action::Terminate { .. }) => {
+                (self.shutdowns).extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
+            }
+            (Body::Started { host, .. }, _) => {
+                let own = self.shutdowns.iter_mut().filter(|it| it.0 == *host);
+                own.for_each(|(.., end)| *end = event.time.min(*end));
+            }
+            _ => {}
+        }
+    }
+
+    fn has_win(&self, host: Name, from: Nanos, to: Nanos) -> bool {
+        let wins = self.wins.get(&host).map_or(&[][..], Vec::as_slice);
+        (wins.get(wins.partition_point(|at| *at < from))).is_some_and(|at| *at <= to)
+    }
+
+    /// Returns `None` for the requests of a standby that only waits.
+    fn situation(&self, host: Name, time: Nanos, header: &TypedHeader) -> Option<Situation> {
+        let (timeout, is_single) = (header.failure_timeout(), header.plan.shape.is_single());
+        let leads = |at: Nanos| {
+            let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
+            own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))
+        };
+        let mut shutdowns = self.shutdowns.iter();
+        match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
+            Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
+            None if !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
+                Some(Situation::Job)
+            }
+            None if self.faults_began.is_none_or(|began| time < began) => Some(Situation::Start),
+            None if self.has_win(host, time - near(timeout), time + near(timeout) * 2) => Some(Situation::Takeover),
+            None => leads(time).then_some(Situation::Holding),
+        }
+    }
+}
+
+/// Returns the longest time between two events of which one directly follows the other.
+fn near(timeout: Nanos) -> Nanos {
+    Nanos(timeout.0 / 20).max(Nanos::millis(100))
+}
+
+impl Learned {
+    pub fn of(header: &TypedHeader, events: &[TypedEvent]) -> Learned {
+        let (mut moments, mut learned) = (Moments::default(), Learned::default());
+        with_reigns(&header.plan, events, |event| {
+            moments.apply_event(event, header);
+            if let Some((_, AddedEvent::Unread(traffic))) = event.added() {
+                learned
+                    .unread
+                    .insert(format!("{} ({})", traffic.peer, traffic.why).trim().into());
+            }
+        });
+        let near = near(header.failure_timeout());
+        for (host, mut steps) in std::mem::take(&mut moments.steps) {
+            steps.sort_by_key(|step| step.sent);
+            for (index, step) in steps.iter().enumerate() {
+                let Some(situation) = moments.situation(host, step.sent, header) else {
+                    continue;
+                };
+                let recent = steps[..index].iter().rev().take_while(|it| step.sent <= it.sent + near);
+                let mut earlier = recent.take_while(|it| it.step != step.step).filter(|it| !it.is_work);
+                let seen = learned.steps.entry((situation, step.step.clone())).or_default();
+                seen.count += 1;
+                seen.hosts.insert(host);
+                seen.changes |= step.may_change();
+                seen.is_work |= step.is_work;
+                seen.in_transaction |= step.in_transaction;
+                seen.follows += u64::from(earlier.clone().next().is_some());
+                seen.follows_change += u64::from(earlier.any(|it| it.may_change() && !it.in_transaction));
+                let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2);
+                seen.surrounds += u64::from(is_near_win || situation == Situation::Shutdown);
+            }
+        }
+        learned
+    }
+
+    pub fn merge(&mut self, other: &Learned) {
+        self.unread.extend(other.unread.iter().cloned());
+        for (key, more) in &other.steps {
+            let seen = self.steps.entry(key.clone()).or_default();
+            seen.count += more.count;
+            seen.hosts.extend(&more.hosts);
+            seen.changes |= more.changes;
+            seen.is_work |= more.is_work;
+            seen.in_transaction |= more.in_transaction;
+            seen.follows += more.follows;
+            seen.follows_change += more.follows_change;
+            seen.surrounds += more.surrounds;
+        }
+    }
+}

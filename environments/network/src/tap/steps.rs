@@ -1,0 +1,88 @@
+//! Turns the requests of one connection into steps.
+use super::findings::Findings;
+use super::patterns::protocol_of;
+use splitbrain_core::Nanos;
+use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
+use splitbrain_wire::{Outcome, Protocol, Request, Settled};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// Most steps of a connection that wait for their outcome. Further ones are left out.
+const MAX_OPEN: usize = 200;
+
+#[derive(Default)]
+pub(super) struct Steps {
+    /// The steps without an outcome, by the ids of their requests.
+    open: BTreeMap<u64, StepEvent>,
+    /// Those that the latest packet has completed.
+    completed: Vec<u64>,
+    /// The last change of the open transaction. It gives the commit its name.
+    uncommitted: Option<(String, bool)>,
+}
+
+impl Steps {
+    pub fn add(&mut self, request: &Request, is_work: bool, now: Nanos) {
+        let (step, is_work) = match request.step() {
+            None if request.commits => match self.uncommitted.take() {
+                Some((last, is_work)) => (format!("{} of {last}", request.kind), is_work),
+                None => return,
+            },
+            None => return self.uncommitted.take_if(|_| !request.in_transaction).map_or((), drop),
+            Some(step) => (step, is_work),
+        };
+        if !request.in_transaction {
+            self.uncommitted = None;
+        } else if !request.read_only {
+            self.uncommitted = Some((
+                step.clone(),
+                is_work || self.uncommitted.as_ref().is_some_and(|it| it.1),
+            ));
+        }
+        // Redis only queues the commands of a transaction.
+        if self.open.len() >= MAX_OPEN || (request.in_transaction && request.protocol == Protocol::Redis) {
+            return;
+        }
+        self.completed.push(request.id);
+        let event = StepEvent {
+            step,
+            protocol: protocol_of(request),
+            to: None,
+            outcome: WriteOutcome::Info,
+            reads: request.read_only && !request.commits,
+            is_work,
+            in_transaction: request.in_transaction,
+            sent: now,
+            ended: now,
+            fault: None,
+        };
+        self.open.insert(request.id, event);
+    }
+
+    pub fn settle(&mut self, settled: &Settled, server: SocketAddr, now: Nanos, findings: &mut Findings) {
+        let Some(mut step) = self.open.remove(&settled.id) else {
+            return;
+        };
+        step.outcome = match settled.outcome {
+            Outcome::Ok | Outcome::Partial => WriteOutcome::Ok,
+            Outcome::Fail => WriteOutcome::Fail,
+            Outcome::Undecided | Outcome::Info => WriteOutcome::Info,
+        };
+        step.ended = settled.answered.map_or(now, Nanos).max(step.sent);
+        findings.add_step(server, step);
+    }
+
+    pub fn begin_packet(&mut self) {
+        self.completed.clear();
+    }
+
+    /// Marks a request with this name, if the latest packet has completed one.
+    pub fn catch(&mut self, fault: u32, name: &str, how: Disturbance, server: SocketAddr, all: &mut Findings) -> bool {
+        let is_wanted = |id: &&u64| self.open.get(id).is_some_and(|it| it.step.eq_ignore_ascii_case(name));
+        let Some(step) = (self.completed.iter().find(is_wanted)).and_then(|id| self.open.get_mut(id)) else {
+            return false;
+        };
+        step.fault = Some(fault);
+        all.add_caught_step(fault, how, server, step);
+        true
+    }
+}

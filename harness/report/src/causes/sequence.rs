@@ -1,0 +1,233 @@
+//! A sequence diagram of the few requests that have led to an anomaly, as text and as a picture.
+use super::course::{Course, SLACK};
+use super::steps::predecessor;
+use crate::text::truncate_text;
+use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
+
+const MAX_MESSAGES: usize = 12;
+const MAX_REPLICAS: usize = 3;
+/// Maximum number of characters of a text. A stored scorecard can contain any.
+const MAX_TEXT: usize = 44;
+
+/// What replicas have sent and done, in order of time.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Sequence(Vec<Message>);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Message {
+    seconds: f64,
+    host: String,
+    /// The step, or what the host has done.
+    text: String,
+    /// What became of a request. It is empty for other events.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    answer: String,
+    /// Whether a fault has caught the request.
+    #[serde(rename = "disturbed", skip_serializing_if = "std::ops::Not::not")]
+    is_disturbed: bool,
+}
+
+fn note(time: Nanos, host: Name, text: impl Into<String>) -> Message {
+    Message {
+        seconds: time.as_secs_f64(),
+        host: host.to_string(),
+        text: text.into(),
+        ..Message::default()
+    }
+}
+
+fn request(host: Name, step: &StepEvent) -> Message {
+    let answer = match (step.outcome, step.reads) {
+        (WriteOutcome::Info, _) => "unknown",
+        (_, true) => "answered",
+        (WriteOutcome::Ok, false) => "accepted",
+        (WriteOutcome::Fail, false) => "refused",
+    };
+    Message {
+        answer: answer.into(),
+        ..note(step.sent, host, &step.step)
+    }
+}
+
+/// Returns the last change that `host` has asked for shortly before `time`, and the request on which it rests.
+fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
+    let own = course.steps.get(&host).into_iter().flatten().rev();
+    let mut recent = own
+        .skip_while(|it| it.sent > time)
+        .take_while(|it| time <= it.sent + course.share(20));
+    let last = recent.find(|it| it.may_change() && !it.is_work && it.fault.is_none());
+    let pair = last.map(|last| predecessor(course, host, last).into_iter().chain([last]));
+    pair.into_iter().flatten().map(|step| request(host, step)).collect()
+}
+
+/// Returns the disturbed requests, with their predecessors and their ends.
+fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
+    let mut messages = Vec::new();
+    for catch in course.caught_steps.0.values() {
+        let Some(((host, caught, step), released)) = catch.caught.as_ref().zip(catch.released) else {
+            continue;
+        };
+        if anomaly.to < caught.time || released.time + course.notice() * 2 < anomaly.from {
+            continue;
+        }
+        let own = request(*host, step);
+        let marked = |time: Nanos, answer: String| Message {
+            seconds: time.as_secs_f64(),
+            answer,
+            is_disturbed: true,
+            ..own.clone()
+        };
+        let (first, last) = match catch.fault.disturbance {
+            Disturbance::Crash => ("never arrives".into(), note(caught.time, *host, "is killed")),
+            Disturbance::LateRequest => ("held".into(), marked(released.time, format!("arrives, {}", own.answer))),
+            Disturbance::LateAnswer => ("answer held".into(), marked(released.time, "answer arrives".into())),
+            Disturbance::NoAnswer => (own.answer.clone(), note(caught.time, *host, "loses its connection")),
+        };
+        messages.extend(predecessor(course, *host, step).map(|it| request(*host, it)));
+        messages.extend([marked(step.sent, first), last]);
+    }
+    messages
+}
+
+impl Sequence {
+    /// Returns `None` if no request is known to matter.
+    pub(super) fn of(course: &Course, anomaly: &Anomaly) -> Option<Sequence> {
+        let mut messages = disturbances(course, anomaly);
+        let first = messages.iter().map(|it| Nanos((it.seconds * 1e9) as u64)).min();
+        let is_near = |host: Name, time: Nanos| {
+            let since = first.unwrap_or(anomaly.from - course.notice());
+            (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
+        };
+        let mut wins = Vec::new();
+        for reign in &course.reigns {
+            let is_rival = anomaly.hosts.contains(&reign.host) && reign.from <= anomaly.from + SLACK;
+            if is_near(reign.host, reign.from) || (is_rival && anomaly.from < reign.ended && first.is_none()) {
+                wins.push((reign.host, reign.from, "leads".to_string()));
+            }
+            let end = reign.gave_up.filter(|at| is_near(reign.host, *at));
+            messages.extend(end.map(|at| note(at, reign.host, "steps down")));
+        }
+        let is_own = |index: &u64| Some(course.run.events.get(*index as usize)?.time);
+        let times = Vec::from_iter(anomaly.evidence.iter().filter_map(is_own));
+        let jobs = course
+            .jobs
+            .iter()
+            .filter(|_| anomaly.guarantee == Guarantee::ExactlyOnce);
+        let jobs = jobs.filter(|job| times.contains(&job.from));
+        wins.extend(jobs.map(|job| (job.host, job.from, format!("runs the job {}", job.key))));
+        for (host, time, text) in wins {
+            messages.extend(requests_before(course, host, time));
+            messages.push(note(time, host, text));
+        }
+        messages.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));
+        messages.dedup();
+        messages.truncate(MAX_MESSAGES);
+        messages
+            .iter_mut()
+            .for_each(|it| it.seconds = (it.seconds * 100.0).round() / 100.0);
+        (messages.iter().any(|it| !it.answer.is_empty())).then_some(Sequence(messages))
+    }
+
+    /// Returns the replicas. The servers are drawn after the first one.
+    fn replicas(&self) -> Vec<&str> {
+        let mut hosts = Vec::new();
+        for host in self.0.iter().map(|it| it.host.as_str()) {
+            if !hosts.contains(&host) && hosts.len() < MAX_REPLICAS {
+                hosts.push(host);
+            }
+        }
+        hosts
+    }
+
+    /// Returns each message with its shortened texts, and with the number of its replica.
+    fn rows(&self) -> impl Iterator<Item = (&Message, usize, String, String)> {
+        let replicas = self.replicas();
+        self.0.iter().take(MAX_MESSAGES).filter_map(move |it| {
+            let lane = replicas.iter().position(|host| *host == it.host)?;
+            Some((
+                it,
+                lane,
+                truncate_text(&it.text, MAX_TEXT),
+                truncate_text(&it.answer, MAX_TEXT),
+            ))
+        })
+    }
+
+    /// Draws the first replica on the left of the servers, and the others on the right.
+    pub(crate) fn to_text(&self) -> String {
+        let name = |it: &Message| truncate_text(&it.host, MAX_TEXT);
+        let rows = Vec::from_iter(self.rows().map(|(it, lane, text, answer)| {
+            let arrow = match (answer.is_empty(), it.is_disturbed) {
+                (true, _) => ["", ""],
+                (_, true) => [" ~~>", "<~~ "],
+                (_, false) => [" -->", "<-- "],
+            };
+            match lane {
+                0 => (
+                    it.seconds,
+                    format!("{} {text}{}", name(it), arrow[0]),
+                    answer,
+                    String::new(),
+                ),
+                _ => (
+                    it.seconds,
+                    String::new(),
+                    answer,
+                    format!("{}{} {text}", arrow[1], name(it)),
+                ),
+            }
+        }));
+        let left = rows.iter().map(|row| row.1.chars().count()).max().unwrap_or(0);
+        let middle = rows
+            .iter()
+            .map(|row| row.2.chars().count())
+            .fold("server".len(), usize::max);
+        let line = |time: &str, own: &str, answer: &str, other: &str| {
+            format!("{time:>9} {own:>left$} | {answer:^middle$} | {other}")
+                .trim_end()
+                .to_string()
+                + "\n"
+        };
+        let lines = rows
+            .iter()
+            .map(|(time, own, answer, other)| line(&format!("{time:.2} s"), own, answer, other));
+        line("", "", "server", "") + &String::from_iter(lines)
+    }
+
+    pub(crate) fn to_html(&self) -> Markup {
+        const ROW: usize = 30;
+        const SERVER: usize = 340;
+        let (replicas, lanes) = (self.replicas(), [70, 610, 680]);
+        let height = ROW * (self.rows().count() + 1) + 10;
+        html! {
+            svg.sequence viewBox={ "0 0 800 " (height) } role="img" aria-label="Order of the requests" {
+                @for (name, x) in replicas.iter().zip(lanes).chain([(&"server", SERVER)]) {
+                    text.host x=(x) y="16" text-anchor="middle" { (truncate_text(name, 12)) }
+                    line.life x1=(x) x2=(x) y1="24" y2=(height) {}
+                }
+                @for (n, (message, lane, text, answer)) in self.rows().enumerate() {
+                    @let (x, y) = (lanes[lane], ROW * n + 52);
+                    text.time x="0" y=(y + 4) { (format!("{:.2} s", message.seconds)) }
+                    @if answer.is_empty() {
+                        circle cx=(x) cy=(y) r="4" {}
+                        @let (dx, anchor) = if lane == 0 { (9, "start") } else { (-9, "end") };
+                        text.note x=(x) dx=(dx) y=(y + 4) text-anchor=(anchor) { (text) }
+                    } @else {
+                        @let (back, anchor) = if lane == 0 { (-8, "start") } else { (8, "end") };
+                        g.disturbed[message.is_disturbed] {
+                            line x1=(x) x2=(SERVER) y1=(y) y2=(y) {}
+                            path d={ "M" (SERVER) " " (y) "l" (back) " -4v8z" } {}
+                            text x=(usize::midpoint(x, SERVER)) y=(y - 5) text-anchor="middle" { (text) }
+                            text.answer x=(SERVER) dx=(-back) y=(y + 4) text-anchor=(anchor) { (answer) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

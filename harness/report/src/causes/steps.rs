@@ -1,0 +1,60 @@
+//! Finds the clues in the requests that the faults of steps have caught.
+//!
+//! A step is blamed only for harm that begins with the end of its disturbance, and that it can have done. Harm during a
+//! hold is that of any silent connection.
+use super::clue::{Clue, Fact};
+use super::course::{Course, SLACK};
+use splitbrain_analysis::steps::StepCatch;
+use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
+use splitbrain_core::{Anomaly, Guarantee, Name};
+
+/// Returns the request on which `request` rests: the latest read of its object, or else the one directly before it.
+pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEvent) -> Option<&'a StepEvent> {
+    let own = course.steps.get(&host)?;
+    let before = own[..own.partition_point(|it| it.sent < request.sent)].iter().rev();
+    let recent = before.take_while(|it| request.sent <= it.sent + course.share(10) && it.step != request.step);
+    let mut recent = recent.filter(|it| !it.is_work);
+    let check = recent.clone().find(|it| it.reads && it.object() == request.object());
+    check.or_else(|| recent.next())
+}
+
+/// Returns `None` for an anomaly that no disturbance explains.
+pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
+    (course.caught_steps.0.values()).find_map(|catch| of_catch(course, catch, anomaly))
+}
+
+fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clue> {
+    use Guarantee::*;
+    let ((host, caught, request), released) = (catch.caught.as_ref()?, catch.released?.time);
+    let (is_own, rival) = (anomaly.hosts.contains(host), catch.passed.map(|(rival, _)| rival));
+    let is_vacancy = matches!(anomaly.guarantee, Recovery | Progress) && caught.time <= anomaly.to;
+    let soon = released - SLACK..=released + course.lease;
+    // The first run of a job can be older than the hold.
+    let follows = match anomaly.guarantee {
+        Exclusion | StepDown | ExclusiveWork | ExactlyOnce if !course.plan.shape.has_leaders() => {
+            is_own && soon.contains(&anomaly.to)
+        }
+        Exclusion | StepDown | ExclusiveWork => soon.contains(&anomaly.from),
+        ExactlyOnce => soon.contains(&anomaly.to),
+        _ => false,
+    };
+    let earlier = predecessor(course, *host, request);
+    let is_refused = request.outcome == WriteOutcome::Fail;
+    let fact = match catch.fault.disturbance {
+        Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
+        Disturbance::NoAnswer if is_vacancy || (follows && is_own) => Fact::HarmedByLostAnswer,
+        _ if !follows || is_refused || rival.is_none() || catch.is_held_work(course.lease) => return None,
+        Disturbance::LateAnswer if is_own => Fact::ActedOnLateAnswer,
+        Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,
+        Disturbance::LateRequest if !request.reads => Fact::CameAfterRival,
+        _ => return None,
+    };
+    Some(Clue {
+        other: rival.filter(|rival| rival != host),
+        protocol: Some(request.protocol),
+        earlier: earlier.map(|it| it.step.clone()).unwrap_or_default(),
+        ..Clue::new(fact, *host)
+            .lasting(released - caught.time)
+            .about(&request.step)
+    })
+}

@@ -1,0 +1,226 @@
+//! Turns the steps of a program into *trials*: scenarios that provoke one step, and disturb it once.
+//!
+//! The name of a trial says all about it, so `run --scenario` repeats one without learning the steps again.
+use super::Scenario;
+use splitbrain_analysis::steps::{Learned, Seen, Situation};
+use splitbrain_core::added::{Disturbance, StepFault};
+use toml::{Table, Value, toml};
+
+/// Name of the scenario that stands for all trials.
+pub const STEPS: &str = "steps";
+/// Follows the disturbance in the name of a long hold.
+const LONG: &str = "-long";
+
+/// One step in one situation, with one disturbance.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trial {
+    pub situation: Situation,
+    pub fault: StepFault,
+}
+
+impl Trial {
+    /// Returns the disturbance, and whether its hold is long, as one word.
+    pub fn action(&self) -> String {
+        format!(
+            "{}{}",
+            self.fault.disturbance.name(),
+            if self.fault.long { LONG } else { "" }
+        )
+    }
+
+    /// Returns a name such as `steps/shutdown/request-is-late/DEL lease`.
+    pub fn name(&self) -> String {
+        format!(
+            "{STEPS}/{}/{}/{}",
+            self.situation.name(),
+            self.action(),
+            self.fault.step
+        )
+    }
+
+    /// Returns `None` if `name` is not that of a trial.
+    pub fn parse(name: &str) -> Option<Trial> {
+        let [STEPS, situation, action, step] = Vec::from_iter(name.trim().splitn(4, '/'))[..] else {
+            return None;
+        };
+        let disturbance: Disturbance = action.strip_suffix(LONG).unwrap_or(action).parse().ok()?;
+        let (long, step) = (action.ends_with(LONG), step.to_string());
+        (!step.is_empty() && (!long || disturbance.is_hold())).then_some(Trial {
+            situation: Situation::ALL.into_iter().find(|it| it.name() == situation)?,
+            fault: StepFault {
+                disturbance,
+                step,
+                long,
+            },
+        })
+    }
+
+    /// Returns the scenario that has the same situation, but no disturbance.
+    pub fn control(&self) -> &'static str {
+        match self.situation {
+            Situation::Takeover => "leader-crashes",
+            Situation::Shutdown => "leader-is-redeployed",
+            Situation::Start => "all-start-at-once",
+            Situation::Holding | Situation::Job => "no-fault",
+        }
+    }
+
+    /// Returns the faults of the trial.
+    pub fn scenario(&self) -> Scenario {
+        let StepFault {
+            disturbance,
+            step,
+            long,
+        } = self.fault.clone();
+        let (target, when) = match self.situation {
+            Situation::Takeover => ("standbys", "in a takeover"),
+            Situation::Holding => ("leader", "while it leads"),
+            Situation::Shutdown => ("leader", "at its shutdown"),
+            Situation::Job => ("candidates", "at its work"),
+            Situation::Start => ("candidates", "at its start"),
+        };
+        let lasting = match (self.situation, long) {
+            (_, true) => "N + 2T",
+            (Situation::Job, _) if disturbance.is_hold() => "0.5T",
+            // The request can be that of a standby that waits for the lease to end.
+            (Situation::Takeover, _) if disturbance.is_hold() => "3T + 1s",
+            _ => "2T + 1s",
+        };
+        let what = match disturbance {
+            Disturbance::Crash => "dies just before it sends",
+            Disturbance::LateRequest => "has to wait for the delivery of",
+            Disturbance::LateAnswer => "has to wait for the answer to",
+            Disturbance::NoAnswer => "gets no answer to",
+        };
+        let (incident, fault) = (format!("A replica {what} {step} {when}."), disturbance.name());
+        let own = toml! { fault = fault step = step long = long target = target lasting = lasting };
+        let provocation = match self.situation {
+            Situation::Takeover => Some(toml! { fault = "kill" target = "leader" lasting = "3T + 1s" }),
+            Situation::Shutdown => Some(toml! { fault = "terminate" target = "leader" lasting = "2T + 2s" }),
+            Situation::Start => Some(toml! { fault = "kill" target = "candidates" lasting = "1.2T + 0.5s" }),
+            Situation::Holding | Situation::Job => None,
+        };
+        let script = Vec::from_iter([own].into_iter().chain(provocation).map(Value::Table));
+        let file: Table = toml! { incident = incident script = script };
+        Scenario {
+            name: STEPS.into(),
+            ..file.try_into().expect("these are the keys of a scenario")
+        }
+    }
+}
+
+/// Returns how late a trial comes, or `None` if it could show nothing that other rows do not.
+fn rank(seen: &Seen, situation: Situation, disturbance: Disturbance, long: bool) -> Option<u32> {
+    use {Disturbance::*, Situation::*};
+    let usually = |count: u64| count * 2 > seen.count;
+    let own = match disturbance {
+        // The scenarios of writes disturb the work of a leader.
+        _ if seen.is_work && (situation != Job || disturbance != LateRequest || long) => return None,
+        LateRequest if long && seen.changes => 7,
+        _ if long => return None,
+        LateRequest if seen.changes && usually(seen.follows) => 0,
+        LateRequest if seen.changes && situation == Takeover => 5,
+        LateRequest if seen.changes => 3,
+        // The server takes back a transaction that a dead replica has left open.
+        Crash if usually(seen.follows_change) && !seen.in_transaction => 1,
+        LateAnswer if situation == Shutdown => return None,
+        LateAnswer if seen.changes && situation != Job => 2,
+        LateAnswer if situation != Takeover => 6,
+        NoAnswer if seen.changes && !seen.in_transaction => {
+            if situation == Shutdown {
+                6
+            } else {
+                4
+            }
+        }
+        _ => return None,
+    };
+    let is_apart = situation != Holding && !usually(seen.surrounds);
+    let is_private = situation == Job && seen.hosts.len() == 1;
+    Some(own + 2 * u32::from(is_apart) + u32::from(is_private) + 8 * u32::from(situation == Start))
+}
+
+/// Returns all trials of these steps. The most promising one is first.
+pub fn trials(learned: &Learned) -> Vec<Trial> {
+    let mut all = Vec::new();
+    for ((situation, step), seen) in &learned.steps {
+        let is_later_too = |other: &(Situation, String)| other.0 != Situation::Start && other.1 == *step;
+        if *situation == Situation::Start && learned.steps.keys().any(is_later_too) {
+            continue;
+        }
+        for (disturbance, long) in Disturbance::ALL.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+            let (situation, step) = (*situation, step.clone());
+            let fault = StepFault {
+                disturbance,
+                step,
+                long,
+            };
+            // Among equals, a rare request is more likely that of a lock than one of a poll.
+            let place = rank(seen, situation, disturbance, long).map(|rank| (rank, seen.count));
+            all.extend(place.map(|place| (place, Trial { situation, fault })));
+        }
+    }
+    all.sort_by_key(|(place, _)| *place);
+    all.into_iter().map(|(_, trial)| trial).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::Stage;
+
+    fn names(steps: &[(Situation, &str, bool, u64, u64)]) -> Vec<String> {
+        let step = |&(situation, name, changes, follows, follows_change): &(Situation, &str, bool, u64, u64)| {
+            let seen = Seen {
+                count: 1,
+                surrounds: 1,
+                changes,
+                follows,
+                follows_change,
+                ..Seen::default()
+            };
+            ((situation, name.to_string()), seen)
+        };
+        let learned = Learned {
+            steps: steps.iter().map(step).collect(),
+            ..Learned::default()
+        };
+        trials(&learned).iter().map(Trial::name).collect()
+    }
+
+    #[test]
+    fn the_second_of_two_requests_comes_first() {
+        let all = names(&[
+            (Situation::Takeover, "SETNX lease", true, 0, 0),
+            (Situation::Takeover, "PEXPIRE lease", true, 1, 1),
+            (Situation::Shutdown, "GET lease", false, 0, 0),
+            (Situation::Start, "SETNX lease", true, 0, 0),
+        ]);
+        assert_eq!(
+            all[..2],
+            ["request-is-late", "crash-at-step"].map(|it| format!("steps/takeover/{it}/PEXPIRE lease"))
+        );
+        assert!(all.iter().all(|it| it.starts_with("steps/takeover/")), "{all:?}");
+    }
+
+    #[test]
+    fn a_name_gives_its_trial_and_its_faults() {
+        let (stage, mut rng) = (Stage::example(), splitbrain_core::seed::rng_for_label(0, ""));
+        for name in names(&Situation::ALL.map(|it| (it, ["PUT /a/*", "put x"][it as usize / 4], true, 1, 1))) {
+            let trial = Trial::parse(&name).unwrap();
+            assert_eq!(trial.name(), name);
+            let script = trial.scenario().cases(&stage).unwrap()[0]
+                .usual_script(&stage, &mut rng)
+                .unwrap();
+            assert_eq!(script[0].step_fault(), Some(&trial.fault));
+        }
+        for name in [
+            "steps",
+            "steps/job/kill/x",
+            "steps/job/crash-at-step-long/x",
+            "steps/job/crash-at-step/",
+        ] {
+            assert_eq!(Trial::parse(name), None);
+        }
+    }
+}

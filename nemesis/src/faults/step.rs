@@ -1,0 +1,54 @@
+//! Implements the faults of a step. Each target waits for the request, and the first one that sends it is disturbed.
+use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
+use crate::applicability::FaultScope;
+use crate::ledger::OpenEffect;
+use splitbrain_analysis::steps::StepCatch;
+use splitbrain_core::added::{Disturbance, StepFault};
+use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::model::AddedFault;
+use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::{HostRole, Nanos};
+
+impl Fault for StepFault {
+    fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
+        vec![FaultScope {
+            roles: &[HostRole::Candidate],
+            default_target: Target::Role(HostRole::Candidate),
+            ..FaultScope::of_links(FaultKind::Connection)
+        }]
+    }
+
+    fn write_keys(&self, script: &mut ScheduledFault) {
+        script.connection = Some(AddedFault::Step(self.clone()).into());
+    }
+
+    fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
+        let verb = match self.disturbance {
+            Disturbance::Crash => "kill the sender of",
+            Disturbance::LateRequest => "hold",
+            Disturbance::LateAnswer => "hold the answer to",
+            Disturbance::NoAnswer => "lose the answer to",
+        };
+        let what = format!("{verb} the next {} of {}", self.step, strike.names());
+        Some(impair(what, &strike, AddedFault::Step(self.clone()).into()))
+    }
+
+    fn injection_support(&self, platform: Platform) -> InjectionSupport {
+        on_real_hosts(platform, "a netfilter queue")
+    }
+}
+
+/// Returns when the fault of a step ends, if nothing more happens. It waits for its request, and `lasting` counts from
+/// there. A worker needs time to end its turn, so in a pool, a hold outlasts the rival by a third of `lasting`.
+pub(crate) fn end_of_step(catch: &StepCatch, lasting: Nanos, recovery_timeout: Nanos, is_pool: bool) -> Nanos {
+    let Some((_, caught, _)) = catch.caught else {
+        return catch.injected + lasting.max(Nanos(recovery_timeout.0 / 2));
+    };
+    let end = caught.time + lasting;
+    match (catch.fault.disturbance, catch.passed.filter(|_| !catch.fault.long)) {
+        (Disturbance::NoAnswer, _) => caught.time,
+        (how, Some((_, passed))) if how.is_hold() && is_pool => end.min(passed.time + Nanos(lasting.0 / 3)),
+        (_, Some((_, passed))) => end.min(passed.time),
+        (_, None) => end,
+    }
+}

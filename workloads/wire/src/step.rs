@@ -1,0 +1,89 @@
+//! Names the step of a request: its command and its object, without values.
+//!
+//! Caveat: only the form of a word shows that it is a value. A key such as `lock:alice` keeps its name.
+use crate::event::{Protocol, Request};
+
+const MAX_OBJECT: usize = 60;
+/// Shortest run of letters that is taken for a random value.
+const RANDOM_LETTERS: usize = 24;
+
+impl Request {
+    /// Returns `None` for a request that only keeps up its connection or its session, and for a commit.
+    pub fn step(&self) -> Option<String> {
+        let second_word = || self.line.split(' ').nth(1).unwrap_or_default();
+        let object = match self.protocol {
+            _ if self.commits => return None,
+            Protocol::Postgres | Protocol::Mysql | Protocol::Mongodb if self.read_only && !self.kind.contains(' ') => {
+                return None;
+            }
+            Protocol::Postgres | Protocol::Mysql | Protocol::Mongodb => self.detail.clone(),
+            Protocol::Redis if self.detail.is_empty() => return None,
+            Protocol::Redis => self.detail.clone(),
+            Protocol::Etcd | Protocol::Zookeeper => without_values(second_word()),
+            Protocol::Http => {
+                let path = second_word().trim_start_matches(|letter| letter != '/');
+                let (method, path) = (self.kind.split(' ').next()?, path.split('?').next()?);
+                return Some(format!("{method} {}", without_values(path)));
+            }
+            Protocol::Smtp => return None,
+        };
+        let kind = (self.kind.split(' ')).map(|it| {
+            if it.starts_with(['(', '?']) {
+                it.into()
+            } else {
+                without_values(it)
+            }
+        });
+        Some(Vec::from_iter(kind.chain((!object.is_empty()).then_some(object))).join(" "))
+    }
+}
+
+/// Replaces each run of values in a key or a path by one `*`. The result has no space and no comma.
+pub(crate) fn without_values(key: &str) -> String {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let has_digit = key.contains(is_digit);
+    let (mut name, mut gap) = (String::new(), String::new());
+    for piece in key.split_inclusive(|letter: char| !letter.is_alphanumeric()) {
+        let word = piece.trim_end_matches(|letter: char| !letter.is_alphanumeric());
+        // A part of a UUID can lack a digit.
+        let is_hex = has_digit && word.len() >= 4 && word.chars().all(|letter| letter.is_ascii_hexdigit());
+        match word.contains(is_digit) || is_hex || word.len() >= RANDOM_LETTERS {
+            true if name.ends_with('*') => gap.clear(),
+            true => name.extend([std::mem::take(&mut gap).as_str(), "*"]),
+            false if word.is_empty() => {}
+            false => name.extend([std::mem::take(&mut gap).as_str(), word]),
+        }
+        gap.extend(
+            piece[word.len()..]
+                .chars()
+                .map(|it| if "_-.:/{}".contains(it) { it } else { '_' }),
+        );
+        if name.len() + gap.len() > MAX_OBJECT {
+            break;
+        }
+    }
+    (name + &gap).chars().take(MAX_OBJECT).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_loses_its_values() {
+        for (key, name) in [
+            ("lease", "lease"),
+            ("lock:1798948110", "lock:*"),
+            ("job:{17}:owner", "job:{*}:owner"),
+            ("run:2027-01-03T05:00", "run:*"),
+            (
+                "/election/_c_0b9e1c2d-face-4b1a-beef-5d1e7a9c3f00-lock-",
+                "/election/_c_*-lock-",
+            ),
+            ("/locks/aBcDeFgHiJkLmNoPqRsTuVwXyZ", "/locks/*"),
+            ("a b,c\u{1b}", "a_b_c_"),
+        ] {
+            assert_eq!(without_values(key), name);
+        }
+    }
+}
