@@ -49,3 +49,8 @@ mod tests {
         assert!(percentiles("x", Percentiles::of(&mut [])).is_empty());
     }
 }
+
+/// Formats a count with its noun: `1 epoch`, `2 epochs`.
+pub(crate) fn count(n: u64, one: &str, many: &str) -> String {
+    format!("{n} {}", if n == 1 { one } else { many })
+}

@@ -1,5 +1,6 @@
 //! Collects the facts that a checker finds.
 use crate::facts::Fact;
+pub(crate) use crate::figures::count;
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_core::{Anomaly, Nanos, Verdict};
@@ -48,11 +49,6 @@ impl Findings {
             ..Verdict::new(checker, summary, anomalies.collect())
         }
     }
-}
-
-/// Formats a count with its noun: `1 epoch`, `2 epochs`.
-pub(crate) fn count(n: u64, one: &str, many: &str) -> String {
-    format!("{n} {}", if n == 1 { one } else { many })
 }
 
 /// Says how long an anomaly lasted. The duration of one that `lasts` to the end depends only on the length of the run.

@@ -15,7 +15,7 @@
 //! - A job runs for the second time, and a run of it has not finished.
 //! - The plan has effects but no work lines, so nothing shows a late writer, and an excuse still applies.
 //!
-//! The limit is the recovery bound, and at least three notice times.
+//! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::excuses::{self, notice_time};
@@ -27,6 +27,7 @@ use splitbrain_core::event::RunPhase;
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::model::{Subject, TypedEvent, TypedHeader};
 use splitbrain_core::{Body, Guarantee, Name, Nanos};
+use std::collections::BTreeMap;
 
 /// Number of lines of a host that should not work, with which a proof of double work has some to spare.
 const PROOF_LINES: u32 = 5;
@@ -57,6 +58,7 @@ pub fn lookout(header: &TypedHeader) -> Option<Box<dyn Lookout>> {
         first_asked: None,
         lines: 0,
         lines_since_change: 0,
+        worked_keys: BTreeMap::new(),
         last_stray: None,
         unexcused: None,
         next_job_check: Nanos::ZERO,
@@ -74,6 +76,8 @@ struct OpenAnomalies {
     lines: u64,
     /// Number of work lines since the last injection or healing.
     lines_since_change: u64,
+    /// The first keys that had work, each with whether it had some since then.
+    worked_keys: BTreeMap<String, bool>,
     /// Time of the last *stray* line: work of a host that does not lead, or that has a rival.
     last_stray: Option<Nanos>,
     /// Time of the first stray line that no fault can excuse, and the number of these lines.
@@ -101,6 +105,14 @@ impl OpenAnomalies {
         self.state.has_work && self.lines_since_change < Rhythm::BEATS * self.strands()
     }
 
+    /// The work of other keys would hide that of one which has stopped.
+    fn has_silent_key(&self) -> bool {
+        let is_silent = |(key, has_worked): (&String, &bool)| !has_worked && self.holders.of(key).next().is_some();
+        (2..=MAX_KEYS).contains(&self.worked_keys.len())
+            && self.rhythm().is_shown()
+            && self.worked_keys.iter().any(is_silent)
+    }
+
     fn note_work(&mut self, event: &TypedEvent) {
         let (Some(host), time) = (event.worker(), event.time) else {
             return;
@@ -110,6 +122,9 @@ impl OpenAnomalies {
             None => event.without_key().map(|(key, _)| key),
         };
         let key = key.unwrap_or_default();
+        if self.worked_keys.len() <= MAX_KEYS {
+            self.worked_keys.insert(key.into(), true);
+        }
         self.lines += 1;
         self.lines_since_change += 1;
         let leads = self.holders.of(key).any(|(holder, _)| holder == host);
@@ -162,11 +177,11 @@ impl OpenAnomalies {
 
     /// A paused host needs one round of its work to show whether it goes on.
     fn awaits_work(&self, since: Nanos, now: Nanos) -> bool {
-        let patience = match self.state.has_steady_work() {
+        let patience = match self.state.has_steady_work() || self.has_silent_key() {
             true => self.state.max_recovery_time().unwrap_or_default(),
             false => self.round() * Rhythm::BEATS,
         };
-        self.lacks_lines() && now < since + patience + self.line_delay
+        (self.lacks_lines() || self.has_silent_key()) && now < since + patience + self.line_delay
     }
 
     fn awaits_rare_work(&self, now: Nanos) -> bool {
@@ -224,7 +239,10 @@ impl Lookout for OpenAnomalies {
             takeovers.process_event(event, &self.state);
         }
         match &event.body {
-            Body::Fault(_) | Body::Heal(_) => (self.lines_since_change, self.unexcused) = (0, None),
+            Body::Fault(_) | Body::Heal(_) => {
+                (self.lines_since_change, self.unexcused) = (0, None);
+                self.worked_keys.values_mut().for_each(|has_worked| *has_worked = false);
+            }
             _ => self.note_work(event),
         }
     }
@@ -249,12 +267,14 @@ impl Lookout for OpenAnomalies {
             return self.lacks_rhythm(since, now);
         };
         let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
-        now < began + limit
-            && (self.has_open_double_work(now)
-                || self.awaits_work(began, now)
+        let awaits_proof = now < began + limit + self.round() * PROOF_ROUNDS && self.has_open_double_work(now);
+        let mut is_open = || {
+            self.awaits_work(began, now)
                 || self.awaits_rare_work(now)
                 || self.awaits_retransmission(now)
                 || self.has_excused_effects(now)
-                || self.has_open_job(now))
+                || self.has_open_job(now)
+        };
+        awaits_proof || (now < began + limit && is_open())
     }
 }

@@ -182,7 +182,13 @@ impl Removal {
         }
         self.is_removed = self.is_stopped(state) || self.is_cut_off(state) || self.has_stepped_down(holders, state);
         let is_possible = self.is_removed && state.observed_hosts().any(|host| self.can_take_over(host, state));
-        if !is_possible || matches!(event.body, Body::Stalled { .. }) {
+        // The standby whose step is held can keep the others waiting.
+        let is_held = state
+            .caught_steps
+            .0
+            .values()
+            .any(|it| it.caught.is_some() && it.released.is_none());
+        if !is_possible || is_held || matches!(event.body, Body::Stalled { .. }) {
             self.chance = is_possible.then_some(event.time);
             return;
         }

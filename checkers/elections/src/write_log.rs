@@ -1,5 +1,5 @@
 //! Records what the tap has seen and missed, and says whether the writes of a run can be judged.
-use crate::findings::count;
+use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};

@@ -22,7 +22,7 @@ pub struct Taps {
     pub hosts: Vec<Name>,
     /// The settings of the stand-in, and the hosts on which it has to start.
     pub stand_in: Option<(stand_in::Settings, Vec<Name>)>,
-    /// The patterns of the requests that are writes. Without any, and without steps, the taps take samples for a survey.
+    /// The patterns of the requests that are writes. Without patterns and steps, the taps take samples for a survey.
     pub patterns: Vec<String>,
     /// Whether the history gets the steps.
     pub has_steps: bool,
@@ -112,7 +112,9 @@ impl Translator {
     }
 
     fn step(&self, to: SocketAddr, mut step: StepEvent) -> StepEvent {
-        (step.sent, step.ended) = self.clock.period_around(step.sent, step.ended);
+        // The bounds of a time widen with its age, which would put a held request before the one that it follows.
+        let middle = |(from, to): (Nanos, Nanos)| Nanos(from.0.midpoint(to.0));
+        [step.sent, step.ended] = [step.sent, step.ended].map(|time| middle(self.clock.period_around(time, time)));
         (step.step, step.to) = (self.secrets.mask(&step.step), self.names.get(&to.ip()).copied());
         step
     }

@@ -30,6 +30,7 @@ const PAGES: &[(&str, &str)] = pages![
     "definitions",
     "faults",
     "late-writes",
+    "steps",
     "calendar",
     "outside",
     "triggers",

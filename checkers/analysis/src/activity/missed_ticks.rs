@@ -74,15 +74,17 @@ impl KeyTicks {
 
     /// Returns the number of ticks without a job from `from` to `end`, including those that are overdue at the end.
     pub fn missed(&self, from: Nanos, end: Option<Nanos>) -> u64 {
-        let between = |pair: &[(u64, Nanos)]| {
+        let between = |(n, pair): (usize, &[(u64, Nanos)])| {
             let missed = ((pair[1].0 - pair[0].0) / self.step).saturating_sub(1);
             // A replica with a wrong clock runs ticks far outside of the run.
-            let is_plausible = self.period * missed <= (pair[1].1 - pair[0].1) * 2;
+            // A pause can hold the line before the gap until its end, so the line before that one counts too.
+            let since = pair[0].1.min(self.keys[n.saturating_sub(1)].1 + self.period);
+            let is_plausible = self.period * missed <= (pair[1].1 - since) * 2;
             if is_plausible && pair[1].1 >= from { missed } else { 0 }
         };
         let last = self.keys.iter().map(|(_, time)| *time).max().unwrap_or_default();
         let due = end.map_or(0, |end| (end - last).0 / self.period.0);
-        self.keys.windows(2).map(between).sum::<u64>() + if due > 2 { due - 1 } else { 0 }
+        self.keys.windows(2).enumerate().map(between).sum::<u64>() + if due > 2 { due - 1 } else { 0 }
     }
 }
 

@@ -13,7 +13,6 @@ use splitbrain_core::event::Position;
 use splitbrain_core::model::{MAX_KEYS, TypedEvent, TypedHeader};
 use splitbrain_core::{Body, Epoch, Event, Kind, Name, Process, Role, Status};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 
 /// The events of a run with keys, grouped by key.
 pub struct KeyedHistory {
@@ -40,26 +39,45 @@ struct OfKey {
     work: Vec<usize>,
 }
 
-/// The `worked` events of all keys. They are most of a history, and need a fifth of the memory in this form.
+/// The `worked` events of all keys. They are most of a history, and need a tenth of the memory in this form.
 #[derive(Default)]
 struct WorkLog {
-    /// Each event, with the place of its line in `text`.
-    events: Vec<(Position, Name, Range<usize>)>,
+    /// Each event, with the numbers of its host and of its line.
+    events: Vec<(Position, u32, u32)>,
+    hosts: Vec<Name>,
     text: String,
+    /// The end of each line in `text`.
+    ends: Vec<usize>,
 }
 
 impl WorkLog {
-    /// Adds an event, and returns its position.
-    fn push(&mut self, at: Position, host: Name, line: &str) -> usize {
-        let start = self.text.len();
-        self.text += line;
-        self.events.push((at, host, start..self.text.len()));
-        self.events.len() - 1
+    /// Adds an event. `previous` is the last event of its key, which often has the same line.
+    fn push(&mut self, at: Position, host: Name, line: &str, previous: Option<usize>) {
+        let host = self.hosts.iter().position(|it| *it == host).unwrap_or_else(|| {
+            self.hosts.push(host);
+            self.hosts.len() - 1
+        });
+        let known = previous.map(|it| self.events[it].2).filter(|it| self.line(*it) == line);
+        let line = known.unwrap_or_else(|| {
+            self.text += line;
+            self.ends.push(self.text.len());
+            self.ends.len() as u32 - 1
+        });
+        self.events.push((at, host as u32, line));
+    }
+
+    fn line(&self, number: u32) -> &str {
+        let start = number.checked_sub(1).map_or(0, |before| self.ends[before as usize]);
+        &self.text[start..self.ends[number as usize]]
+    }
+
+    fn host(&self, position: usize) -> Name {
+        self.hosts[self.events[position].1 as usize]
     }
 
     fn event(&self, position: usize) -> Event {
-        let (at, host, ref line) = self.events[position];
-        let line = self.text[line.clone()].to_string();
+        let (at, _, line) = self.events[position];
+        let (host, line) = (self.host(position), self.line(line).to_string());
         Event {
             index: at.index,
             time: at.time,
@@ -122,8 +140,12 @@ impl KeyedHistory {
         }
         if let Some((host, key, line)) = event.body.key_work() {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
-                let position = self.work.push(event.position(), host, line);
-                self.change_key(key, |key| key.work.push(position));
+                let (position, mut previous) = (self.work.events.len(), None);
+                self.change_key(key, |key| {
+                    previous = key.work.last().copied();
+                    key.work.push(position);
+                });
+                self.work.push(event.position(), host, line, previous);
             }
             return;
         }
@@ -261,7 +283,7 @@ impl KeyedHistory {
         let mut selection = Selection::new(self, first.unwrap_or(0));
         for (index, step) in steps() {
             match step {
-                Step::Work(work) => selection.advance_to_work(index, self.work.events[work].1),
+                Step::Work(work) => selection.advance_to_work(index, self.work.host(work)),
                 Step::Change(event) => selection.advance_to(event),
             }
         }

@@ -17,7 +17,7 @@ pub enum Situation {
     Holding,
     /// The only leader has got SIGTERM.
     Shutdown,
-    /// Any replica works, in a run with jobs, keys or several holders.
+    /// Any replica works, in a run with jobs, keys, several holders, or leaders that take turns.
     Job,
     /// A replica has just started.
     Start,
@@ -51,9 +51,9 @@ pub struct Seen {
     pub in_transaction: bool,
     /// Number of those that came directly after another step of their host.
     pub follows: u64,
-    /// The same after a step that may have changed something.
+    /// The same after a step that may have changed something, or at any time after such a step with the same object.
     pub follows_change: u64,
-    /// Number of those that came directly before or after an election, a job or a shutdown of their host.
+    /// Number of those that came directly before or after an election, a step-down or a job of their host.
     pub surrounds: u64,
 }
 
@@ -70,6 +70,10 @@ pub struct Learned {
 struct Moments {
     beliefs: Beliefs,
     faults_began: Option<Nanos>,
+    /// The hosts that a fault has hit.
+    targets: BTreeSet<Name>,
+    /// Whether a leader has stepped down that no fault had hit, as one that holds its lock for a moment does.
+    has_turns: bool,
     /// The elections and the jobs of each host.
     wins: BTreeMap<Name, Vec<Nanos>>,
     /// Each SIGTERM, with the next start of its host.
@@ -82,6 +86,11 @@ impl Moments {
         self.beliefs.apply_event(event);
         if let Some(host) = winner(event, header.plan.shape) {
             self.wins.entry(host).or_default().push(event.time);
+        }
+        match &event.body {
+            Body::Fault(step) => self.targets.extend(&step.targets),
+            Body::Deposed { host, .. } => self.has_turns |= !self.targets.contains(host),
+            _ => {}
         }
         match (&event.body, event.added()) {
             (_, Some((host, AddedEvent::Step(step)))) => self.steps.entry(host).or_default().push(step.clone()),
@@ -104,7 +113,10 @@ impl Moments {
 
     /// Returns `None` for the requests of a standby that only waits.
     fn situation(&self, host: Name, time: Nanos, header: &TypedHeader) -> Option<Situation> {
-        let (timeout, is_single) = (header.failure_timeout(), header.plan.shape.is_single());
+        let (timeout, is_single) = (
+            header.failure_timeout(),
+            header.plan.shape.is_single() && !self.has_turns,
+        );
         let leads = |at: Nanos| {
             let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
             own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))
@@ -141,12 +153,18 @@ impl Learned {
         let near = near(header.failure_timeout());
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
+            let mut last_changes = BTreeMap::new();
             for (index, step) in steps.iter().enumerate() {
+                let last_change = match step.may_change() && !step.in_transaction {
+                    true => last_changes.insert(step.object(), &step.step),
+                    false => None,
+                };
                 let Some(situation) = moments.situation(host, step.sent, header) else {
                     continue;
                 };
                 let recent = steps[..index].iter().rev().take_while(|it| step.sent <= it.sent + near);
                 let mut earlier = recent.take_while(|it| it.step != step.step).filter(|it| !it.is_work);
+                let ends_turn = situation == Situation::Job && last_change.is_some_and(|it| *it != step.step);
                 let seen = learned.steps.entry((situation, step.step.clone())).or_default();
                 seen.count += 1;
                 seen.hosts.insert(host);
@@ -154,8 +172,15 @@ impl Learned {
                 seen.is_work |= step.is_work;
                 seen.in_transaction |= step.in_transaction;
                 seen.follows += u64::from(earlier.clone().next().is_some());
-                seen.follows_change += u64::from(earlier.any(|it| it.may_change() && !it.in_transaction));
-                let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2);
+                seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
+                let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
+                    || (moments
+                        .beliefs
+                        .reigns()
+                        .iter()
+                        .filter(|it| it.host == host)
+                        .filter_map(|it| it.end.as_ref()))
+                    .any(|(end, _)| end.time.0.abs_diff(step.sent.0) <= near.0);
                 seen.surrounds += u64::from(is_near_win || situation == Situation::Shutdown);
             }
         }

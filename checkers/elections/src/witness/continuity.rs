@@ -62,11 +62,14 @@ fn gaps<'a>(lock: &'a ElectionLock<'a>, state: &'a State) -> Vec<Gap<'a>> {
         let before = newest.insert(server, after)?;
         let (end, losses) = (before.grant.end()?, &state.grants.witnesses().get(&server)?.losses);
         let is_watched = !after.grant.is_found() && !losses.iter().any(|at| (end.0..granted).contains(at));
+        // After a jump of the server's clock, the age of an expiry reaches back beyond the last renewal.
+        let renewed = before.grant.events.iter().rfind(|(_, it)| !it.change.is_end());
+        let lost = (end.0.time - end.1.age).max(renewed.map_or(Nanos::ZERO, |(at, _)| at.time + NEAR).min(end.0.time));
         let spans = |reign: &&ReignInterval| {
             [before, after]
                 .iter()
                 .all(|hold| hold.holder.is_none_or(|it| it == reign.host))
-                && reign.first_evidence.time < end.0.time - end.1.age
+                && reign.first_evidence.time < lost
                 && reign.definitely_led_until().time > granted.time + NEAR + line_delay + state.scheduling_delay
         };
         let reign = state.beliefs.reigns().iter().rfind(spans)?;

@@ -16,7 +16,8 @@ pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
     let mut jumps = state.fault_log.faults().iter().filter(|it| is_scenario && is_jump(it));
     jumps.find(|jump| {
         let locks = election_locks(state);
-        let mut grants = locks.iter().flat_map(|lock| &lock.holds).map(|hold| hold.grant);
+        let elects = |grant: &&Grant| !state.shape.is_single() || locks.iter().any(|lock| lock.key == grant.key());
+        let mut grants = state.grants.grants().iter().filter(elects);
         let has_outlasted = |grant: &Grant| {
             jump.action.hosts().contains(&grant.server)
                 && grant.from().time < jump.from

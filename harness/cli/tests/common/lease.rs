@@ -1,4 +1,4 @@
-//! A web server with one lease, and a client whose mistakes lie between two requests, for the steps in each environment.
+//! A web server with one lease, and a client whose mistakes lie between two requests.
 use super::{Bench, Ran};
 
 /// Perl. `take` and `free` are atomic. `GET`, `PUT` and `DELETE` are not, and `claim` lacks the expiry.

@@ -110,7 +110,7 @@ pub struct StepEvent {
     /// Whether it takes effect only with a later commit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_transaction: bool,
-    /// Time at or before which the request had not left the sender.
+    /// Time of the sending. Unlike that of a write, it is an estimate, and no bound.
     pub sent: Nanos,
     /// Time at which the receiver had answered, or at which the tap stopped waiting.
     pub ended: Nanos,

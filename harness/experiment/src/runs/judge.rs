@@ -124,20 +124,14 @@ impl Harness {
 
     /// Judges a history that was read from `path`.
     pub fn judge(&self, history: History, path: &Path) -> Run {
-        let decoded = DecodedHistory::of(&history);
-        let verdicts = decoded.view(&history, |header, events| {
-            self.registry.judge_typed(header, events, &history.events)
-        });
-        self.run_of(history, decoded, verdicts, path)
+        // A typed view of all events would need its memory at the same time as the checkers.
+        let verdicts = self.registry.judge(&history.header, &history.events);
+        self.judged_run(history, verdicts, path)
     }
 
     /// Combines a history that was read from `path` with its verdicts.
     pub fn judged_run(&self, history: History, verdicts: Vec<Verdict>, path: &Path) -> Run {
         let decoded = DecodedHistory::of(&history);
-        self.run_of(history, decoded, verdicts, path)
-    }
-
-    fn run_of(&self, history: History, decoded: DecodedHistory, verdicts: Vec<Verdict>, path: &Path) -> Run {
         let plan = &history.header.plan;
         let absolute = || path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
         Run {

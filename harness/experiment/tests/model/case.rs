@@ -48,7 +48,7 @@ mistakes! {
     ForeignRelease LEADERS ["foreign-release"],
     GrowingExpiry LEADERS ["growing-expiry"],
     NoExpiry LEADERS ["no-expiry"],
-    ExpirySetLater LEADERS ["expiry-set-later"],
+    ExpirySetLater LEADERS ["expiry-set-later", "no-expiry"],
     /// The lock lasts as long as the process, and the leader waits for each answer.
     SessionLock ONE ["lock-outlives-contact", "no-timeout", "no-deadline"],
     NeverCampaignsAgain LEADERS ["never-campaigns-again"],

@@ -77,7 +77,7 @@ impl Oracle<'_> {
                 count(least.saturating_sub(3), most)
             }
             "longest time without a job" => {
-                let (least, most) = (self.gap(|_| true), self.gap(|it| self.is_reported(it)));
+                let (least, most) = (self.gap(|_| true), self.gap(|it| self.is_prompt(it)));
                 // A gap before the first fault is no outage.
                 let is_usual = least <= case.pace + LAG;
                 seconds(if is_usual { Nanos::ZERO } else { least - LAG }, most + LAG)

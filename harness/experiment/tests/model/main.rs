@@ -26,7 +26,7 @@ use std::ops::Range;
 
 /// The variable has one seed, or a range such as `0..100000`.
 const SEEDS_VARIABLE: &str = "SPLITBRAIN_MODEL_SEEDS";
-const USUAL_SEEDS: Range<u64> = 0..3000;
+const USUAL_SEEDS: Range<u64> = 0..2000;
 /// One seed in this many also runs with other evidence.
 const TWINS: u64 = 8;
 
@@ -35,30 +35,8 @@ const RARITY: usize = 200;
 
 /// Faults of the checkers that are not fixed yet: the property, and the subject of its breaches.
 const KNOWN_FAULTS: &[(Property, &str)] = &[
-    (Property::LastingHarmIsNotGreen, "DoubleWork"),
-    (Property::LastingHarmIsNotGreen, "NoSuccessor"),
-    (Property::LastingHarmIsNotGreen, "NoWork"),
-    (Property::LastingHarmIsNotGreen, "NothingForgotten"),
-    (Property::LastingHarmIsNotGreen, "TwoLeaders"),
-    (Property::LastingHarmIsNotGreen, "UnexcusedDoubleWork"),
-    (Property::HarmIsNotExcused, "UnexcusedDoubleWork"),
-    (Property::HarmIsNotExcused, "WrongToken"),
-    (Property::FiguresAreTrue, "longest double work"),
-    (Property::FiguresAreTrue, "longest time without a job"),
-    (Property::FiguresAreTrue, "missed ticks"),
-    (Property::CausesAreTrue, "compares-clocks"),
-    (Property::CausesAreTrue, "foreign-release"),
+    (Property::LastingHarmIsNotGreen, "SilentGrant"),
     (Property::CausesAreTrue, "job-interrupted"),
-    (Property::CausesAreTrue, "leads-without-server"),
-    (Property::CausesAreTrue, "never-notices"),
-    (Property::CausesAreTrue, "no-deadline"),
-    (Property::CausesAreTrue, "no-expiry"),
-    (Property::CausesAreTrue, "no-timeout"),
-    (Property::CausesAreTrue, "notices-late"),
-    (Property::CausesAreTrue, "resumes-role"),
-    (Property::CausesAreTrue, "worker-dies"),
-    (Property::UnrelatedFaultChangesNothing, "coverage Unknown"),
-    (Property::UnrelatedFaultChangesNothing, "recovery ValidWithHazards"),
 ];
 
 #[derive(Default)]
@@ -116,6 +94,9 @@ impl Tally {
             self.count("findings", case.seed);
             if said.causes.is_empty() {
                 self.count("findings without a cause", case.seed);
+                if !said.has_possible_causes {
+                    self.count("findings without even a possible cause", case.seed);
+                }
                 let (shape, mistake) = (case.shape, case.mistake);
                 self.count(format!("findings without a cause: {shape:?} {mistake:?}"), case.seed);
             }

@@ -210,8 +210,17 @@ impl Oracle<'_> {
 
     /// Returns `false` if a kill or the end of the run can have dropped the line of this work.
     pub fn is_reported(&self, done: &Done) -> bool {
-        let later = self.truth.at(done.time + LAG);
-        done.time + LAG < self.truth.end && (later.running | later.paused) & (1 << done.host) != 0
+        let host: Replicas = 1 << done.host;
+        let mut pauses = self.truth.spans(|state| state.paused & host != 0).into_iter();
+        let pause = pauses.find(|it| (done.time..=done.time + LAG).contains(&it.from));
+        let written = pause.map_or(done.time, |it| it.to) + LAG;
+        let later = self.truth.at(written);
+        written < self.truth.end && (later.running | later.paused) & host != 0
+    }
+
+    /// Returns `false` also if a pause can have delayed the line.
+    pub fn is_prompt(&self, done: &Done) -> bool {
+        self.is_reported(done) && self.truth.at(done.time + LAG).paused & (1 << done.host) == 0
     }
 
     /// Returns the number of runs of each job.

@@ -8,7 +8,7 @@ use splitbrain_core::{Action, Body, Event, Header, Nanos, Validity, Verdict, ver
 use splitbrain_experiment::{Harness, Scenarios, create_history_header, event_loop, plan_file};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_report::TypedRun;
-use splitbrain_report::causes::{self, Diagnosis};
+use splitbrain_report::causes::{self, Diagnosis, Explanation};
 use std::collections::BTreeMap;
 
 /// The replicas never talk to each other. No scenario cuts only one direction of a link.
@@ -30,6 +30,7 @@ pub struct Run {
 pub struct Judgement {
     pub verdicts: Vec<Verdict>,
     pub causes: Vec<Diagnosis>,
+    pub has_possible_causes: bool,
 }
 
 impl Laboratory {
@@ -91,13 +92,16 @@ impl Run {
             title: "",
             partial_line_bytes: 0,
         };
-        let causes = causes::of_run(&TypedRun {
+        let Explanation { causes, doubts } = causes::of_run(&TypedRun {
             released,
             header,
             events,
-        })
-        .causes;
-        Judgement { verdicts, causes }
+        });
+        Judgement {
+            verdicts,
+            causes,
+            has_possible_causes: !doubts.is_empty(),
+        }
     }
 
     /// Returns the same run without any trace of the unrelated fault.

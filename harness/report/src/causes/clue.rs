@@ -133,9 +133,11 @@ pub(crate) enum Fact {
     RetryAccepted,
     /// A write that rests on a read was held until a rival had passed, and then did harm.
     ActedOnOldCheck,
-    /// The same for a request that follows another change.
+    /// The answer to a read was held until a rival had passed, and its receiver then led or worked too.
+    ActedOnOldRead,
+    /// A request that follows another change was held until a rival had passed, and then did harm.
     CameAfterRival,
-    /// An answer was held until a rival had passed, and its receiver then led or worked too.
+    /// The answer to a change was held until a rival had passed, and its receiver then led or worked too.
     ActedOnLateAnswer,
     /// A host died between a change and its next request, and nobody went on.
     CrashedBetweenSteps,

@@ -150,10 +150,14 @@ impl<'a> Course<'a> {
                 (*why != ReignEndReason::Died && !plan.shape.follows_writes())
                     || event.is_some_and(|it| matches!(it.body, Body::Exited { .. }))
             };
+            // A reign that only writes show lasts until its host has been idle, but ends with the last of them.
+            let until = reign.definitely_led_until().time;
+            let mut writes = course.work.get(&reign.host).into_iter().flatten().copied();
+            let last_write = writes.rfind(|at| plan.shape.follows_writes() && *at <= until);
             course.reigns.push(Reign {
                 host: reign.host,
                 from: reign.first_evidence.time,
-                until: reign.definitely_led_until().time,
+                until: last_write.map_or(until, |at| at.max(reign.first_evidence.time)),
                 gave_up: reign.end.as_ref().filter(is_own).map(|(at, _)| at.time),
                 ended: reign.end.as_ref().map_or(course.end, |(at, _)| at.time),
             });

@@ -209,7 +209,9 @@ pub(super) fn idle_holder(course: &Course, time: Nanos) -> Option<Clue> {
         let (holder, from) = (hold.holder?, last.max(hold.grant.from().time));
         let renewed = renewals(hold.grant).rfind(|at| *at <= time)?;
         let is_idle = from + course.notice() <= renewed && time <= renewed + course.lease;
-        let fact = match last < began(hold.grant) {
+        let lines = course.work.get(&holder).into_iter().flatten().copied();
+        let mut own = lines.chain(course.jobs.iter().filter(|job| job.host == holder).map(|job| job.from));
+        let fact = match own.all(|at| at < began(hold.grant) || time < at) {
             true => Fact::NeverStartedWork,
             false => Fact::HeldWithoutWork,
         };

@@ -15,6 +15,7 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     let own = || course.reigns.iter().filter(|reign| anomaly.hosts.contains(&reign.host));
     let mut clues = Vec::from_iter(own().filter_map(|reign| late_work(course, reign, anomaly)));
     if course.plan.shape.holders() > 1 {
+        clues.extend(of_holders(course, anomaly));
         return clues;
     }
     for old in own().filter(|old| old.from <= anomaly.to && anomaly.from <= old.ended) {
@@ -147,7 +148,9 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
     let lasts = claim.until.min(other.until) - claim.from > course.notice();
     if previous.from < started {
         let is_at_start = claim.from - started < course.notice();
-        return (lasts && is_at_start).then(|| clue(Fact::ClaimedAfterRestart).lasting(claim.from - started));
+        let is_shown = course.shows_elections() && !may_have_lapsed(course, other, claim.from);
+        return (lasts && is_at_start && is_shown)
+            .then(|| clue(Fact::ClaimedAfterRestart).lasting(claim.from - started));
     }
     // Only a sampled status shows the return of an old leader as a new reign.
     course
@@ -184,7 +187,9 @@ fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let has_kept_apart = earlier.clone().next().is_some() && earlier.all(is_alone);
     let is_race = course.is_at_once(old.from, new.from) && was_elected_fairly(old) && was_elected_fairly(new);
     let clue = Clue::new(Fact::ElectedAtOnce, old.host).beside(new.host, course.overlap(old, new));
-    (is_race && has_kept_apart).then(|| clue.lasting(new.from - old.from))
+    // The loser of a race steps down at its next renewal.
+    (is_race && has_kept_apart && course.overlap(old, new) <= course.notice())
+        .then(|| clue.lasting(new.from - old.from))
 }
 
 /// Returns `true` if a standby got the lock one lease after the leader, and no fault had affected either. A leader that
@@ -202,6 +207,31 @@ fn has_lapsed_lease(course: &Course) -> bool {
         })
 }
 
+/// Returns `true` if `reign` is older than a lease at `time`, and nothing shows that leaders renew their locks.
+fn may_have_lapsed(course: &Course, reign: &Reign, time: Nanos) -> bool {
+    let kept_standby_out = |own: &Reign| {
+        let end = (own.from + course.share(150)).min(time);
+        let is_ready = |host: Name| {
+            let since = end - course.share(50);
+            course.start_of(host, end) < since && course.hits(host, since, end).is_empty()
+        };
+        (own.from == reign.from || own.from + course.share(150) <= own.until.min(time))
+            && course.reigns.iter().all(|it| it.from <= own.from || end <= it.from)
+            && course.candidates().any(|host| host != own.host && is_ready(host))
+    };
+    course.locks.is_empty() && time - reign.from >= course.share(80) && !course.reigns.iter().any(kept_standby_out)
+}
+
+/// Explains too many holders of a semaphore, if a fault has hit exactly one of those that the newest one found.
+fn of_holders(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
+    let mut own = (course.reigns.iter()).filter(|it| anomaly.hosts.contains(&it.host) && anomaly.from <= it.ended);
+    let new = own.clone().rfind(|it| it.from <= anomaly.from + SLACK)?;
+    let is_hit = |it: &&Reign| !course.hits(it.host, new.from - course.notice(), new.from).is_empty();
+    let (old, is_only) = (own.find(is_hit)?, !own.any(|it| it.from <= new.from && is_hit(&it)));
+    let is_first = course.reigns.iter().filter(|it| it.from < new.from).count() == course.plan.shape.holders();
+    (is_only && is_first && old.from < new.from && course.has_lock()).then(|| overstay(course, old, new))?
+}
+
 /// Returns `true` if a reign may have begun without a grant. Its end then tells nothing about renewals and deadlines.
 fn is_doubtful(course: &Course, reign: &Reign) -> bool {
     let started = course.start_of(reign.host, reign.from);
@@ -209,7 +239,7 @@ fn is_doubtful(course: &Course, reign: &Reign) -> bool {
     !course.hits(reign.host, reign.from, reign.from).is_empty()
         || earlier.any(|other| match other.host == reign.host {
             true => other.from < started && reign.from - started < course.notice(),
-            false => other.until > reign.from + SLACK,
+            false => other.until > reign.from + SLACK && course.plan.shape.holders() == 1,
         })
 }
 
@@ -239,7 +269,16 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     } else if let Some((_, fault)) = find(&[Effect::LosesProcess]) {
         (Fact::LedWithoutProcess, old.until - fault.from, fault)
     } else if let Some(time) = time_in_contact(course, old, new).filter(|_| find(&[Effect::ClockBack]).is_none()) {
-        (Fact::IgnoredRival, time, *last)
+        // Work alone does not show what its replica believes.
+        (
+            if course.shows_elections() {
+                Fact::IgnoredRival
+            } else {
+                Fact::KeptWriting
+            },
+            time,
+            *last,
+        )
     } else if let Some((_, fault)) = find(&[Effect::ClockBack]) {
         (Fact::LateWithClockBack, old.until - fault.from, fault)
     } else if let [(effect, fault)] = hits[..] {
@@ -272,16 +311,21 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
         (Some(_), time) => (Fact::LateInContact, time),
         (None, time) => (Fact::Overstayed, time),
     };
+    let is_far_beyond = old.until > fault.from + course.lease * 2 + SLACK;
     let is_cut = matches!(effect, Effect::Silence | Effect::DeadConnections | Effect::Errors);
     match effect {
         Effect::Paused if fault.duration() >= course.share(50) => in_contact(fault.to, Fact::BrieflyAfterPause),
         Effect::LosesLock => in_contact(new.from, Fact::BrieflyAfterLostLock),
         _ if !is_cut || fault.duration() < course.lease => (Fact::Overstayed, Nanos::ZERO),
         // A deadline that is only late can outlast a short fault too.
-        _ if old.ended >= fault.to && fault.duration() < course.lease * 2 => (Fact::Overstayed, Nanos::ZERO),
+        _ if old.ended >= fault.to && fault.duration() < course.lease * 2 && !is_far_beyond => {
+            (Fact::Overstayed, Nanos::ZERO)
+        }
         Effect::Errors if old.ended >= fault.to => (Fact::LedThroughErrors, fault.duration()),
         _ if old.ended >= fault.to => (Fact::LedThroughSilence, fault.duration()),
         // A leader that has stopped within its lease is not late: its successor is early.
+        // A new connection reaches the servers, so the leader may have waited for their refusal.
+        Effect::DeadConnections => (Fact::Overstayed, Nanos::ZERO),
         _ if old.gave_up.is_none() || old.until - fault.from < course.share(75) => (Fact::Overstayed, Nanos::ZERO),
         Effect::Errors => (Fact::LateInErrors, old.until - fault.from),
         _ => (Fact::LateInSilence, old.until - fault.from),
@@ -291,8 +335,8 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
 /// Explains a rival of a leader that no fault has affected.
 fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos)> {
     let (held, since) = (new.from - old.from, new.from - course.share(75));
+    let is_one_lease = course.share(80) <= held && held <= course.share(150);
     if course.faults.iter().all(|fault| fault.from > new.from) {
-        let is_one_lease = course.share(80) <= held && held <= course.share(150);
         return Some((
             if is_one_lease {
                 Fact::OutlivedLease
@@ -306,7 +350,8 @@ fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos
         let is_terminated = |host: Name| course.effect(fault, host) == Some(Effect::Terminated);
         since <= fault.from && fault.from <= new.from && course.candidates().any(is_terminated)
     };
-    let shutdown = course.faults.iter().find(is_shutdown)?;
+    let has_lapsed = is_one_lease && course.locks.is_empty();
+    let shutdown = course.faults.iter().find(is_shutdown).filter(|_| !has_lapsed)?;
     Some((Fact::RivalAfterOtherShutdown, new.from - shutdown.from))
 }
 

@@ -99,7 +99,7 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
             true => Some(Fact::OutlivedLease),
-            false => repeats_most(&course.jobs).then_some(Fact::JobsRanEverywhere),
+            false => repeats_most_in_calm(course).then_some(Fact::JobsRanEverywhere),
         };
     }
     let is_late = |job: &Job| {
@@ -134,7 +134,13 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
     first.host != second.host
         && course.is_at_once(first.from, second.from)
         && (is_calm(Nanos::ZERO) || (is_calm(first.from - course.notice()) && is_alone()))
-        && !repeats_most(&course.jobs)
+        && !repeats_most_in_calm(course)
+}
+
+/// While a fault keeps a replica away or changes its time, even a job without any lock can run once.
+fn repeats_most_in_calm(course: &Course) -> bool {
+    let is_calm = |job: &&Job| (course.faults.iter()).all(|fault| job.from < fault.from || fault.to + SLACK < job.from);
+    repeats_most(course.jobs.iter().filter(is_calm))
 }
 
 /// Returns `true` if most jobs have run twice since the end of a fault of one of the two hosts, and not before it.
@@ -185,7 +191,9 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
     };
     let is_isolated = matches!(hits, [(Effect::Silence, fault)] if course.effect(fault, second.host).is_none());
     Some(match () {
-        () if has(|it| matches!(it, Effect::Killed | Effect::Paused)) => Fact::JobInterrupted,
+        () if has(|it| it == Effect::Killed) => Fact::JobInterrupted,
+        // A paused worker keeps its lock for a while.
+        () if has(|it| it == Effect::Paused) && second.from - first.from >= course.share(50) => Fact::JobInterrupted,
         () if first.finished.is_none() && has(|it| it == Effect::Terminated) => Fact::JobInterrupted,
         () if is_broken_off && has(is_cut) && !has_restarted => Fact::JobNotRecorded,
         () if is_broken_off && (has_restarted || second.finished.is_some()) => Fact::JobInterrupted,
@@ -198,9 +206,9 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
     })
 }
 
-fn repeats_most(jobs: &[Job]) -> bool {
+fn repeats_most<'a>(jobs: impl IntoIterator<Item = &'a Job>) -> bool {
     let mut hosts = BTreeMap::<&str, Vec<_>>::new();
-    (jobs.iter()).for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
+    (jobs.into_iter()).for_each(|job| hosts.entry(&job.key).or_default().push(job.host));
     let repeated = hosts.values().filter(|own| own.iter().any(|host| *host != own[0]));
     repeated.count() * 2 > hosts.len()
 }

@@ -54,14 +54,18 @@ fn request(host: Name, step: &StepEvent) -> Message {
     }
 }
 
-/// Returns the last change that `host` has asked for shortly before `time`, and the request on which it rests.
+/// Returns the first change among the close requests of `host` before `time`, and the request on which it rests.
 fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     let own = course.steps.get(&host).into_iter().flatten().rev();
-    let mut recent = own
-        .skip_while(|it| it.sent > time)
-        .take_while(|it| time <= it.sent + course.share(20));
-    let last = recent.find(|it| it.may_change() && !it.is_work && it.fault.is_none());
-    let pair = last.map(|last| predecessor(course, host, last).into_iter().chain([last]));
+    let (recent, mut next) = (own.skip_while(|it| it.sent > time), time);
+    let close = recent.take_while(|it| {
+        std::mem::replace(&mut next, it.sent) <= it.sent + course.share(5) && time <= it.sent + course.share(20)
+    });
+    let is_disturbed = course.caught_steps.0.values().any(|it| it.host() == Some(host));
+    let first = close
+        .filter(|it| it.may_change() && !it.is_work && !is_disturbed)
+        .last();
+    let pair = first.map(|first| predecessor(course, host, first).into_iter().chain([first]));
     pair.into_iter().flatten().map(|step| request(host, step)).collect()
 }
 

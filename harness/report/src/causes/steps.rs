@@ -40,10 +40,13 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     };
     let earlier = predecessor(course, *host, request);
     let is_refused = request.outcome == WriteOutcome::Fail;
+    // Such a lock stays, whatever its holder assumes.
+    let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
     let fact = match catch.fault.disturbance {
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
-        Disturbance::NoAnswer if is_vacancy || (follows && is_own) => Fact::HarmedByLostAnswer,
+        Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
         _ if !follows || is_refused || rival.is_none() || catch.is_held_work(course.lease) => return None,
+        Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,
         Disturbance::LateAnswer if is_own => Fact::ActedOnLateAnswer,
         Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,
         Disturbance::LateRequest if !request.reads => Fact::CameAfterRival,

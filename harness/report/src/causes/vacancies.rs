@@ -157,7 +157,9 @@ fn without_work(course: &Course, host: Name, anomaly: &Anomaly) -> Option<Clue> 
     let has_worked = course.work.get(&host).and_then(|it| it.last()) == Some(&last)
         || course.jobs.last().is_some_and(|job| job.host == host);
     let hits = course.hits(host, last, last + course.lease);
-    let is_idle = has_worked && last <= anomaly.from && has_lived(course, host, last);
+    // After a further election, the work may also never have begun.
+    let is_same_reign = course.reigns.iter().all(|it| it.host != host || it.from <= last);
+    let is_idle = has_worked && is_same_reign && last <= anomaly.from && has_lived(course, host, last);
     let (_, fault) = hits.first().filter(|_| is_idle)?;
     Some(
         Clue::new(Fact::WorkEnded, host)

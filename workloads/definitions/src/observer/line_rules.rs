@@ -3,7 +3,6 @@ use super::KeySettings;
 use super::jobs::JobReader;
 use super::key_lines::KeyLines;
 use super::leadership::{Leadership, shortened};
-use super::log::Tick;
 use super::survey::LineSurvey;
 use crate::signal::jobs::JobPatterns;
 use crate::signal::{LinePatterns, LineSignals, NearestLines, line_shape};
@@ -14,6 +13,17 @@ use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::{Epoch, Nanos};
 use std::collections::HashSet;
 use std::time::Duration;
+
+/// Unit in which durations are counted. A pause of the host counts only as the sleep that it has interrupted.
+#[derive(Clone, Copy)]
+pub(super) struct Tick(pub Duration);
+
+impl Tick {
+    /// Converts a duration to ticks, and rounds up.
+    pub fn count(self, duration: impl Into<Duration>) -> u64 {
+        duration.into().as_nanos().div_ceil(self.0.as_nanos()) as u64
+    }
+}
 
 /// Shortest time between two `worked` events, unless the observer has answered a request between them.
 const WORK_GAP: Duration = Duration::from_millis(100);

@@ -4,7 +4,7 @@
 //! and not at each line, which saves system calls.
 use super::KeySettings;
 use super::leadership::Leadership;
-use super::line_rules::LineRules;
+use super::line_rules::{LineRules, Tick};
 use crate::signal::without_escape_sequences;
 use anyhow::{Context, Result};
 use splitbrain_core::added::machines::UNIT_ENDED_LINE;
@@ -17,17 +17,6 @@ use std::time::{Duration, Instant};
 pub(super) const TICK: Duration = Duration::from_millis(20);
 /// Longest sleep while a rule waits for some time to pass.
 const STRIDE: Duration = Duration::from_millis(100);
-
-/// Unit in which durations are counted. A pause of the host counts only as the sleep that it has interrupted.
-#[derive(Clone, Copy)]
-pub(super) struct Tick(pub Duration);
-
-impl Tick {
-    /// Converts a duration to ticks, and rounds up.
-    pub fn count(self, duration: impl Into<Duration>) -> u64 {
-        duration.into().as_nanos().div_ceil(self.0.as_nanos()) as u64
-    }
-}
 
 pub(super) struct LogReader {
     pipe: OutputPipe,

@@ -2,7 +2,8 @@
 use super::KeySettings;
 use super::leadership::Leadership;
 use super::line_rules::LineRules;
-use super::log::{TICK, Tick};
+use super::line_rules::Tick;
+use super::log::TICK;
 use anyhow::{Context, Result};
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::model::Model;

@@ -61,12 +61,15 @@ fn draft(keys: &[&str], command: &str, setup: Option<&str>, timeout: Option<u64>
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, max_shrink_iters: 10, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 48, max_shrink_iters: 10, failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     #[test]
     fn each_plan_parses_and_matches_its_evidence(
         keys in subsequence(KEYS.to_vec(), 0..KEYS.len()),
-        (command, setup, timeout) in ("[ -~é\n]{0,12}", proptest::option::of("[ -~]{1,12}"), proptest::option::of(3..9u64)),
+        (command, setup, timeout) in
+            ("[ -~é\n]{0,12}", proptest::option::of("[ -~]{1,12}"), proptest::option::of(3..9u64)),
         (request, is_pool, is_told) in (select(REQUESTS.to_vec()), any::<bool>(), any::<bool>()),
         recorded in proptest::collection::vec(values(), 200),
         later in proptest::collection::vec(values(), 20),
@@ -88,7 +91,8 @@ proptest! {
             let text = found.plan_text_for(&draft, "".as_ref());
             let plan = Model::decode(&parse(&text).expect(&text)).unwrap();
             let (written, given) = (&plan.deploy.candidate, &draft.deploy.candidate);
-            prop_assert_eq!((&written.command, &written.setup, &written.env), (&given.command, &given.setup, &given.env));
+            prop_assert_eq!((&written.command, &written.setup), (&given.command, &given.setup));
+            prop_assert_eq!(&written.env, &given.env);
             let observe = drafted(&plan);
             let patterns = observe.write_patterns().iter().chain(&observe.work).chain(&observe.job);
             for pattern in patterns.filter(|_| is_own) {
