@@ -97,7 +97,9 @@ fn with_action(mut entry: ScheduledFault, step: &FaultStep, topology: &Topology,
     };
     match step.action {
         Action::Fence { .. } => return None,
-        Action::Block { ref links } if step.description.starts_with("cut:") => entry = entry.with_cut(links.to_vec()),
+        Action::Block { ref links } if step.description.split(':').next() == Some(crate::faults::CUT) => {
+            entry = entry.with_cut(links.to_vec())
+        }
         Action::Block { .. } => return Some(with_sides(entry, step, topology, seed)),
         Action::Kill { unsynced, .. } if step.kind == FaultKind::Disk => entry.unsynced = Some(unsynced),
         Action::Shape { shape, .. } => entry.packets = Some(shape),

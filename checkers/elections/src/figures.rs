@@ -28,6 +28,11 @@ pub(crate) fn percentiles(name: &str, times: Option<Percentiles>) -> Vec<Measure
     values.into_iter().flatten().map(named).collect()
 }
 
+/// Formats a count with its noun: `1 epoch`, `2 epochs`.
+pub(crate) fn count(n: u64, one: &str, many: &str) -> String {
+    format!("{n} {}", if n == 1 { one } else { many })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -48,9 +53,4 @@ mod tests {
         check(&(1..=100).collect::<Vec<_>>(), [50, 90, 100]);
         assert!(percentiles("x", Percentiles::of(&mut [])).is_empty());
     }
-}
-
-/// Formats a count with its noun: `1 epoch`, `2 epochs`.
-pub(crate) fn count(n: u64, one: &str, many: &str) -> String {
-    format!("{n} {}", if n == 1 { one } else { many })
 }

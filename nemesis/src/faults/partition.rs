@@ -21,6 +21,9 @@ pub(super) struct Partition {
     names_side: bool,
 }
 
+/// Stands for the shape in the description of a partition with named links. Stored histories have it.
+pub(crate) const CUT: &str = "cut";
+
 /// One value for each of the words `leader` and `standby` in a cut. A host with such a name has priority.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct StandIns<T> {
@@ -129,7 +132,7 @@ impl Fault for Partition {
             Some(links) => grudges::named(&strike.stand_ins.resolve(links)),
             None => cut(grudge, self.names_side, &mut strike),
         };
-        let shape = if self.links.is_some() { "cut" } else { grudge.name() };
+        let shape = if self.links.is_some() { CUT } else { grudge.name() };
         if cut.links.is_empty() {
             return None;
         }

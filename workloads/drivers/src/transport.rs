@@ -3,6 +3,7 @@ use crate::connection::Failure;
 use crate::url::Host;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use splitbrain_core::added::OperationGroup;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -21,8 +22,14 @@ pub(crate) type Stream = Box<dyn Duplex>;
 pub(crate) type Ends = (IpAddr, IpAddr);
 
 pub(crate) async fn connect(host: &Host) -> Result<(Stream, Ends), Failure> {
-    let failed =
-        |error: io::Error| Failure::NotDone(format!("failed to connect to {}:{}: {error}", host.name, host.port));
+    let failed = |error: io::Error| {
+        Failure::NotDone(format!(
+            "{} to {}:{}: {error}",
+            OperationGroup::NO_CONNECTION,
+            host.name,
+            host.port
+        ))
+    };
     let addresses = match host.ip {
         Some(ip) => vec![(ip, host.port).into()],
         None => Vec::from_iter(

@@ -1,7 +1,7 @@
 //! What a connection is fed, and what it yields.
 
 use crate::batch::{self, Batch};
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::added::{UnreadTraffic, WriteChange};
 use std::fmt;
 
 /// The direction of bytes. The client is the side that opened the connection.
@@ -147,7 +147,7 @@ pub enum Unreadable {
 impl fmt::Display for Unreadable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Tls => "it is encrypted",
+            Self::Tls => UnreadTraffic::ENCRYPTED,
             Self::UnknownProtocol => "its protocol is unknown",
             Self::Compressed => "it is compressed",
             Self::LostBytes => "some of its packets were not captured",

@@ -3,6 +3,7 @@ use crate::checker::{AtEnd, CheckerInfo};
 use crate::figures::figure;
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Operation};
+use splitbrain_core::added::OperationGroup;
 use splitbrain_core::{Kind, Verdict, name};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,7 @@ pub(super) fn frequent_errors<'a>(log: &'a ClientLog, operations: impl Iterator<
     }
     let mut errors = Vec::from_iter(counts);
     // An answer of a server explains more than a port that is closed.
-    errors.sort_by_key(|(error, count)| (error.starts_with("failed to connect"), Reverse(*count)));
+    errors.sort_by_key(|(error, count)| (error.starts_with(OperationGroup::NO_CONNECTION), Reverse(*count)));
     let quoted = Vec::from_iter(errors.iter().take(QUOTED_ERRORS).map(|(error, _)| format!("'{error}'")));
     if quoted.is_empty() {
         "no client reported an error".into()

@@ -3,7 +3,7 @@ use super::{Bench, Ran};
 
 /// Perl. `take` and `free` are atomic. `GET`, `PUT` and `DELETE` are not, and `claim` lacks the expiry.
 pub const SERVER: &str = r#"use IO::Socket; use IO::Select; $SIG{PIPE} = "IGNORE";
-    sub now { (POSIX::times())[0] / 100 } use POSIX ();
+    sub now() { (POSIX::times())[0] / 100 } use POSIX ();
     $all = IO::Select->new($s = IO::Socket::INET->new(LocalPort => 7000, Listen => 99, ReuseAddr => 1));
     while (1) { for $c ($all->can_read) {
         if ($c == $s) { $all->add(scalar $s->accept); next }
@@ -16,7 +16,7 @@ pub const SERVER: &str = r#"use IO::Socket; use IO::Select; $SIG{PIPE} = "IGNORE
 /// Perl. Its arguments are the server and the mistake.
 pub const CLIENT: &str = r#"use IO::Socket; use IO::Select; use POSIX (); $| = 1; $SIG{PIPE} = "IGNORE";
     $SIG{TERM} = sub { $stops = 1 }; $id = 1 + int rand 1e9; $mode = $ARGV[1];
-    sub now { (POSIX::times())[0] / 100 }
+    sub now() { (POSIX::times())[0] / 100 }
     sub tick { print +($leads = !$leads) ? "leading\n" : "following\n" if !$leads != !(now < $until);
         print "working\n" if $leads }
     sub ask { $c ||= IO::Socket::INET->new(PeerAddr => "$ARGV[0]:7000", Timeout => 1) or return;

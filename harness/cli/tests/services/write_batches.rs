@@ -67,7 +67,7 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     let out = bench.run("run plan.toml --faults none --time-limit 2s").exits(1).out;
     assert!(out.contains("job-rows-2"), "{out}");
-    let log = std::fs::read_to_string(bench.latest("candidate").join("logs/c1.log")).unwrap();
+    let log = std::fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
     let history = bench.history("candidate");
     let writes = Vec::from_iter(history.events.iter().filter_map(|event| match event.body.added()? {
         (_, AddedEvent::Wrote(write)) => Some((write.job?, write.outcome)),

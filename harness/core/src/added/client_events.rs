@@ -49,6 +49,12 @@ pub struct OperationGroup {
     pub ops: String,
 }
 
+impl OperationGroup {
+    /// Start of the error of a client that has reached no server. Stored histories have it, so it must not change.
+    #[doc(hidden)]
+    pub const NO_CONNECTION: &str = "failed to connect";
+}
+
 /// A part of what one address returned when a host read the set at the end of the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -205,12 +205,15 @@ pub struct UnreadTraffic {
 }
 
 impl UnreadTraffic {
+    /// Value of `why` for TLS. Stored histories have it, so it must not change.
+    pub const ENCRYPTED: &str = "it is encrypted";
+
     /// Returns a clause about this traffic of `host`.
     pub fn describe(&self, host: Name) -> String {
         let to = if self.peer.is_empty() { "" } else { " to " };
         let (peer, why) = (&self.peer, &self.why);
         match why.as_str() {
-            "it is encrypted" => format!(
+            UnreadTraffic::ENCRYPTED => format!(
                 "traffic of {host}{to}{peer} was not read ({why}; {})",
                 super::plaintext::remedy(peer)
             ),

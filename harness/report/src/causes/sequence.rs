@@ -59,7 +59,8 @@ fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     let own = course.steps.get(&host).into_iter().flatten().rev();
     let (recent, mut next) = (own.skip_while(|it| it.sent > time), time);
     let close = recent.take_while(|it| {
-        std::mem::replace(&mut next, it.sent) <= it.sent + course.share(5) && time <= it.sent + course.share(20)
+        let gap = course.share(if next == time { 10 } else { 5 });
+        std::mem::replace(&mut next, it.sent) <= it.sent + gap && time <= it.sent + course.share(20)
     });
     let is_disturbed = course.caught_steps.0.values().any(|it| it.host() == Some(host));
     let first = close

@@ -45,7 +45,7 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let fact = match catch.fault.disturbance {
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
-        _ if !follows || is_refused || rival.is_none() || catch.is_held_work(course.lease) => return None,
+        _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,
         Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,
         Disturbance::LateAnswer if is_own => Fact::ActedOnLateAnswer,
         Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,

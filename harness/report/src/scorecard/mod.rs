@@ -538,9 +538,20 @@ mod tests {
                 row("four", RowResult::Unknown),
             ],
             other_failures: vec!["two leaders".into()],
+            steps: Some(StepGrid {
+                trials: Vec::from_iter(["crash-at-step", "<img>\u{1b}"].map(|disturbance| StepTrial {
+                    step: "DEL <img>\u{1b}".into(),
+                    disturbance: disturbance.into(),
+                    summary: "<img>\u{1b}".into(),
+                    ..StepTrial::default()
+                })),
+                unread: vec!["<img>\u{1b}".into()],
+            }),
             causes: vec![Diagnosis {
                 title: "No expiry <img src=x>\u{1b}".into(),
                 remedy: "Set `<img>` to 2 s.".into(),
+                sequence: serde_json::from_str(r#"[{"host":"<img\u001b","text":"<img\u001b","answer":"\u001b"}]"#)
+                    .unwrap(),
                 rows: vec!["two".into()],
                 ..Diagnosis::default()
             }],

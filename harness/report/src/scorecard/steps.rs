@@ -81,9 +81,11 @@ impl StepGrid {
 
     /// Returns the disturbances, and a line for each step.
     fn layout(&self) -> (Vec<&str>, Vec<Line<'_>>) {
-        let columns = Vec::from_iter(BTreeSet::from_iter(
-            self.trials.iter().map(|it| it.disturbance.as_str()),
-        ));
+        let columns = BTreeSet::from_iter(self.trials.iter().map(|it| it.disturbance.as_str()));
+        // Headings are not escaped in each format.
+        let is_name =
+            |text: &&str| text.len() < MAX_NAME && text.chars().all(|it| it.is_ascii_lowercase() || it == '-');
+        let columns = Vec::from_iter(columns.into_iter().filter(is_name));
         let mut rows = Vec::<(String, Vec<_>)>::new();
         for place in self.trials.iter().map(StepTrial::place) {
             if rows.len() < MAX_STEPS && rows.iter().all(|(known, _)| *known != place) {

@@ -173,8 +173,8 @@ impl Scenario {
             return Err(invalid(
                 "rename the file: expected 1 to 60 of a-z, 0-9 and '-', and not 'all'",
             ));
-        } else if scenario.trials.is_some() != (name == trials::STEPS) {
-            return Err(invalid("the key trials belongs to the file steps.toml, and only to it"));
+        } else if scenario.trials.is_some() && name != trials::STEPS {
+            return Err(invalid("only the file steps.toml has the key trials: rename the file"));
         } else if scenario.trials.is_some() {
             return Ok(scenario);
         } else if scenario.script.is_empty() && scenario.lasting.is_none() {

@@ -1,6 +1,5 @@
 //! Fits a scenario to a cluster.
 use super::times::Times;
-use super::trials::STEPS;
 use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
@@ -237,6 +236,10 @@ impl Scenario {
         })
     }
 
+    fn has_steps(&self) -> bool {
+        self.trials.is_some() || self.script.iter().any(|entry| entry.contains_key("step"))
+    }
+
     fn only_parts_servers(&self) -> bool {
         let is_between_servers =
             |link: &str| split_link(link).is_some_and(|it| it.contains(&SERVERS) && it.contains(&OTHER_SERVERS));
@@ -254,7 +257,7 @@ impl Scenario {
     /// Returns `true` if the scenario is only for another kind of system.
     #[doc(hidden)]
     pub fn is_foreign(&self, stage: &Stage) -> bool {
-        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape)) || (self.name == STEPS && !stage.is_observed)
+        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape)) || (self.has_steps() && !stage.is_observed)
     }
 
     /// Returns `true` if the scenario injects a fault.
@@ -286,9 +289,9 @@ impl Scenario {
             }));
         } else if let Some((_, lack)) = stage.write_obstacles.iter().find(|(fault, _)| self.injects(*fault)) {
             return Err(ScenarioError::Needs(lack));
-        } else if let Some(lack) = stage.step_obstacle.filter(|_| self.name == STEPS) {
+        } else if let Some(lack) = stage.step_obstacle.filter(|_| self.has_steps()) {
             return Err(ScenarioError::Needs(lack));
-        } else if self.name == STEPS && stage.skips_waits {
+        } else if self.has_steps() && stage.skips_waits {
             return Err(ScenarioError::Needs(
                 "leaders or steady jobs, because a hold cannot be skipped",
             ));

@@ -9,7 +9,7 @@ use splitbrain_core::deploy::HoldsText;
 use splitbrain_core::model::{Deploy, Model, Subject, TypedHeader, Written, has_group};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{Environment, FaultKind, Guarantee, Holds, Name, Nanos, Plan, seed};
-use splitbrain_search::scenario::trials::{STEPS, Trial};
+use splitbrain_search::scenario::trials::Trial;
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
 use splitbrain_systems::System;
@@ -201,7 +201,7 @@ impl Setting {
         }
         let name = &*name.trim().to_lowercase();
         let scenario = scenarios.find(name)?;
-        if scenario.name == STEPS {
+        if scenario.trials.is_some() {
             return Err(Error::usage_error(format!(
                 "'{name}' names no trial: `splitbrain test --scenario steps` runs all, and prints the name of each \
                  one that fails"

@@ -203,7 +203,7 @@ impl<'a> Card<'a> {
                 }
             };
             match scenario.cases(&setting.stage) {
-                Ok(_) if scenario.name == STEPS => {
+                Ok(_) if scenario.trials.is_some() => {
                     let named = names.into_iter().flatten().filter_map(|name| Trial::parse(name));
                     let named = named.map(|trial| Entry::of_trial(trial, setting, &permission));
                     entries.extend(Result::<Vec<_>, _>::from_iter(named).map_err(Error::usage_error)?);
