@@ -68,9 +68,9 @@ pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_analysis::caught_writes::CaughtWrites;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_core::added::Disturbance;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
+use splitbrain_core::fault::Target;
 use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::script::{Injection, ScheduledFault};
 use splitbrain_core::{
@@ -114,6 +114,8 @@ pub struct Nemesis {
     /// Maximum time that a fault waits for a leader.
     leader_timeout: Nanos,
     follows_exits: bool,
+    /// Grace period of a termination at a step.
+    grace: Nanos,
     caught_writes: CaughtWrites,
     caught_steps: CaughtSteps,
     recovery_timeout: Nanos,
@@ -146,6 +148,7 @@ impl Nemesis {
             idle_until: Nanos::ZERO,
             leader_timeout: LEADER_TIMEOUT,
             follows_exits: plan.follows_exits(),
+            grace: plan.deploy.grace_period(),
             caught_writes: CaughtWrites::default(),
             caught_steps: CaughtSteps::default(),
             recovery_timeout: Nanos::secs(15),
@@ -163,7 +166,8 @@ impl Nemesis {
         self.recovery_timeout = recovery_timeout;
         if let Some(episodes) = &mut self.episodes {
             (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);
-            episodes.trigger_timeout = failure_timeout.max(next_job);
+            let start = recovery_timeout * u64::from(self.leaders.holders.shape().is_once());
+            episodes.trigger_timeout = failure_timeout.max(next_job).max(start);
         }
     }
 
@@ -368,9 +372,11 @@ impl Nemesis {
         for (fault, catch) in &self.caught_steps.0 {
             if let Some(host) = catch.host()
                 && let Some(lasting) = self.ledger.narrow(*fault, host)
-                && catch.fault.disturbance == Disturbance::Crash
+                && let Some(kind) = catch.fault.stop()
             {
-                self.schedule.insert_crash(host, lasting, &self.topology);
+                let mut entry = ScheduledFault::new(kind, Nanos::ZERO, lasting).with_target(Target::Host(host));
+                entry.grace = (kind == FaultKind::Terminate).then_some(self.grace);
+                self.schedule.insert_stop(entry, &self.topology);
             }
             (self.ledger).move_end(*fault, |lasting| {
                 faults::end_of_step(catch, lasting, self.recovery_timeout, !shape.has_leaders())

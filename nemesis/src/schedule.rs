@@ -216,12 +216,11 @@ impl Schedule {
         Ok(())
     }
 
-    /// Adds the kill of a host that has reached its step. A replay gets it from the fault of the step.
-    pub(crate) fn insert_crash(&mut self, host: Name, lasting: Nanos, topology: &Topology) {
-        let entry = ScheduledFault::new(FaultKind::Kill, Nanos::ZERO, lasting).with_target(Target::Host(host));
+    /// Adds the fault that stops a host which has reached its step. A replay gets it from the fault of the step.
+    pub(crate) fn insert_stop(&mut self, entry: ScheduledFault, topology: &Topology) {
         let planned = PlannedFault::from_entry(&entry, topology, &mut Streams::new(0));
         let position = PlannedFault::DERIVED;
-        let planned = planned.expect("each candidate can be killed");
+        let planned = planned.expect("each candidate can be stopped");
         self.script.push_front(PlannedFault { position, ..planned });
     }
 

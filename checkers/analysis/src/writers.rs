@@ -152,7 +152,7 @@ impl Writers {
     /// Returns the events that must precede that of `write`.
     fn note_write(&mut self, host: Name, write: &WriteEvent, now: Nanos) -> Vec<(Name, Body)> {
         let (mut events, shape) = (Vec::new(), self.shape);
-        let is_signal = write.is_accepted() && write.job.is_none() == shape.has_leaders();
+        let is_signal = write.is_accepted() && (write.job.is_none() == shape.has_leaders() || shape.is_turns());
         let runs = self.hosts.get(&host).is_some_and(|it| it.started <= write.sent);
         let Some(key) = shape.key_of(write).filter(|_| is_signal && runs) else {
             return events;

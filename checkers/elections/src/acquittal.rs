@@ -15,6 +15,7 @@ pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
     let plan = &state.header.plan;
     let needs_no_signal = plan.subject == Subject::Candidates || plan.deploy.has_clients();
     if !verdicts.iter().any(|it| fails(it, Guarantee::Recovery))
+        || state.shape.is_once()
         || state.fault_effects.effective_faults().next().is_some()
         || state.fault_log.faults().iter().any(|fault| fault.id.is_none())
         || state

@@ -65,6 +65,7 @@ impl Coverage {
         let effective = state.fault_effects.effective_kinds();
         let names: Vec<&str> = effective.iter().map(|kind| kind.name()).collect();
         let elections = match &state.activity.jobs {
+            Some(jobs) if state.shape.is_turns() => count(jobs.starts.len() as u64, "turn", "turns"),
             Some(jobs) if !state.shape.has_leaders() => {
                 count(jobs.runs.len().max(jobs.rows.len()) as u64, "job", "jobs")
             }

@@ -37,20 +37,21 @@ fn calm_periods(state: &State, end: Nanos) -> Vec<(Nanos, Nanos)> {
 
 /// Returns the verdict of `progress` for a pool of workers. `found` are the periods in which no worker was busy.
 pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) -> Verdict {
+    let unit = state.shape.unit();
     found.retain_mut(|found| {
         let (Some(last), next) = log.starts_around(found.from) else {
             return false;
         };
         found.title = match next {
-            Some(next) => format!("no job ran for {}", next.time - last.time),
-            None => format!("no job ran from {:#} until the end of the run", last.time),
+            Some(next) => format!("no {unit} ran for {}", next.time - last.time),
+            None => format!("no {unit} ran from {:#} until the end of the run", last.time),
         } + ", although workers reached a majority of the servers";
         next.is_none_or(|next| next.time > found.to)
             && (log.rhythm.usual_gap()).is_some_and(|usual| usual * 3 < found.to - found.from)
             && log.rhythm.meets_fault(last.time, &state.fault_log)
     });
     let summary = format!(
-        "{} without a job during a fault",
+        "{} without a {unit} during a fault",
         count(found.len() as u64, "long period", "long periods")
     );
     Verdict::new(
@@ -62,21 +63,22 @@ pub(crate) fn judge_progress(mut found: Vec<Fact>, log: &JobLog, state: &State) 
 
 /// Describes the lack of jobs from `from` to `to`. Returns an error if the jobs did not stop because of a fault.
 fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anomaly, String> {
+    let unit = state.shape.unit();
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
     if !log.rhythm.meets_fault(last.time, &state.fault_log) && !log.follows_clock() {
         let time = last.time;
         return Err(format!(
-            "the jobs stopped at {time:#} without a fault: give the program jobs for the whole run"
+            "the {unit}s stopped at {time:#} without a fault: give the program {unit}s for the whole run"
         ));
     }
     let story = vec![
-        format!("The last job started (#{}).", last.index),
-        format!("No fault was active from {from:#} to {to:#}, but no job started."),
+        format!("The last {unit} started (#{}).", last.index),
+        format!("No fault was active from {from:#} to {to:#}, but no {unit} started."),
     ];
     let mut title = match state.fault_log.faults() {
-        [] => format!("no job ran within {bound}, although no fault was active"),
-        _ => format!("no job ran within {bound} after all faults were healed"),
+        [] => format!("no {unit} ran within {bound}, although no fault was active"),
+        _ => format!("no {unit} ran within {bound} after all faults were healed"),
     };
     if log.starts.last() == Some(&last) {
         title += ", and none until the end of the run";
@@ -87,6 +89,7 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
 }
 
 fn judge(log: &JobLog, state: &State) -> Verdict {
+    let unit = state.shape.unit();
     let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::Recovery, why);
     let (Some(healed), Some(end)) = (
         state.phases.get(&RunPhase::Recovery),
@@ -95,7 +98,7 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         return unknown("the run ended before the end of the recovery phase");
     };
     let Some(usual) = log.rhythm.usual_gap() else {
-        return unknown("fewer than two jobs ran: increase --time-limit");
+        return unknown(&format!("fewer than two {unit}s ran: increase --time-limit"));
     };
     let bound = state.max_recovery_time().unwrap_or(Nanos::MAX);
     let first_after = |time: Nanos| log.starts_around(time).1.map(|start| start.time);
@@ -110,10 +113,10 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
         if deadline > to || first_after(from).is_some_and(|start| start <= deadline) {
             continue;
         }
-        let too_rare =
-            (log.rhythm.is_too_rare_for(bound)).then(|| format!("jobs start only every {usual}: increase -o recovery"));
+        let too_rare = (log.rhythm.is_too_rare_for(bound))
+            .then(|| format!("{unit}s start only every {usual}: increase -o recovery"));
         match too_rare.or_else(|| state.recovery_obstacle()) {
-            Some(why) => doubt = Some(format!("no job ran within {bound} after a fault, but {why}")),
+            Some(why) => doubt = Some(format!("no {unit} ran within {bound} after a fault, but {why}")),
             None => match stall(log, (from, first_after(from).map_or(to, |next| next.min(to))), state) {
                 Ok(anomaly) => found.push(anomaly),
                 Err(why) => doubt = Some(why),
@@ -131,12 +134,18 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     let mut verdict = match (doubt, first_after(healed.time)) {
         _ if !found.is_empty() => {
             let periods = count(found.len() as u64, "period", "periods");
-            Verdict::new(CHECKER.name, format!("jobs did not resume in time in {periods}"), found)
+            Verdict::new(
+                CHECKER.name,
+                format!("{unit}s did not resume in time in {periods}"),
+                found,
+            )
         }
         (Some(why), _) => unknown(&why),
-        (None, None) => unknown("no job ran after the time limit: give the program jobs for the whole run"),
+        (None, None) => unknown(&format!(
+            "no {unit} ran after the time limit: give the program {unit}s for the whole run"
+        )),
         (None, Some(start)) => {
-            let summary = format!("a job ran {} after all faults were healed", start - healed.time);
+            let summary = format!("a {unit} ran {} after all faults were healed", start - healed.time);
             Verdict::new(CHECKER.name, summary, found)
         }
     };

@@ -236,7 +236,7 @@ fn verdict(checker: &str, summary: String, mut found: Vec<(&str, Anomaly)>) -> V
 fn missed_ticks(log: &JobLog, state: &State) -> (Option<u64>, String) {
     let [from, end] = [RunPhase::Faults, RunPhase::Final].map(|phase| Some(state.phases.get(&phase)?.time));
     let (missed, place) = match log.starts.len() {
-        _ if state.shape.has_schedule() => return (None, String::new()),
+        _ if state.shape.has_schedule() || state.header.plan.deploy.shape.is_some() => return (None, String::new()),
         ..2 => (
             missing_rows(log.rows.keys().map(String::as_str)),
             " between the first and the last row",

@@ -45,6 +45,7 @@ mod findings;
 mod highest_leads;
 mod idle_lock;
 mod ids;
+mod invariants;
 mod isolated_writes;
 mod job_gaps;
 mod jobs;
@@ -72,6 +73,7 @@ mod restart;
 mod signals;
 mod stability;
 mod standbys;
+mod starts;
 mod state;
 mod step_down;
 mod step_down_evidence;
@@ -82,6 +84,7 @@ mod table;
 mod takeovers;
 mod ticks;
 mod tokens;
+mod turns;
 mod unjudged;
 mod witness;
 mod work;
@@ -117,7 +120,9 @@ pub const CHECKERS: &[CheckerInfo] = &[
     signals::CHECKER,
     clients::CLIENTS,
     coverage::CHECKER,
+    invariants::CHECKER,
     work::CHECKER,
+    turns::PERIOD,
     effects::CHECKER,
     write_faults::LATE_WRITE,
     write_faults::LOST_ANSWER,
@@ -169,6 +174,8 @@ pub const CHECKERS: &[CheckerInfo] = &[
 const JOB_CHECKERS: &[CheckerInfo] = &[
     jobs::ONCE,
     jobs::ALONE,
+    turns::ALONE,
+    starts::CHECKER,
     job_gaps::CHECKER,
     ticks::CHECKER,
     work_gaps::CHECKER,

@@ -4,7 +4,8 @@
 //! reported as a hazard, which is less severe than a violation. All crashes of one host are reported as one anomaly.
 //!
 //! A process may exit while its disk is full or its syncs fail. Such an exit is not an anomaly. Neither is the exit of
-//! an observed candidate that has lost its leadership, which is how Kubernetes controllers step down.
+//! an observed candidate that has lost its leadership, which is how Kubernetes controllers step down, or
+//! that of a program with the shape `once` after a fault. The checker `recovery` asks for its next start.
 //!
 //! The healing of a clock fault can restart a server. This restart is no part of the fault, so the crashes that it
 //! causes on other hosts count only if the host then fails to restart.
@@ -54,6 +55,7 @@ impl Checker for Restart {
         if let Body::Exited { host, how, crash: true } = &event.body
             && !self.expected_exits.contains(*host)
             && !state.step_downs.is_exit_a_step_down
+            && (!state.shape.is_once() || state.fault_log.faults().iter().all(|fault| fault.id.is_none()))
         {
             if (self.healing.as_ref()).is_some_and(|(hosts, until)| !hosts.contains(host) && event.time <= *until) {
                 self.after_healing.insert(event.position());

@@ -163,6 +163,7 @@ impl Checker for Signals {
                 "no leader showed a step-down, and two replicas acted as leaders at once"
             }
             (Some(_), false) => "the program showed its leader; no leader logged a step-down",
+            _ if state.shape.is_turns() => "the program showed its turns",
             _ if !state.shape.has_leaders() => "the program showed its jobs",
             _ => "the program showed every signal of the plan",
         };

@@ -8,6 +8,7 @@ use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
+use splitbrain_core::added::AddedEvent;
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
@@ -62,6 +63,7 @@ pub(crate) struct State {
     pub fault_log: FaultLog,
     pub fault_effects: FaultEffects,
     pub caught_steps: CaughtSteps,
+    pub invariants: Vec<crate::invariants::Check>,
     /// A server that has no part in the election.
     pub receiver: Option<Name>,
     /// The hosts of each kind of built-in servers, if there are several.
@@ -127,6 +129,7 @@ impl State {
             fault_log: FaultLog::default(),
             fault_effects: FaultEffects::default(),
             caught_steps: CaughtSteps::default(),
+            invariants: Vec::new(),
             receiver: header.plan.receiver(&header.hosts),
             server_kinds: Vec::from_iter(header.plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts)),
             grants: Rc::default(),
@@ -215,6 +218,9 @@ impl State {
         Rc::make_mut(&mut self.grants).apply_event(event);
         if event.added().is_some() {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan);
+        }
+        if let Some((host, AddedEvent::Invariant(check))) = event.added() {
+            self.invariants.push((at, host, check.clone()));
         }
         self.receiver.take_if(|host| self.grants.witnesses().contains_key(host));
         self.storage_died |= event

@@ -45,6 +45,10 @@ fn describe(catch: &StepCatch) -> Option<String> {
         catch.passed.map(|(rival, _)| format!(" while {rival} went on")),
     );
     Some(match catch.fault.disturbance {
+        _ if catch.fault.then.is_some() => format!(
+            "a {} hit {host} at the answer to {step}",
+            catch.fault.then?.display_name()
+        ),
         Disturbance::Crash => format!("{host} died just before {step}"),
         Disturbance::LateRequest => format!("{step} of {host} waited for {hold}{}", rival.unwrap_or_default()),
         Disturbance::LateAnswer => {

@@ -32,6 +32,18 @@ table! {
     Overlap: Promised, Overlap, [Exclusion, StepDown, ExclusiveWork];
     /// a job runs on two hosts at once
     JobOverlap: Promised, Nearby, [ExclusiveWork];
+    /// two turns overlap
+    BrokenTurn: Promised, Nearby, [ExclusiveWork];
+    /// a fault has delayed one of these turns for most of a lease
+    LongTurn: Hazard, None, [ExclusiveWork];
+    /// a turn comes after less than half of its period
+    EarlyTurn: Violation, None, [Period];
+    /// a fault has delayed the previous turn, or has broken it off
+    DisturbedTurn: Hazard, None, [Period];
+    /// an invariant is broken
+    BrokenInvariant: Violation, None, [Invariants];
+    /// an overlap or a repetition can explain this, and each one is a hazard
+    ExplainedInvariant: Hazard, None, [Invariants];
     /// two servers acknowledge writes that exclude each other
     RivalWrites: Promised, Nearby, [Exclusion];
     /// a replica works while another one holds the lock; the promise of `exclusive-work` applies
@@ -91,6 +103,10 @@ table! {
     Hang: Hazard, None, [Progress, Recovery];
     /// nobody takes over from a leader that a fault has removed
     NoTakeover: Hazard, None, [Recovery];
+    /// a replica does not get through its start
+    StuckStart: Promised, Earlier, [Recovery];
+    /// no replica does, and no run without faults has tested the pattern `started`
+    UnseenStart: Hazard, None, [Recovery];
     /// the job of a tick does not start, or does not end
     MissedTick: Hazard, None, [Recovery];
     /// the leader changes without a fault, or is the wrong one at the end

@@ -236,7 +236,7 @@ fn keys_of(victim: Name, holders: &Holders, state: &State) -> BTreeSet<String> {
     }
     let leads = match state.shape.has_leaders() {
         true => state.beliefs.believes_it_leads(victim),
-        false => !state.shape.has_schedule() && holders.last_worker(state.observed_hosts()) == Some(victim),
+        false => state.shape.has_steady_jobs() && holders.last_worker(state.observed_hosts()) == Some(victim),
     };
     BTreeSet::from_iter(leads.then(String::new))
 }

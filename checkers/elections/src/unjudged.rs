@@ -64,6 +64,8 @@ fn requirement(guarantee: OwnGuarantee) -> &'static str {
     let guarantee = match guarantee {
         OwnGuarantee::Released(released) => released,
         OwnGuarantee::Outage => return "the key max-outage in [deploy.client]",
+        OwnGuarantee::Invariants => return "the table invariants in [deploy]",
+        OwnGuarantee::Period => return "the key period in [deploy]",
         OwnGuarantee::WrittenValues => return "[deploy.client], or the commands set and get",
         OwnGuarantee::LockedWork => return "a witness, one holder, and the key work or writes in the table observe",
         OwnGuarantee::LockContinuity => {

@@ -185,6 +185,12 @@ impl<'a> Overlap<'a> {
             false => format!("{names} worked alternately, and {none} was elected between its own two {units}."),
         }];
         story.extend(proof.iter().map(|(shift, line)| line.sentence(shift.host)));
+        if crate::has_only_work(&state.header) && state.fault_log.faults().iter().all(|it| it.from > self.interval().0)
+        {
+            story.push(
+                "If any replica may work, but one at a time, set shape = \"turns\": see `splitbrain man turns`.".into(),
+            );
+        }
         let mut evidence = Vec::from_iter(proof.iter().map(|(_, line)| line.at));
         let mut deposed = proof[hosts.len()..].iter().filter_map(|(shift, line)| {
             let (at, why) = shift.deposed.filter(|(at, _)| *at < line.at)?;

@@ -3,7 +3,7 @@ use crate::clock::Clock;
 use crate::mailbox::{Item, Mailbox};
 use crate::samples::Samples;
 use anyhow::{Result, anyhow};
-use splitbrain_core::added::{AddedEvent, StepEvent, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, StepEvent, TurnBegin, WriteEvent, WriteOutcome};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Name, Nanos, WorldEvent};
 use splitbrain_host::backend::HostBackend;
@@ -24,15 +24,19 @@ pub struct Taps {
     pub stand_in: Option<(stand_in::Settings, Vec<Name>)>,
     /// The patterns of the requests that are writes. Without patterns and steps, the taps take samples for a survey.
     pub patterns: Vec<String>,
-    /// Whether the history gets the steps.
+    /// The pattern of the requests that begin a turn.
+    pub begins: Option<String>,
+    /// Whether the history gets the steps. A survey always has them.
     pub has_steps: bool,
 }
 
 impl Taps {
     pub(crate) fn start(&self, backend: &dyn HostBackend, clock: &Clock, mailbox: &Arc<Mailbox>) -> Result<()> {
         let (first_uses, has_steps) = (FirstUses::default(), self.has_steps);
-        let only_steps = (has_steps && self.patterns.is_empty()).then(|| vec![Patterns::NO_WRITES.to_string()]);
-        let (patterns, has_writes) = (only_steps.as_ref().unwrap_or(&self.patterns), only_steps.is_none());
+        let mut patterns = self.patterns.clone();
+        patterns.extend(self.begins.as_deref().map(Patterns::of_begins));
+        let has_writes = !patterns.is_empty() || !has_steps;
+        patterns.extend((!has_writes).then(|| Patterns::NO_WRITES.to_string()));
         let start = |&host: &Name| {
             let (places, mailbox) = (&backend.cluster_layout().host_locations, mailbox.clone());
             let translator = Translator {
@@ -41,11 +45,12 @@ impl Taps {
                 clock: clock.clone(),
                 host,
                 first_uses: first_uses.clone(),
+                begins: self.begins.as_ref().map(|_| self.patterns.len()),
             };
             let samples = patterns.is_empty().then(Samples::default);
             let post = move |finding| {
                 let is_wanted = match finding {
-                    Finding::Step(..) | Finding::StepCaught(..) => has_steps,
+                    Finding::Step(..) | Finding::StepCaught(..) => has_steps || samples.is_some(),
                     Finding::Unread(..) => true,
                     _ => has_writes,
                 };
@@ -66,7 +71,7 @@ impl Taps {
                     event: WorldEvent::EventReported { host, what },
                 });
             };
-            let started = backend.start_tap(host, patterns, Arc::new(post));
+            let started = backend.start_tap(host, &patterns, Arc::new(post));
             // Without writes, the run still has the lines and the pages.
             let started = started.or_else(|why| if self.patterns.is_empty() { Ok(()) } else { Err(why) });
             started.map_err(|why| anyhow!("observe.writes cannot read the requests of {host}: {why}"))
@@ -92,6 +97,8 @@ type FirstUses = Arc<Mutex<BTreeMap<u64, (Name, Nanos)>>>;
 struct Translator {
     host: Name,
     first_uses: FirstUses,
+    /// Position of the pattern `begins`.
+    begins: Option<usize>,
     names: BTreeMap<IpAddr, Name>,
     secrets: Secrets,
     clock: Clock,
@@ -107,6 +114,14 @@ impl Translator {
 
     fn wrote(&self, mut write: WriteEvent) -> Option<AddedEvent> {
         (write.sent, write.ended) = self.clock.period_around(write.sent, write.ended);
+        if self.begins == Some(write.pattern) {
+            let write = self.masked(write);
+            return Some(AddedEvent::TurnBegan(TurnBegin {
+                key: write.key,
+                text: write.kind,
+                during: Some((write.sent, write.ended)),
+            }));
+        }
         // A write from before the history has no time in it. Only a job counts without one.
         (write.ended > Nanos::ZERO || write.job.is_some()).then_some(AddedEvent::Wrote(self.masked(write)))
     }

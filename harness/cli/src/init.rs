@@ -380,6 +380,7 @@ fn draft(args: &InitArgs) -> Result<Model, Failure> {
     let mut plan = program.add_to(&plan)?;
     plan.edit_deploy(|deploy| {
         deploy.schedule = args.schedule.clone().or(deploy.schedule.take());
+        deploy.load = args.load.clone().or(deploy.load.take());
         deploy.time_zone = args.time_zone.clone().or(deploy.time_zone.take());
         if !args.outside.is_empty() {
             deploy.outside = Some(args.outside.iter().filter(|name| *name != "none").cloned().collect());

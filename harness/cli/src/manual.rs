@@ -31,6 +31,7 @@ const PAGES: &[(&str, &str)] = pages![
     "faults",
     "late-writes",
     "steps",
+    "turns",
     "calendar",
     "outside",
     "triggers",

@@ -120,7 +120,12 @@ pub fn format_run_briefly(run: &TypedRun, logs: &Logs, report: Option<&str>, opt
     );
     end.extend(report.map(|report| format!("report: {}\n", show_hidden_chars(report))));
     blocks.push(lines);
-    let causes::Explanation { causes, doubts } = causes::of_run(run);
+    let causes::Explanation {
+        causes,
+        doubts,
+        sequence,
+    } = causes::of_run(run);
+    blocks.extend(sequence.map(|sequence| sequence.to_text()));
     blocks.extend(
         causes
             .iter()

@@ -34,6 +34,7 @@ mod fence_requests;
 mod pace;
 mod phases;
 mod reconfiguration;
+mod requests;
 mod restarts;
 mod revocations;
 mod standbys;
@@ -162,6 +163,7 @@ fn execute<'a>(
         (*operation_timeout, *heal_timeout) = (*operation_timeout * patience.div_ceil(2), *heal_timeout * patience);
     }
     let bystanders = standbys::Bystanders::of(plan, setup.hosts);
+    let requests = plan.map(|plan| requests::Requests::of(plan, setup.hosts));
     let heartbeat = plan.and_then(Model::heartbeat).unwrap_or_default();
     let mut state = RunState::new(setup.hosts);
     state.holders = plan.map(Holders::new).unwrap_or_default();
@@ -188,6 +190,7 @@ fn execute<'a>(
         fence_requests: Default::default(),
         reconfiguration: None,
         revocations,
+        requests: requests.unwrap_or_default(),
         writers: plan.and_then(Writers::of).map(Box::new),
         bystanders,
         deferred_addition: None,
@@ -235,6 +238,7 @@ struct Loop<'a> {
     reconfiguration: Option<reconfiguration::PendingStep>,
     /// `None` unless the plan has the fault `revoke`.
     revocations: Option<revocations::Revocations>,
+    requests: requests::Requests,
     /// `None` unless writes are the only signal.
     writers: Option<Box<Writers>>,
     bystanders: standbys::Bystanders,
@@ -297,6 +301,7 @@ impl Loop<'_> {
         }
         self.verify_due_faults(now);
         self.advance_revocations(now);
+        self.advance_requests(now);
         self.restart_crashed_host(now);
         self.time_out(now);
         if self.advance(now) {
@@ -512,6 +517,7 @@ impl Loop<'_> {
         if let Some(revocations) = &mut self.revocations {
             revocations.note_answer(id, &outcome);
         }
+        self.requests.note_answer(id);
         let answer = match &outcome {
             Outcome::Ok(answer) => Some(*answer),
             _ => None,
@@ -578,6 +584,7 @@ impl Loop<'_> {
     fn notify_readers(&mut self, event: &TypedEvent) {
         self.state.apply_event(event);
         self.restarts.apply_event(event);
+        self.requests.apply_event(event);
         if self.input.limits.checks_standbys {
             self.bystanders.apply_event(event, self.input.hosts);
         }

@@ -47,7 +47,9 @@ pub(crate) fn end_of_step(catch: &StepCatch, lasting: Nanos, recovery_timeout: N
     let end = caught.time + lasting;
     match (catch.fault.disturbance, catch.passed.filter(|_| !catch.fault.long)) {
         (Disturbance::NoAnswer, _) => caught.time,
-        (how, Some((_, passed))) if how.is_hold() && is_pool => end.min(passed.time + Nanos(lasting.0 / 3)),
+        (how, Some((_, passed))) if how.is_hold() && is_pool && catch.fault.then.is_none() => {
+            end.min(passed.time + Nanos(lasting.0 / 3))
+        }
         (_, Some((_, passed))) => end.min(passed.time),
         (_, None) => end,
     }

@@ -41,9 +41,9 @@ pub use connection::{Connection, Connector, Failure, Pending, Request};
 pub use http_client::{HttpClient, Response};
 pub use page::PageRequest;
 #[cfg(not(feature = "databases"))]
-pub use postgres::ask;
+pub use postgres::{ask, read_rows};
 #[cfg(feature = "databases")]
-pub use question::ask;
+pub use question::{ask, read_rows};
 pub use settings::{Address, ClientSettings, check};
 pub use url::{InvalidClient, Url, references, take_password, with_variables};
 pub use witness::{Revocation, Witness};

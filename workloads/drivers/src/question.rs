@@ -1,5 +1,6 @@
-//! Asks a database one question, for the probes of `splitbrain init`.
+//! Asks a database one question, for the probes of `splitbrain init` and for the invariants of a plan.
 use crate::connection::Failure;
+use crate::sql::{Row, Sql};
 use crate::url::{Scheme, Url};
 use crate::{postgres, redis, sql};
 
@@ -21,4 +22,26 @@ pub async fn ask(url: &str, query: &str) -> Result<String, Failure> {
         }
     };
     answer.ok_or_else(|| Failure::NotDone("the account lacks a privilege".into()))
+}
+
+/// Connects to `url`, and returns up to `most` rows that `query` selects in a transaction that can only read.
+///
+/// # Errors
+/// The outer error is that of the login, and the inner one that of the query.
+pub async fn read_rows(url: &str, query: &str, most: usize) -> Result<Result<Vec<Row>, Failure>, Failure> {
+    let url = Url::parse(url).map_err(|error| Failure::NotDone(error.to_string()))?;
+    // The query can end with a comment.
+    let query = format!("SELECT * FROM ({query}\n) AS found LIMIT {most}");
+    match url.scheme {
+        Scheme::Postgres => Ok(read_only(postgres::Session::open(&url, 0).await?, &query).await),
+        #[cfg(feature = "openssl")]
+        Scheme::MySql => Ok(read_only(crate::mysql::Session::open(&url, 0).await?, &query).await),
+        _ => Err(Failure::NotDone("a query must be for PostgreSQL or MySQL".into())),
+    }
+}
+
+/// The end of the session rolls the transaction back.
+async fn read_only(mut session: impl Sql, query: &str) -> Result<Vec<Row>, Failure> {
+    (session.run("START TRANSACTION READ ONLY").await).map_err(|error| error.failure)?;
+    session.run(query).await.map_err(|error| error.failure)
 }

@@ -24,6 +24,10 @@ pub async fn ask(_: &str, _: &str) -> Result<String, Failure> {
     Err(missing())
 }
 
+pub async fn read_rows(_: &str, _: &str, _: usize) -> Result<Result<Vec<Row>, Failure>, Failure> {
+    Err(missing())
+}
+
 fn missing() -> Failure {
     Failure::NotDone(InvalidClient::WithoutHosts.to_string())
 }

@@ -44,8 +44,8 @@ pub struct Ledger {
     /// Whether the next request will be part of a transaction, if the unanswered ones succeed.
     pub in_transaction: bool,
     next: u64,
-    /// When each open request was sent.
-    open: BTreeMap<u64, u64>,
+    /// When each open request was sent, and when it got an answer that has not decided it.
+    open: BTreeMap<u64, (u64, Option<u64>)>,
     events: Vec<Event>,
     event_bytes: usize,
 }
@@ -68,7 +68,7 @@ impl Ledger {
         let id = self.next;
         let request = self.request(id, line, kind, access)?;
         self.next += 1;
-        self.open.insert(id, self.now);
+        self.open.insert(id, (self.now, None));
         self.events.push(Event::Sent(request));
         Ok(id)
     }
@@ -108,6 +108,12 @@ impl Ledger {
         })
     }
 
+    pub fn note_reply(&mut self, id: u64) {
+        if let Some((_, replied)) = self.open.get_mut(&id) {
+            *replied = Some(self.now);
+        }
+    }
+
     pub fn settle(&mut self, id: u64, outcome: Outcome) {
         self.end(id, outcome, Some(self.now));
     }
@@ -124,12 +130,13 @@ impl Ledger {
     }
 
     fn end(&mut self, id: u64, outcome: Outcome, answered: Option<u64>) {
-        if let Some(sent) = self.open.remove(&id) {
+        if let Some((sent, replied)) = self.open.remove(&id) {
             self.events.push(Event::Settled(Settled {
                 id,
                 outcome,
                 sent,
                 answered,
+                replied,
             }));
         }
     }

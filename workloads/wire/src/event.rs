@@ -112,6 +112,8 @@ pub struct Settled {
     pub sent: u64,
     /// When the deciding answer arrived, which in a transaction is the answer to its end. `None` if none arrived.
     pub answered: Option<u64>,
+    /// When its own answer arrived, if that was not the deciding one.
+    pub replied: Option<u64>,
 }
 
 /// Whether a request took effect.

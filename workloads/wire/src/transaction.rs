@@ -15,7 +15,10 @@ impl Transaction {
     pub fn add(&mut self, id: u64, outcome: Outcome, ledger: &mut Ledger) {
         match outcome {
             Outcome::Fail => ledger.settle(id, outcome),
-            _ => self.requests.push((id, outcome)),
+            _ => {
+                ledger.note_reply(id);
+                self.requests.push((id, outcome));
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! The client protocol of ZooKeeper. Only the changes of nodes are requests.
+//! The client protocol of ZooKeeper. Only the changes and the reads of nodes are requests.
 
 use crate::cursor::{Cursor, signed};
 use crate::decoder::{Access, Decoder, Ledger, MALFORMED, Result};
@@ -14,6 +14,7 @@ const PERSISTENT_SEQUENTIAL: [i64; 2] = [2, 6];
 const DELETE: i64 = 2;
 const SET_DATA: i64 = 5;
 const CHECK: i64 = 13;
+const READS: [(i64, &str); 4] = [(3, "exists"), (4, "get"), (8, "ls"), (12, "ls")];
 const MULTI: i64 = 14;
 /// The type of each result of a `multi` that has failed.
 const ERROR: i64 = -1;
@@ -51,7 +52,9 @@ impl Zookeeper {
     fn call(&mut self, fields: &mut Cursor, ledger: &mut Ledger) -> Result<()> {
         let (call, operation) = (int(fields)?, int(fields)?);
         let mut requests = Vec::from_iter(change(operation, false, fields, ledger)?);
-        if operation == MULTI {
+        if let Some((_, verb)) = READS.into_iter().find(|(number, _)| *number == operation) {
+            requests.push(ledger.send(Line::of_key(verb, buffer(fields)?, &[]), verb.into(), Access::Read)?);
+        } else if operation == MULTI {
             let mut is_checked = false;
             while let (part, 0, _) = (int(fields)?, fields.byte()?, int(fields)?) {
                 match part {

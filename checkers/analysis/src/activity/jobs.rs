@@ -185,7 +185,7 @@ impl JobLog {
         let Worker { incarnation, answered } = *self.workers.or_default(host);
         let earliest = answered - self.delay;
         match event {
-            AddedEvent::Job { key, line } => {
+            AddedEvent::Job { key, line } if self.shape.has_jobs() => {
                 self.runs.entry(key.clone()).or_default().push(JobRun {
                     host,
                     line: line.clone(),

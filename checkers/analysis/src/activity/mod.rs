@@ -9,11 +9,13 @@
 mod jobs;
 mod missed_ticks;
 mod rhythm;
+mod turns;
 mod work;
 
 pub use jobs::{JobLog, JobRun, Runs};
 pub use missed_ticks::{KeyTicks, missing_rows};
 pub use rhythm::Rhythm;
+pub use turns::{Mark, Turn, TurnLog};
 pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;
@@ -26,8 +28,10 @@ pub struct Activity {
     /// Empty unless the plan observes work.
     pub work: WorkLog,
     has_work: bool,
-    /// `None` unless the plan observes jobs.
+    /// `None` unless the plan observes jobs or turns.
     pub jobs: Option<JobLog>,
+    /// `None` unless the replicas take turns.
+    pub turns: Option<TurnLog>,
     /// Invocation of the pending `observe` operation of each client.
     requests: SmallMap<u32, Position>,
 }
@@ -38,7 +42,8 @@ impl Activity {
         Activity {
             work: WorkLog::new(header.plan.deploy.judged_signal()),
             has_work: header.plan.deploy.has_work(),
-            jobs: shape.has_jobs().then(|| JobLog::new(header)),
+            jobs: (shape.has_jobs() || shape.is_turns()).then(|| JobLog::new(header)),
+            turns: shape.is_turns().then(|| TurnLog::new(&header.plan)),
             requests: SmallMap::default(),
         }
     }
@@ -71,12 +76,14 @@ impl Activity {
                 let leads = answer.is_some_and(|status| status.role == Role::Leader && status.reign.is_some());
                 self.work.note_answer(*host, invoked, event.time, leads);
                 (self.jobs.iter_mut()).for_each(|jobs| jobs.note_answer(*host, invoked.time));
+                (self.turns.iter_mut()).for_each(|turns| turns.note_answer(*host, invoked.time));
             }
             _ => {
                 if self.has_work {
                     self.work.apply_event(event, faults);
                 }
                 self.jobs.iter_mut().for_each(|jobs| jobs.apply_event(event, faults));
+                self.turns.iter_mut().for_each(|turns| turns.apply_event(event));
             }
         }
     }

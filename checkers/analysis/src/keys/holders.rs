@@ -9,7 +9,7 @@ use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{LeaderShape, MAX_KEYS, Model, Subject, TypedEvent};
 use splitbrain_core::{Body, Name, Nanos};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Shortest recovery of a system without one lasting leader. A holder can lose its key shortly after a fault.
 const MIN_RECOVERY: Nanos = Nanos::secs(1);
@@ -28,6 +28,8 @@ pub struct Holders {
     last_fault: Option<Position>,
     /// Start of the last job of each host.
     last_jobs: BTreeMap<Name, Position>,
+    /// The hosts whose processes have got through their starts.
+    started: BTreeSet<Name>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -79,6 +81,7 @@ impl Holders {
             has_too_many_keys: false,
             last_fault: None,
             last_jobs: BTreeMap::new(),
+            started: BTreeSet::new(),
         }
     }
 
@@ -109,6 +112,7 @@ impl Holders {
                 let (key, body) = event.without_key().expect("the event has a key");
                 self.apply_to_key(key, &body, at);
             }
+            Some((host, AddedEvent::StartCompleted { .. })) => _ = self.started.insert(host),
             Some(_) => {}
             None if self.shape.is_cluster() => self.apply_to_key("", &event.body, at),
             None => {}
@@ -120,6 +124,7 @@ impl Holders {
         };
         self.last_fault = Some(at);
         for ended in started.iter().chain(event.killed_or_exited_hosts()) {
+            self.started.remove(ended);
             for key in self.keys.values_mut() {
                 if key.holders.extract_if(.., |(host, ..)| host == ended).count() > 0 {
                     (key.was_released, key.last_change) = (false, at.time);
@@ -221,6 +226,9 @@ impl Holders {
         now: Nanos,
     ) -> bool {
         let shape = self.shape;
+        if shape.is_once() {
+            return hosts.into_iter().all(|host| self.started.contains(&host));
+        }
         let is_agreed = shape.is_single() && matches!(answers.agreement(hosts.clone()), Agreement::Agreed(..));
         if shape.is_single() && !(is_agreed && shape.has_jobs()) && !self.is_released_often("") {
             return is_agreed;

@@ -1,7 +1,7 @@
 //! Follows the faults of steps: which request they have caught, and when a rival has passed it.
 use super::winner;
 use splitbrain_core::added::{AddedEvent, Disturbance, StepEvent, StepFault};
-use splitbrain_core::event::Position;
+use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::model::{LeaderShape, TypedEvent};
 use splitbrain_core::{Body, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,14 +13,17 @@ pub struct StepCatch {
     pub injected: Nanos,
     /// The first request that any target has sent. It has its outcome once that is known.
     pub caught: Option<(Name, Position, StepEvent)>,
-    /// The first other host that has passed the step, was elected, or began work since. After a crash, the victim.
+    /// The first other host that has passed the step, was elected, or began work since. After a stop, the victim.
     pub passed: Option<(Name, Position)>,
     /// The request for the healing. Nothing that was held has arrived before it.
     pub released: Option<Position>,
-    /// Whether a rival has used the object of the request on its way to its election.
+    /// Whether a rival has used the object of the request on its way to its election. At a start, whether the request
+    /// is a read before any change of its host.
     pub is_of_lock: bool,
     /// For each other host, the objects of its latest requests.
     objects: BTreeMap<Name, BTreeSet<String>>,
+    /// When each host sent its first change.
+    first_changes: BTreeMap<Name, Nanos>,
 }
 
 impl StepCatch {
@@ -39,6 +42,19 @@ impl StepCatch {
         !self.is_of_lock && self.hold().is_some_and(|hold| hold * 5 > lease * 3)
     }
 
+    /// The steps of a transaction are reported at its end, so this can change after the release.
+    fn follow_start(&mut self, event: &TypedEvent) {
+        if let Some((host, AddedEvent::Step(step))) = event.added()
+            && step.may_change()
+        {
+            let first = self.first_changes.entry(host).or_insert(step.sent);
+            *first = step.sent.min(*first);
+        }
+        self.is_of_lock = self.caught.as_ref().is_some_and(|(host, _, request)| {
+            request.reads && self.first_changes.get(host).is_none_or(|first| request.sent <= *first)
+        });
+    }
+
     fn follow(&mut self, event: &TypedEvent, shape: LeaderShape) {
         let Some((own, since, request)) = self.caught.as_ref().filter(|_| self.released.is_none()) else {
             return;
@@ -47,6 +63,12 @@ impl StepCatch {
             _ if self.fault.disturbance == Disturbance::Crash => {
                 let is_dead = event.killed_or_exited_hosts().contains(own);
                 self.passed = self.passed.or(is_dead.then_some((*own, event.position())));
+                return;
+            }
+            _ if self.fault.then.is_some() => {
+                let is_stop = |step: &FaultStep| Some(step.kind) == self.fault.then && step.targets.contains(own);
+                let is_stopped = matches!(&event.body, Body::Fault(step) if event.kind == Kind::Ok && is_stop(step));
+                self.passed = self.passed.or(is_stopped.then_some((*own, event.position())));
                 return;
             }
             Some((host, AddedEvent::Step(step))) if step.sent > since.time => {
@@ -85,6 +107,7 @@ impl CaughtSteps {
                 released: None,
                 is_of_lock: false,
                 objects: BTreeMap::new(),
+                first_changes: BTreeMap::new(),
             };
             self.0.insert(step.fault, catch);
         }
@@ -106,6 +129,9 @@ impl CaughtSteps {
                     catch.released.get_or_insert(event.position());
                 }
                 _ => catch.follow(event, shape),
+            }
+            if shape.is_once() {
+                catch.follow_start(event);
             }
         }
     }

@@ -21,12 +21,14 @@ pub enum Situation {
     Job,
     /// A replica has just started.
     Start,
+    /// A replica that works only at its start has started with fresh data.
+    FirstStart,
 }
 
 impl Situation {
-    pub const ALL: [Situation; 5] = {
+    pub const ALL: [Situation; 6] = {
         use Situation::*;
-        [Takeover, Holding, Shutdown, Job, Start]
+        [Takeover, Holding, Shutdown, Job, Start, FirstStart]
     };
 
     pub fn name(self) -> &'static str {
@@ -36,6 +38,7 @@ impl Situation {
             Situation::Shutdown => "shutdown",
             Situation::Job => "job",
             Situation::Start => "start",
+            Situation::FirstStart => "first-start",
         }
     }
 }
@@ -55,6 +58,10 @@ pub struct Seen {
     pub follows_change: u64,
     /// Number of those that came directly before or after an election, a step-down or a job of their host.
     pub surrounds: u64,
+    /// Number of those that were the last request of their host before its work.
+    pub leads_to_work: u64,
+    /// Whether it reads an object that the work changes.
+    pub reads_work: bool,
 }
 
 /// The steps of some runs.
@@ -123,6 +130,7 @@ impl Moments {
         };
         let mut shutdowns = self.shutdowns.iter();
         match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
+            _ if header.plan.shape.is_once() => Some(Situation::FirstStart),
             Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
             None if !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
@@ -151,6 +159,8 @@ impl Learned {
             }
         });
         let near = near(header.failure_timeout());
+        let work = moments.steps.values().flatten().filter(|it| it.is_work);
+        let work = BTreeSet::from_iter(work.map(|it| it.object().to_lowercase()));
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
             let mut last_changes = BTreeMap::new();
@@ -173,6 +183,17 @@ impl Learned {
                 seen.in_transaction |= step.in_transaction;
                 seen.follows += u64::from(earlier.clone().next().is_some());
                 seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
+                let next = steps
+                    .get(index + 1)
+                    .filter(|it| it.sent <= step.sent + header.failure_timeout());
+                let leads_to_work = match next {
+                    // The commit of the work counts as work too.
+                    _ if !work.is_empty() => next.is_some_and(|it| it.is_work && !it.is_commit()),
+                    Some(next) => moments.has_win(host, step.sent, next.sent),
+                    None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
+                };
+                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !header.plan.shape.has_leaders());
+                seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || (moments
                         .beliefs
@@ -199,6 +220,8 @@ impl Learned {
             seen.follows += more.follows;
             seen.follows_change += more.follows_change;
             seen.surrounds += more.surrounds;
+            seen.leads_to_work += more.leads_to_work;
+            seen.reads_work |= more.reads_work;
         }
     }
 }

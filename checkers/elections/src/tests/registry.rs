@@ -24,6 +24,15 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
             .chain([observed::observed_header(), machine_state::address_header()])
             .chain([clients::client_header(serde_json::json!({}))])
             .chain([write_faults::planned()])
+            .chain(["turns", "once"].map(|shape| {
+                let mut header = observed::observed_header();
+                let step = serde_json::json!({"lasting": "1s", "fault": "request-is-late", "step": "DEL a"});
+                let deploy = serde_json::json!({"shape": shape, "period": "5s", "invariants": {"a": "SELECT 1"},
+                    "candidate": {"observe": {"writes": "x"}}});
+                header.plan.deploy = serde_json::from_value(deploy).unwrap();
+                header.plan.script = vec![serde_json::from_value(step).unwrap()];
+                header
+            }))
             .find(|header| (checker.applies)(&TypedHeader::of(header)));
         let header = TypedHeader::of(&header.expect(checker.name));
         let mut checkers = vec![*checker];

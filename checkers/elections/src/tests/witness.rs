@@ -270,11 +270,7 @@ fn a_second_grant_is_innocent_unless_the_leader_has_ignored_a_loss() {
 
 #[test]
 fn only_a_log_with_step_downs_can_show_a_silent_loss() {
-    for signal in [
-        r#"{"elected":"won"}"#,
-        r#"{"work":"x"}"#,
-        r#"{"command":"x","elected":"a","deposed":"b"}"#,
-    ] {
+    for signal in [r#"{"elected":"won"}"#, r#"{"work":"x"}"#] {
         let mut header = observed_header();
         let deploy = format!(r#"{{"candidate":{{"observe":{signal}}},"promises":{{"lock-continuity":"always"}}}}"#);
         header.plan.deploy = serde_json::from_str(&deploy).unwrap();

@@ -4,7 +4,7 @@ use super::patterns::{Patterns, ProvenBy};
 use super::steps::Steps;
 use splitbrain_core::Nanos;
 use splitbrain_core::added::{Prey, Trap, WriteEvent, WriteOutcome};
-use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
+use splitbrain_wire::{Connection, Direction, Event, Outcome, Request, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
@@ -25,6 +25,8 @@ pub struct Listener {
 struct Open {
     writes: Vec<(WriteEvent, ProvenBy)>,
     idempotency_key: Option<u64>,
+    /// Whether the request looks as if it changed no data.
+    reads: bool,
 }
 
 /// The requests of one connection.
@@ -97,8 +99,10 @@ impl Conversation {
                     findings.add_kind(&request.kind);
                     self.add(&request, patterns, findings);
                     // No fault can catch a request to the stand-in.
-                    if !self.is_served && !patterns.is_survey() {
-                        self.steps.add(&request, self.open.contains_key(&request.id), now);
+                    if !self.is_served {
+                        let mut writes = self.open.get(&request.id).into_iter().flat_map(|open| &open.writes);
+                        let is_work = writes.any(|(write, _)| !patterns.is_begin(write));
+                        self.steps.add(&request, is_work, now);
                     }
                     if request.commits {
                         self.decided.append(&mut self.uncommitted);
@@ -118,6 +122,14 @@ impl Conversation {
                         write.sent = Nanos(settled.sent);
                         write.ended = settled.answered.map_or(now, Nanos).max(write.sent);
                         self.open_writes -= 1;
+                        if patterns.is_begin(&write) {
+                            let begins = open.reads || settled.outcome != Outcome::Fail;
+                            if let Some(answered) = settled.replied.or(settled.answered).filter(|_| begins) {
+                                (write.outcome, write.ended) = (WriteOutcome::Ok, Nanos(answered).max(write.sent));
+                                findings.add_write(self.server, write);
+                            }
+                            continue;
+                        }
                         // The stand-in accepts each token, which says nothing about the real service.
                         write.token = write.token.filter(|_| !self.is_served);
                         let is_compared = match self.is_served {
@@ -150,11 +162,13 @@ impl Conversation {
         if writes.is_empty() {
             return;
         }
-        match request.in_transaction {
-            true => self.uncommitted.insert(request.id),
-            false => self.decided.insert(request.id),
-        };
-        self.has_written = true;
+        if writes.iter().any(|(write, _)| !patterns.is_begin(write)) {
+            match request.in_transaction {
+                true => self.uncommitted.insert(request.id),
+                false => self.decided.insert(request.id),
+            };
+            self.has_written = true;
+        }
         self.open_writes += writes.len();
         // The kind has the name of the service.
         let with_service = |key| BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.kind, key));
@@ -164,6 +178,7 @@ impl Conversation {
             Open {
                 writes,
                 idempotency_key,
+                reads: request.read_only,
             },
         );
     }

@@ -8,6 +8,8 @@ use splitbrain_wire::{Outcome, Protocol, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 
+/// Name of the empty group that marks the pattern `begins`.
+const BEGINS: &str = "begins";
 const MAX_VALUE_BYTES: usize = 200;
 /// Control masks the secrets of a sample before it shortens the line further.
 const MAX_SAMPLE_CHARACTERS: usize = 5000;
@@ -43,6 +45,16 @@ pub struct Patterns(Vec<Regex>);
 impl Patterns {
     /// A pattern that matches nothing, for a tap that only reports steps.
     pub const NO_WRITES: &str = r"[^\s\S]";
+
+    /// Marks a pattern as that of the key `begins`. It must be the last one.
+    pub fn of_begins(pattern: &str) -> String {
+        format!("(?P<{BEGINS}>){pattern}")
+    }
+
+    /// Returns `true` if `write` has matched the pattern `begins`, and is no write.
+    pub(super) fn is_begin(&self, write: &WriteEvent) -> bool {
+        (self.0.get(write.pattern)).is_some_and(|regex| regex.capture_names().any(|it| it == Some(BEGINS)))
+    }
 
     /// Compiles the patterns.
     pub fn new(patterns: &[String]) -> Result<Patterns, regex::Error> {
@@ -94,7 +106,10 @@ impl Patterns {
             };
             (write(request, one), proof)
         };
-        found.into_iter().map(judge).collect()
+        // A path or a key in `writes` stands for the changes of this key.
+        let is_read = request.read_only && matches!(request.protocol, Protocol::Etcd | Protocol::Zookeeper);
+        let writes = found.into_iter().map(judge);
+        writes.filter(|(write, _)| !is_read || self.is_begin(write)).collect()
     }
 
     /// Returns the matches of the first pattern that has any.

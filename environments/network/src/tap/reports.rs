@@ -80,6 +80,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
         outcome: if served.is_accepted { Outcome::Ok } else { Outcome::Fail },
         sent: served.sent.0,
         answered: Some(served.answered.0),
+        replied: None,
     };
     conversation.note(vec![Event::Settled(settled)], served.answered, listener);
     is_lost

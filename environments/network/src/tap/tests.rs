@@ -302,7 +302,11 @@ fn kinds_and_encrypted_connections_are_reported_once() {
         let host = format!("a{}.b{}", "a".repeat(n / 40), "b".repeat(n / 2 % 20));
         link.send(OUT, ACK, &format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n"));
     }
-    assert_eq!(link.findings().len(), MAX_NOTES);
+    let notes = link
+        .findings()
+        .into_iter()
+        .filter(|it| !matches!(it, Finding::Step(..)));
+    assert_eq!(notes.count(), MAX_NOTES);
     for _ in 0..2 {
         link.connect();
         link.send(

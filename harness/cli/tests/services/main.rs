@@ -46,6 +46,7 @@ mod sweep;
 mod systems;
 mod takeovers;
 mod tap;
+mod turns;
 mod verdicts;
 mod versions;
 mod witness;

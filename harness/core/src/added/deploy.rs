@@ -85,6 +85,12 @@ pub struct ObserveKeys {
     /// The key `writes`.
     #[doc(hidden)]
     pub writes: Option<WritePatterns>,
+    /// The key `begins`.
+    #[doc(hidden)]
+    pub begins: Option<String>,
+    /// The key `started`.
+    #[doc(hidden)]
+    pub started: Option<String>,
 }
 
 /// Keys of the table `[deploy.effects]` that are no fields of [`Effects`](crate::deploy::Effects).

@@ -2,6 +2,7 @@
 use super::calendar::{Skip, TickEvent};
 use super::client_events::{ClientsStarted, ContentsPart, OperationBatch};
 use super::steps::StepEvent;
+use super::turns::{InvariantCheck, TurnBegin};
 use super::witness::{LockDemand, LockEvent, WitnessReport};
 use super::writes::{SampledRequest, UnreadTraffic, WriteEvent};
 use crate::deploy::WriterRun;
@@ -129,6 +130,25 @@ pub enum AddedEvent {
     /// A fault has caught a request of this host. It has no outcome yet.
     #[doc(hidden)]
     StepCaught(StepEvent),
+    /// This host has begun a turn.
+    #[doc(hidden)]
+    TurnBegan(TurnBegin),
+    /// The program of this host has got through its start.
+    #[doc(hidden)]
+    StartCompleted {
+        /// First characters of the line that shows it.
+        line: String,
+    },
+    /// This host has checked an invariant.
+    #[doc(hidden)]
+    Invariant(InvariantCheck),
+    /// The command `load` has run once against this host.
+    #[doc(hidden)]
+    Load {
+        /// Why it has failed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        error: Option<String>,
+    },
 }
 
 /// Content of the event `speed`.
@@ -177,6 +197,10 @@ impl AddedEvent {
         "lock-wanted",
         "step",
         "step-caught",
+        "turn-began",
+        "start-completed",
+        "invariant",
+        "load",
     ];
 
     /// Returns the key of an event about leadership, and the event as a run without keys has it.
@@ -238,7 +262,10 @@ impl AddedEvent {
             | AddedEvent::KeyDeposed { key, why: text, .. }
             | AddedEvent::KeyWorked { key, line: text } => (Some(key), vec![text]),
             AddedEvent::KeyEffects { key, runs } => (Some(key), runs.iter_mut().map(|run| &mut run.writer).collect()),
-            AddedEvent::Contradicted { line } => (None, vec![line]),
+            AddedEvent::Contradicted { line } | AddedEvent::StartCompleted { line } => (None, vec![line]),
+            AddedEvent::TurnBegan(begin) => (begin.key.as_mut(), vec![&mut begin.text]),
+            AddedEvent::Invariant(check) => (None, check.rows.iter_mut().chain(&mut check.error).collect()),
+            AddedEvent::Load { error } => (None, error.iter_mut().collect()),
             AddedEvent::Lock(event) => (Some(&mut event.key), Vec::new()),
             AddedEvent::LockWanted(demand) => (Some(&mut demand.key), Vec::new()),
             AddedEvent::Witness(report) => (None, vec![&mut report.note]),

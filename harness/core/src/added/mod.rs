@@ -15,6 +15,7 @@ mod plaintext;
 mod shapes;
 mod ssh;
 mod steps;
+mod turns;
 mod witness;
 mod writes;
 
@@ -29,6 +30,8 @@ pub use shapes::{Column, KeyList, KeySelector};
 pub use ssh::SshKeys;
 #[doc(hidden)]
 pub use steps::{Disturbance, Prey, StepEvent, StepFault, Trap};
+#[doc(hidden)]
+pub use turns::{DONE_LINE, Invariant, InvariantCheck, InvariantKeys, TurnBegin, WorkShape};
 #[doc(hidden)]
 pub use witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! The steps of a lock, and the faults that catch one request.
 use super::writes::{WriteFault, WriteOutcome, WriteProtocol};
 use crate::named::named_enum;
-use crate::{Name, Nanos, is_default};
+use crate::{FaultKind, Name, Nanos, is_default};
 use serde::{Deserialize, Serialize};
 
 named_enum! {
@@ -40,6 +40,17 @@ pub struct StepFault {
     /// Whether a hold goes on after a rival has passed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long: bool,
+    /// The kill, the pause or the termination that hits the sender while its answer waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub then: Option<FaultKind>,
+}
+
+impl StepFault {
+    /// Returns the fault that hits the sender of the caught request.
+    pub fn stop(&self) -> Option<FaultKind> {
+        self.then
+            .or((self.disturbance == Disturbance::Crash).then_some(FaultKind::Kill))
+    }
 }
 
 /// The requests that a [`Trap`] waits for.
@@ -128,6 +139,11 @@ impl StepEvent {
             .skip(1)
             .find(|it| !is_keyword(it))
             .unwrap_or_default()
+    }
+
+    /// Returns `true` for a commit, which is named after the last change of its transaction.
+    pub fn is_commit(&self) -> bool {
+        self.step.split(' ').nth(1) == Some("of")
     }
 
     /// Returns `true` unless the request is a read, or was refused.

@@ -3,7 +3,7 @@ use super::answer::Answer;
 use super::observe::{Effects, Observe, WorkloadCommands};
 use super::variants::OwnGuarantee;
 use crate::added::machines::Machine;
-use crate::added::{Client, Column, KeyList, TimeChange, Witness};
+use crate::added::{Client, Column, Invariant, KeyList, TimeChange, Witness, WorkShape};
 use crate::deploy::{HoldsText, SYSTEM_NAME};
 use crate::script::Trigger;
 use crate::{Name, Nanos, Plan, is_default};
@@ -122,6 +122,23 @@ pub struct Deploy {
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
+    /// For a lock without a leader: [`"turns"`](turns.md#turns) or [`"once"`](turns.md#work-at-the-start). Default:
+    /// the signal decides.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shape: Option<WorkShape>,
+    /// With turns: time from one turn to the next; a turn after less than half of it is [too
+    /// early](turns.md#a-period).
+    #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub period: Option<Nanos>,
+    /// Shell command that the run [repeats against each replica](turns.md#load); `{name}` and `{ip}` stand for the
+    /// replica.
+    #[serde(skip_serializing_if = "is_default")]
+    pub load: Option<String>,
+    /// Table of what [must hold in the data](turns.md#invariants): for each name, a query that must return no row, or
+    /// a table with a command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub invariants: BTreeMap<String, Invariant>,
 }
 
 impl Default for Deploy {
@@ -155,6 +172,10 @@ impl Default for Deploy {
             tick_at: None,
             time_change: None,
             grace: None,
+            shape: None,
+            period: None,
+            load: None,
+            invariants: BTreeMap::new(),
         }
     }
 }
@@ -176,9 +197,9 @@ impl Deploy {
         self.title.as_deref().or(program).unwrap_or("your system").into()
     }
 
-    /// A table of jobs needs no signal, and its program does not implement the candidate protocol.
+    /// A shape and a table of jobs need no signal, and their program does not implement the candidate protocol.
     pub(crate) fn observe_job_rows(&mut self) {
-        if self.has_column(Column::Job) && self.judged_signal().is_none() {
+        if (self.shape.is_some() || self.has_column(Column::Job)) && self.judged_signal().is_none() {
             self.candidate.observe = Some(Default::default());
         }
     }
@@ -216,7 +237,18 @@ impl Deploy {
 
     /// Returns `true` if lines or writes show the work of a leader.
     pub fn has_work(&self) -> bool {
-        (self.judged_signal()).is_some_and(|it| it.work.is_some() || it.work_patterns().next().is_some())
+        let signal = self.judged_signal().filter(|_| self.shape.is_none());
+        signal.is_some_and(|it| it.work.is_some() || it.work_patterns().next().is_some())
+    }
+
+    /// Returns the key `grace`, or else the default grace period of a pod.
+    pub fn grace_period(&self) -> Nanos {
+        self.grace.unwrap_or(Nanos::secs(30))
+    }
+
+    /// Returns the pattern `begins` of the judged program.
+    pub fn begin_pattern(&self) -> Option<&str> {
+        self.judged_signal()?.begins.as_deref()
     }
 
     /// Returns `true` if the programs are systemd units that run already.

@@ -40,7 +40,7 @@ pub use observe::{Effects, Observe, WorkloadCommands, has_group};
 pub use plan::{Model, Placement, Subject};
 pub(crate) use script::{ScriptEntry, StepKeys};
 pub use servers::ServerKind;
-pub use shape::{Jobs, LeaderShape, Leaders, MAX_KEYS, has_key_group, too_many_keys};
+pub use shape::{Jobs, LeaderShape, Leaders, MAX_KEYS, TurnSource, has_key_group, too_many_keys};
 pub use speed::{Pacing, Speed};
 pub use variants::{AddedFault, OwnGuarantee, OwnKind, OwnWorkload};
 pub use written::{Written, WrittenFaults};

@@ -101,6 +101,14 @@ pub struct Observe {
     /// groups are `key`, `job` and `token`; it needs no other source, and can be combined with every source.
     #[serde(skip_serializing_if = "is_default")]
     pub writes: Option<WritePatterns>,
+    /// With turns: regular expression for the request or the line with which a [turn](turns.md#turns) begins; the
+    /// optional group is `key`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub begins: Option<String>,
+    /// With the shape `once`: regular expression for the line after [the start](turns.md#work-at-the-start). Default:
+    /// the program exits with 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub started: Option<String>,
 }
 
 impl Observe {
@@ -154,6 +162,8 @@ impl Observe {
             port: self.port,
             outlives: self.outlives,
             writes: self.writes.clone(),
+            begins: self.begins.clone(),
+            started: self.started.clone(),
         }
     }
 }

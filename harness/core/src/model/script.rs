@@ -1,8 +1,8 @@
 //! An entry of `[[script]]` and a step of a fault, as files have them.
 use super::variants::{AddedFault, OwnKind};
 use crate::action::{Action, Disk, Proof, Skew, TrafficShape, UnsyncedWrites};
-use crate::added::StepFault;
-use crate::fault::{Grudge, Target};
+use crate::added::{Disturbance, StepFault};
+use crate::fault::{FaultKind, Grudge, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands};
 use crate::point::Point;
 use crate::script::{Condition, Cut, Injection};
@@ -104,6 +104,10 @@ pub(crate) struct ScriptEntry {
     /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub long: bool,
+    /// `answer-is-late`: `kill`, `pause` or `terminate`, which hits the sender [inside its
+    /// lock](steps.md#inside-a-short-lock) and lasts for `lasting`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub then: Option<FaultKind>,
     /// `dns`: `fail` or `timeout`. Default: random.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<DnsFailure>,
@@ -137,7 +141,10 @@ impl ScriptEntry {
     /// Returns the parameters of the fault, if its kind is an added one.
     pub(crate) fn added_fault(&self) -> Result<Option<AddedFault>, &'static str> {
         let disturbance = self.fault.disturbance();
-        if self.long && !disturbance.is_some_and(|it| it.is_hold()) {
+        let stops = |kind| matches!(kind, FaultKind::Kill | FaultKind::Pause | FaultKind::Terminate);
+        if (self.then).is_some_and(|kind| !stops(kind) || self.long || disturbance != Some(Disturbance::LateAnswer)) {
+            return Err("then is only a key of answer-is-late without long: set it to kill, pause or terminate");
+        } else if self.long && !disturbance.is_some_and(|it| it.is_hold()) {
             return Err("long is only a key of request-is-late and answer-is-late");
         } else if let Some(step) = self.step.as_deref().map(str::trim).filter(|it| !it.is_empty()) {
             let only = "step is only a key of crash-at-step, request-is-late, answer-is-late and step-is-unanswered";
@@ -145,6 +152,7 @@ impl ScriptEntry {
                 disturbance: disturbance.ok_or(only)?,
                 step: step.to_string(),
                 long: self.long,
+                then: self.then,
             };
             return match self.requests.or(self.connection) {
                 Some(_) => Err("step selects the request of this fault: remove connection and requests"),

@@ -27,7 +27,7 @@ impl ServerKind {
 
 impl Deploy {
     /// The plan check refuses an invalid entry. The key `nodes` can change the hosts of the only entry.
-    pub(super) fn listed_servers(&self) -> Vec<ServerKind> {
+    pub fn listed_servers(&self) -> Vec<ServerKind> {
         let (mut kinds, mut next) = (Vec::new(), 1);
         for entry in self.server_system.iter().flat_map(|list| list.split(',')) {
             let name = entry.split(['@', ':']).next().unwrap_or_default().to_ascii_lowercase();

@@ -1,6 +1,6 @@
 //! The shape of leadership that a plan describes.
 use super::{Deploy, Observe, has_group};
-use crate::added::{AddedEvent, Column, WriteEvent};
+use crate::added::{AddedEvent, Column, WorkShape, WriteEvent};
 
 /// Maximum number of keys with leaders in one run. Jobs do not count.
 pub const MAX_KEYS: usize = 100_000;
@@ -24,6 +24,23 @@ pub enum LeaderShape {
     Keys(Leaders, Option<Jobs>),
     /// A pool of workers, of which the plan observes only the jobs.
     Pool(Jobs),
+    /// Any replica may work, but one at a time. Each turn counts like the start of a job.
+    Turns(TurnSource, Option<Jobs>),
+    /// Each replica works at its start.
+    Once(Option<Jobs>),
+}
+
+/// What shows that a replica has had a turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TurnSource {
+    /// The line `work` or `job`.
+    Line,
+    /// An accepted write of the pattern at this position.
+    Write(usize),
+    /// A success of the command `load`.
+    Load,
+    /// Only the invariants judge the run.
+    Nothing,
 }
 
 /// The leaders of the cluster, or of one key.
@@ -81,12 +98,20 @@ impl LeaderShape {
             has_rows: deploy.has_column(Column::Job),
             has_schedule: deploy.schedule.is_some(),
         };
+        let turns = match () {
+            () if jobs.has_lines || signal.is_some_and(|it| it.work.is_some()) => TurnSource::Line,
+            () if !deploy.write_patterns().is_empty() => TurnSource::Write(jobs.write.unwrap_or(0)),
+            () if deploy.load.is_some() => TurnSource::Load,
+            () => TurnSource::Nothing,
+        };
         let jobs = (jobs.has_lines || jobs.write.is_some() || jobs.has_rows).then_some(jobs);
         let leaders = Leaders {
             holders: deploy.holders.map_or(1, |holders| holders.get() as usize),
             only_write: !has_signal && deploy.has_work(),
         };
         match jobs {
+            _ if deploy.shape == Some(WorkShape::Turns) => LeaderShape::Turns(turns, jobs),
+            _ if deploy.shape == Some(WorkShape::Once) => LeaderShape::Once(jobs),
             Some(jobs) if !has_signal && !deploy.has_work() => LeaderShape::Pool(jobs),
             _ if signal.map_or(deploy.keys.is_some(), has_keys) => LeaderShape::Keys(leaders, jobs),
             _ => LeaderShape::Cluster(leaders, jobs),
@@ -96,18 +121,34 @@ impl LeaderShape {
     fn leaders(self) -> Option<Leaders> {
         match self {
             LeaderShape::Cluster(leaders, _) | LeaderShape::Keys(leaders, _) => Some(leaders),
-            LeaderShape::Pool(_) => None,
+            LeaderShape::Pool(_) | LeaderShape::Turns(..) | LeaderShape::Once(_) => None,
         }
     }
 
     fn jobs(self) -> Option<Jobs> {
         match self {
             LeaderShape::Cluster(_, jobs) | LeaderShape::Keys(_, jobs) => jobs,
+            LeaderShape::Turns(_, jobs) | LeaderShape::Once(jobs) => jobs,
             LeaderShape::Pool(jobs) => Some(jobs),
         }
     }
 
-    /// Returns `false` for a pool of workers.
+    /// Returns `true` if the replicas take turns.
+    pub fn is_turns(self) -> bool {
+        matches!(self, LeaderShape::Turns(..))
+    }
+
+    /// Returns `true` if the replicas work only at their starts.
+    pub fn is_once(self) -> bool {
+        matches!(self, LeaderShape::Once(_))
+    }
+
+    /// Returns what messages call one unit of the work.
+    pub fn unit(self) -> &'static str {
+        if self.is_turns() { "turn" } else { "job" }
+    }
+
+    /// Returns `false` for a pool of workers, for turns, and for work at the start.
     pub fn has_leaders(self) -> bool {
         self.leaders().is_some()
     }
@@ -137,9 +178,12 @@ impl LeaderShape {
         self.jobs().is_some()
     }
 
-    /// Returns `true` if the log or the writes show when each job ran.
+    /// Returns `true` if the run shows when each job or turn took place.
     pub fn has_job_lines(self) -> bool {
-        self.jobs().is_some_and(|jobs| jobs.has_lines || jobs.write.is_some())
+        match self {
+            LeaderShape::Turns(source, _) => source != TurnSource::Nothing,
+            _ => self.jobs().is_some_and(|jobs| jobs.has_lines || jobs.write.is_some()),
+        }
     }
 
     /// Returns `true` if the log shows the end of each job.
@@ -169,12 +213,17 @@ impl LeaderShape {
 
     /// Returns `true` if the reigns follow from the accepted writes, because the plan has no other signal.
     pub fn follows_writes(self) -> bool {
-        (self.leaders()).map_or(self.starting_write().is_some(), |leaders| leaders.only_write)
+        match self {
+            LeaderShape::Cluster(leaders, _) | LeaderShape::Keys(leaders, _) => leaders.only_write,
+            LeaderShape::Pool(_) => self.starting_write().is_some(),
+            LeaderShape::Turns(source, _) => matches!(source, TurnSource::Write(_)),
+            LeaderShape::Once(_) => false,
+        }
     }
 
     /// Returns `true` if a lack of jobs shows that the system does not work.
     pub fn has_steady_jobs(self) -> bool {
-        self.has_job_lines() && !self.has_schedule()
+        self.has_job_lines() && !self.has_schedule() && !self.is_once()
     }
 
     /// Returns `true` if nothing is judged between two ticks, so that the run skips its waits and needs no speed.
@@ -182,16 +231,26 @@ impl LeaderShape {
         self.has_schedule() && !self.has_leaders()
     }
 
+    /// Returns `false` if a higher speed would save nothing, because the waits are skipped or the programs only start.
+    pub fn gains_by_speed(self) -> bool {
+        !self.skips_waits() && !self.is_once()
+    }
+
     /// Returns `true` if the leaders make no claims, and are known only by their writes.
     pub fn has_only_writers(self) -> bool {
         self.leaders().is_some_and(|leaders| leaders.only_write)
     }
 
-    /// Returns the job whose start `event` shows.
+    /// Returns the job whose start `event` shows. A turn has its job, its key, or the name `""`.
     pub fn started_job(self, event: &AddedEvent) -> Option<&str> {
-        match event {
-            AddedEvent::Job { key, .. } => Some(key.as_str()),
-            AddedEvent::Wrote(write) if self.starting_write() == Some(write.pattern) => write.accepted_job(),
+        match (self, event) {
+            (_, AddedEvent::Job { key, .. }) => Some(key.as_str()),
+            (LeaderShape::Turns(TurnSource::Load, _), AddedEvent::Load { error: None }) => Some(""),
+            (LeaderShape::Turns(source, _), AddedEvent::Wrote(write)) => {
+                let name = write.job.as_deref().or(write.key.as_deref()).unwrap_or_default();
+                (source == TurnSource::Write(write.pattern) && write.is_accepted()).then_some(name)
+            }
+            (_, AddedEvent::Wrote(write)) if self.starting_write() == Some(write.pattern) => write.accepted_job(),
             _ => None,
         }
     }
@@ -214,7 +273,7 @@ impl LeaderShape {
     pub fn leading_hosts(self) -> usize {
         match self {
             LeaderShape::Cluster(leaders, _) => leaders.holders,
-            LeaderShape::Keys(..) | LeaderShape::Pool(_) => usize::MAX,
+            _ => usize::MAX,
         }
     }
 }

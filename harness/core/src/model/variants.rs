@@ -275,6 +275,10 @@ extended_enum! {
         BoundedExpiry = "bounded-expiry" as LeaseDuration,
         /// A leader that has lost its lock steps down before it takes the lock again.
         LockContinuity = "lock-continuity" as LeaseDuration,
+        /// The invariants of the plan hold in the data.
+        Invariants = "invariants" as NoDamage,
+        /// No turn comes much earlier than its period.
+        Period = "period" as ExactlyOnce,
     }
 }
 

@@ -17,7 +17,10 @@ impl Model {
     /// Returns `true` if the writes of different replicas must follow the order of their reigns.
     pub fn orders_writes(&self) -> bool {
         let is_ordered = |pattern: &String| !has_group(pattern, "job") || has_group(pattern, "token");
-        self.shape.holders() == 1 && self.deploy.write_patterns().iter().any(is_ordered)
+        let patterns = self.deploy.write_patterns();
+        // Without reigns, only tokens have an order.
+        let has_order = self.deploy.shape.is_none() || patterns.iter().all(|it| has_group(it, "token"));
+        self.shape.holders() == 1 && has_order && patterns.iter().any(is_ordered)
     }
 
     /// Returns what this plan lacks for the fault of a write.
@@ -59,6 +62,6 @@ impl Model {
         let deploy = &self.deploy;
         let has_data = deploy.effects.is_some() || deploy.workload.is_some() || deploy.has_clients();
         let has_deeds = has_data || deploy.has_work() || self.shape.has_jobs() || deploy.signal_outlives_program();
-        self.subject == Subject::ObservedProgram && !has_deeds
+        self.subject == Subject::ObservedProgram && !has_deeds && deploy.shape.is_none() && deploy.invariants.is_empty()
     }
 }

@@ -286,7 +286,9 @@ impl Serialize for ScheduledFault {
         let fault = self.own_kind();
         let connection = self.connection_table();
         let (step, long) = (self.step_fault()).map_or((None, false), |it| (Some(it.step.clone()), it.long));
-        let entry = with_keys_of_entry!(known => ScriptEntry { fault, connection, requests: None, step, long, cut });
+        let then = self.step_fault().and_then(|it| it.then);
+        let entry =
+            with_keys_of_entry!(known => ScriptEntry { fault, connection, requests: None, step, long, then, cut });
         entry.serialize(serializer)
     }
 }

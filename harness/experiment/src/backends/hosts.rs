@@ -52,7 +52,7 @@ impl Launch<'_> {
 
     fn pacing(&self) -> Option<Pacing> {
         let (plan, timeout) = (self.plan, self.header.failure_timeout());
-        let speed = plan.speed.filter(|_| !plan.shape.skips_waits());
+        let speed = plan.speed.filter(|_| plan.shape.gains_by_speed());
         (speed.and_then(|speed| speed.pacing(timeout)))
             .filter(|it| plan.placement.allows_speed() || !it.is_auto)
             .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
@@ -68,7 +68,8 @@ impl Launch<'_> {
         };
         // The requests of an attached program have real data, and its connections are older than the tap.
         let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement.is_attached();
-        let has_taps = is_survey || !deploy.write_patterns().is_empty() || self.plan.records_steps();
+        let has_patterns = !deploy.write_patterns().is_empty() || deploy.begin_pattern().is_some();
+        let has_taps = is_survey || has_patterns || self.plan.records_steps();
         let hosts = (self.header.hosts.iter()).filter(|host| host.role == role && has_taps);
         hosts.map(|host| host.name).collect()
     }
@@ -135,6 +136,7 @@ impl Launch<'_> {
             stand_in: outside::prepare(self.plan, &self.header.hosts, hosts.as_ref(), &mut processes)?,
             hosts: self.tapped_hosts(),
             patterns: self.plan.deploy.write_patterns().to_vec(),
+            begins: self.plan.deploy.begin_pattern().map(String::from),
             has_steps: self.plan.records_steps(),
         };
         // The hosts of the clients have the role of candidates too.

@@ -20,7 +20,7 @@ pub mod asking {
 use crate::error::Error;
 use crate::harness::Harness;
 use asking::{Hints, Judgement, Pick, Question};
-use inquiry::{Bug, Failover, Finding, Told};
+use inquiry::{Bug, Failover, Finding, Told, Way};
 use runs::Runs;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::model::Model;
@@ -172,6 +172,10 @@ impl Discovery {
         self.finding.kind == Kind::Coordination
     }
 
+    fn way(&self) -> Option<&Way> {
+        self.finding.proven.first()?.way.as_ref()
+    }
+
     /// Returns the time to live of the lock, if the failovers agree with it.
     fn lease(&self) -> Option<Nanos> {
         let best = self.finding.proven.first()?;
@@ -183,6 +187,9 @@ impl Discovery {
     /// quarter, in whole seconds. A lease can be nearly a third old when its holder fails, so a failover can be
     /// shorter.
     pub fn failure_timeout(&self) -> Option<Nanos> {
+        if let Some(way) = self.way() {
+            return Some(way.timeout);
+        }
         let lacks_failover = self.finding.bug.is_some() && self.kill.is_none();
         let known = self.lease().or(lacks_failover.then_some(TIMEOUT_WITHOUT_FAILOVER));
         known.or(self.measured_timeout()).max(self.finding.least_timeout)
@@ -211,6 +218,7 @@ impl Harness {
         let told = Told {
             hints,
             draft: plan::drafted(draft),
+            shape: plan::drafted_shape(draft),
         };
         told.check().map_err(Error::usage_error)?;
         let mut runs = Runs::new(self, draft)?;

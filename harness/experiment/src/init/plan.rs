@@ -1,9 +1,10 @@
 //! Derives the plan of the survey and the plan of a discovery from the draft of the user.
 use super::inquiry::Signal;
 use super::{Discovery, outside};
-use splitbrain_core::added::{Client, WritePatterns};
+use splitbrain_core::added::{Client, WorkShape, WritePatterns};
 use splitbrain_core::model::{Deploy, DeployedProgram, Model, Observe};
 use splitbrain_core::{Nanos, Plan};
+use splitbrain_definitions::observer::staying_after;
 use std::num::NonZeroU32;
 
 /// The setup phase ends after 30 s, unless the recovery time is longer than that.
@@ -53,6 +54,12 @@ pub(super) fn drafted(draft: &Model) -> Observe {
     }
 }
 
+/// Returns the shape of the draft. A program that works on request takes turns.
+pub(super) fn drafted_shape(draft: &Model) -> Option<WorkShape> {
+    let deploy = &draft.deploy;
+    deploy.shape.or(deploy.load.as_ref().map(|_| WorkShape::Turns))
+}
+
 /// Returns the keys of the draft, and those of `found` about which the draft says nothing.
 fn completed(drafted: Observe, mut found: Observe) -> Observe {
     if drafted.is_sampled() {
@@ -100,6 +107,11 @@ pub(super) fn survey(draft: &Model) -> Plan {
         ..Observe::default()
     });
     (deploy.effects, deploy.workload, deploy.keys) = (None, None, None);
+    if deploy.shape.take() == Some(WorkShape::Once) {
+        deploy.candidate.command = staying_after(&deploy.candidate.command);
+    }
+    deploy.period = None;
+    deploy.invariants.clear();
     deploy.promises.clear();
     deploy.outside = outside::of_survey(draft);
     Plan {
@@ -134,10 +146,16 @@ impl Discovery {
                     .idle
                     .take_if(|idle| !signal.writes.is_empty() && Some(*idle) <= timeout);
                 observe.key.clone_from(&signal.key);
+                if let Some(way) = &signal.way {
+                    observe.begins.clone_from(&way.begins);
+                    observe.started = way.started.clone();
+                }
             }
             deploy.holders =
                 NonZeroU32::new(signal.holders as u32).filter(|it| it.get() > 1 && signal.client.is_none());
             deploy.host_ports.clone_from(&signal.ports);
+            deploy.shape = deploy.shape.or(signal.way.as_ref().map(|way| way.shape));
+            deploy.period = deploy.period.or(signal.way.as_ref().and_then(|way| way.period));
             deploy.client = self.client_url().map(|url| {
                 let mut client = Client::default();
                 (client.await_servers, client.url) = (url.contains("{name}").then_some(true), url);

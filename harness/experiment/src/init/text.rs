@@ -4,6 +4,7 @@ use super::inquiry::Signal;
 use super::plan::writes_of;
 use super::{Discovery, outside};
 use crate::plans::plan_text::scale_default_times;
+use splitbrain_core::added::WorkShape;
 use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Nanos, Plan};
@@ -11,8 +12,8 @@ use std::path::Path;
 use toml::{Table, Value};
 
 /// Keys of `observe`, in the order in which a reader needs them.
-const SIGNAL_KEYS: [&str; 9] = [
-    "url", "command", "leader", "epoch", "interval", "elected", "deposed", "work", "idle",
+const SIGNAL_KEYS: [&str; 10] = [
+    "url", "command", "leader", "epoch", "interval", "begins", "elected", "deposed", "work", "idle",
 ];
 const FAULT_KINDS: [&str; 4] = ["partition", "kill", "pause", "terminate"];
 /// The times for a database without a failover, which would otherwise follow from the failure timeout.
@@ -24,12 +25,17 @@ The best evidence is your own resource. This command must print the writer of ea
 command = \"psql -h s1 -U postgres -Atc 'select host from jobs order by id'\"
 If any replica may do the work, but only once for each period or order, print that value instead, and add:
 columns = [\"job\"]";
+const INVARIANTS: &str = "\
+The best evidence is your own data. Each query must return no row (`splitbrain man turns`).
+[deploy.invariants]
+balance = \"SELECT * FROM account WHERE balance < 0\"";
 const MAX_DROPPED: usize = 5;
 
 impl Discovery {
     /// Like [`Discovery::plan_text`], for a decoded plan.
     #[doc(hidden)]
     pub fn plan_text_for(&self, draft: &Model, folder: &Path) -> String {
+        let plan_is_once = self.plan(draft).shape.is_once();
         let mut plan = with_relative_paths(self.plan(draft), folder);
         let (timeout, has_faults) = (plan.deploy.failure_timeout.take(), has_own_faults(draft));
         let role = if self.is_server { "server" } else { "candidate" };
@@ -49,7 +55,7 @@ impl Discovery {
                 "`recovery` is the time in which the work must resume. It allows for a slow start and rare work.",
             );
         }
-        let faults = (!has_faults).then(|| self.random_faults(&mut top, draft));
+        let faults = (!has_faults && !plan_is_once).then(|| self.random_faults(&mut top, draft));
         text.extend(&top);
         if let Some(faults) = faults {
             text.comment(
@@ -71,7 +77,13 @@ impl Discovery {
             text.begin(&["deploy", "client"]);
         }
         self.add_signal(&mut text, if client.is_empty() { &observe } else { &client });
-        if role == "candidate" && client.is_empty() && plan.deploy.effects.is_none() {
+        if self.way().is_some() {
+            text.empty_line();
+            INVARIANTS
+                .lines()
+                .filter(|_| draft.deploy.invariants.is_empty())
+                .for_each(|line| text.comment(line));
+        } else if role == "candidate" && client.is_empty() && plan.deploy.effects.is_none() {
             text.empty_line();
             EFFECTS.lines().for_each(|line| text.comment(line));
         }
@@ -101,7 +113,17 @@ impl Discovery {
             text.set("failure-timeout", &format_exact(timeout).into());
         }
         let revoke = "With this key, the scenario lock-server-forgets lets the server end the lock of the leader.";
+        let shape = match self.way().map(|way| way.shape) {
+            Some(WorkShape::Turns) => {
+                Some("Any replica may work, but one at a time. If only a leader may, remove this.")
+            }
+            Some(WorkShape::Once) => Some("The work happens at the start, and ends."),
+            None => None,
+        };
+        let period = "A turn after less than half of this time is a finding. If that is harmless, remove this.";
         let last = [
+            ("shape", shape),
+            ("period", Some(period)),
             ("outside", Some(outside::COMMENT)),
             ("witness", self.finding.revoking.map(|_| revoke)),
             ("promises", None),
@@ -183,6 +205,7 @@ impl Discovery {
         if let Some((best, others)) = finding.proven.split_first() {
             let (name, is_complete) = (best.describe(), self.partition.is_some() || finding.bug.is_none());
             lines.push(match (&best.lock, finding.failovers.is_empty()) {
+                _ if best.way.is_some() => "The plan takes it as true that the lock must protect this work.".into(),
                 _ if finding.is_selected => "The plan takes it as true that only one replica may do this.".into(),
                 (Some(_), _) if !is_complete => format!("The grants of the lock server have proven {name}."),
                 (_, true) if best.client.is_some() => {
@@ -199,6 +222,9 @@ impl Discovery {
         }
         if table.contains_key("work") && !finding.has_selected_work {
             lines.push("Only leaders logged the line `work`. Remove this key if other replicas may log it too.".into());
+        }
+        if table.contains_key("begins") {
+            lines.push("From `begins` to the work, no other replica may work. It must lie inside the lock.".into());
         }
         if table.contains_key("guessed") {
             let line = "With `guessed`, a log that contradicts these lines gives the verdict unknown. You can keep it.";

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::added::{AddedEvent, SampledRequest, TickStep, WriteEvent};
 use splitbrain_core::deploy::{SYSTEM_NAME, Sighting};
 use splitbrain_core::event::{Process, RunPhase};
-use splitbrain_core::model::{Deploy, Model, TypedEvent, TypedHeader};
+use splitbrain_core::model::{Deploy, Model, OwnGuarantee, TypedEvent, TypedHeader};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, Validity, Verdict};
 use splitbrain_definitions::observer::Replay;
@@ -48,6 +48,10 @@ pub(super) fn calm_part<'a>(events: &'a [Event], hosts: &[Name]) -> Option<&'a [
 /// Returns the verdict of the plan `text`, or `None` if a survey does not record what this plan observes.
 pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) -> Option<Judgement> {
     let (validity, summary) = match decode(text, hosts) {
+        Ok(header) if found.way.as_ref().is_some_and(|way| !way.can_fail) && !has_own_proof(text, &header) => (
+            Validity::Unknown,
+            "nothing shows where a turn begins: add begins to the table observe, or invariants to [deploy]".into(),
+        ),
         Ok(header) => {
             let observe = header.plan.deploy.judged_signal()?;
             let is_own_page = found.field.is_some() && found.key.is_none() && observe.url == found.observe.url;
@@ -66,6 +70,14 @@ pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) 
     })
 }
 
+/// Returns `true` if the draft has given the plan something by which its turns can fail.
+fn has_own_proof(text: &str, header: &TypedHeader) -> bool {
+    let written = plan_file::parse(text).and_then(|plan| Model::decode(&plan));
+    let deploy = &header.plan.deploy;
+    let has_invariants = written.is_ok_and(|plan| !plan.deploy.invariants.is_empty());
+    has_invariants || deploy.period.is_some() || deploy.begin_pattern().is_some() || header.plan.shape.has_jobs()
+}
+
 /// Returns the header of a run that has only the replicas of the plan, so that it needs no file and no server.
 fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
     let written = Model::decode(&plan_file::parse(text)?)?;
@@ -74,7 +86,7 @@ fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
         signal::check_with_keys(
             &observe.released(),
             &observe.further_keys(),
-            written.deploy.effects.is_some(),
+            written.deploy.effects.is_some() || written.deploy.shape.is_some(),
         )?;
         // The recording has no secrets, but a pattern of the draft can.
         let masked = Secrets::from_plan(&written).mask(&toml::to_string(observe).map_err(|it| it.to_string())?);
@@ -85,6 +97,8 @@ fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
         holders: written.deploy.holders,
         promises: written.deploy.promises.clone(),
         schedule: written.deploy.schedule.clone(),
+        shape: written.deploy.shape,
+        period: written.deploy.period,
         ..Deploy::default()
     };
     deploy.server.get_or_insert_default().observe = observe;
@@ -104,7 +118,13 @@ fn summarize(verdicts: &[Verdict], has_claims: bool) -> (Validity, String) {
     use Guarantee::{ExactlyOnce, Exclusion, ExclusiveWork, OrderedEffects};
     let patterns = [ExactlyOnce.name(), SIGNALS];
     let claims = has_claims.then_some(Exclusion.name());
-    let names = [patterns[0], ExclusiveWork.name(), OrderedEffects.name()].into_iter();
+    let names = [
+        patterns[0],
+        ExclusiveWork.name(),
+        OwnGuarantee::Period.name(),
+        OrderedEffects.name(),
+    ]
+    .into_iter();
     let counts = |it: &&Verdict| it.validity != Validity::Unknown || patterns.contains(&it.checker.as_str());
     let found = (names.chain(claims).chain([SIGNALS])).flat_map(|name| verdicts.iter().find(|it| it.checker == name));
     // A pattern that matches nothing explains the other doubts.

@@ -20,6 +20,7 @@ impl RunSteps {
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),
             goals: match (shape.has_leaders(), deploy.has_work()) {
+                _ if shape.is_once() => ["nothing", "the end of each start"],
                 (false, _) => ["the first jobs", "the next job"],
                 (true, true) => [
                     "the first leader",

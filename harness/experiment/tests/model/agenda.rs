@@ -67,6 +67,8 @@ pub struct Agenda {
     pub trigger: Option<Condition>,
     /// Events that the runner has not fetched.
     pub events: VecDeque<WorldEvent>,
+    /// Number of the jobs of a start that the resource has.
+    pub applied: u64,
     tasks: BTreeMap<(Nanos, u64), Task>,
     added: u64,
 }
@@ -81,6 +83,7 @@ impl Agenda {
             skew: 0,
             trigger,
             events: VecDeque::new(),
+            applied: 0,
             tasks: BTreeMap::new(),
             added: 0,
         }

@@ -12,6 +12,9 @@ pub enum Shape {
     Holders,
     /// Each replica has a scheduler, and claims each tick with a lock.
     Jobs,
+    Turns,
+    /// Each replica applies the missing jobs at its start.
+    Once,
 }
 
 /// Declares the mistakes. The first cause is the planted one. The others describe the same program: one that has no
@@ -28,6 +31,8 @@ macro_rules! mistakes {
 const ONE: &[Shape] = &[Shape::OneLeader];
 const LEADERS: &[Shape] = &[Shape::OneLeader, Shape::Keys, Shape::Holders];
 const JOBS: &[Shape] = &[Shape::Jobs];
+const TURNS: &[Shape] = &[Shape::Turns];
+const ONCE: &[Shape] = &[Shape::Once];
 const ALL: &[Shape] = &[Shape::OneLeader, Shape::Keys, Shape::Holders, Shape::Jobs];
 
 mistakes! {
@@ -65,6 +70,9 @@ mistakes! {
     TokenNotChecked ONE ["token-not-checked"],
     JobNotLocked JOBS ["job-not-locked"],
     JobLockTooShort JOBS ["job-lock-too-short"],
+    /// Each replica locks its own name.
+    TurnNotLocked TURNS ["turn-not-locked"],
+    ReadsBeforeLock ONCE ["runs-at-each-start"],
 }
 
 /// How a replica shows that it believes to lead.
@@ -172,6 +180,7 @@ const OF_JOBS: &[&str] = &[
     "scheduler-clock-is-late",
     "scheduler-clock-is-very-late",
 ];
+const OF_STARTS: &[&str] = &["no-fault", "one-starts-late", "all-start-again"];
 const OF_JOB_LINES: &[&str] = &[
     "worker-crashes-in-job",
     "worker-freezes-in-job",
@@ -222,13 +231,41 @@ impl Case {
         };
         case.evidence = case.draw_evidence(dice);
         let own = match (shape, case.evidence.work) {
-            (OneLeader, _) => Vec::new(),
+            (OneLeader | Turns | Once, _) => Vec::new(),
             (Keys | Holders, _) => OF_KEYS.to_vec(),
             (Jobs, Some(Work::Lines)) => [OF_JOBS, OF_JOB_LINES].concat(),
             (Jobs, _) => OF_JOBS.to_vec(),
         };
         case.scenario = dice.pick(&[OF_ALL, &own].concat());
-        if dice.one_in(2) { case.with_occasion() } else { case }
+        let case = if dice.one_in(2) { case.with_occasion() } else { case };
+        if dice.one_in(8) {
+            case.without_leader(dice)
+        } else {
+            case
+        }
+    }
+
+    fn without_leader(mut self, dice: &mut Dice) -> Case {
+        (self.shape, self.mistake, self.scenario) = match dice.one_in(5) {
+            true => (
+                Shape::Once,
+                dice.pick(&[None, Some(Mistake::ReadsBeforeLock)]),
+                dice.pick(OF_STARTS),
+            ),
+            false => {
+                let mistakes = [None, None, Some(Mistake::TurnNotLocked), Some(Mistake::NoExpiry)];
+                (Shape::Turns, dice.pick(&mistakes), dice.pick(OF_ALL))
+            }
+        };
+        (self.evidence.signal, self.evidence.work) = (None, Some(Work::Writes));
+        (self.replicas, self.pace) = (self.replicas.min(3), Nanos::millis(600));
+        (self.has_tokens, self.revokes) = (false, false);
+        self.has_unrelated_fault &= self.shape == Shape::Turns;
+        self
+    }
+
+    pub fn is_leaderless(&self) -> bool {
+        matches!(self.shape, Shape::Turns | Shape::Once)
     }
 
     /// Some mistakes show in few scenarios, which chance would rarely pick.
@@ -247,7 +284,8 @@ impl Case {
     /// Returns the same program in the same scenario, with other sources of evidence.
     pub fn with_other_evidence(self) -> Option<Case> {
         let evidence = self.draw_evidence(&mut Dice(!self.seed));
-        (evidence != self.evidence && !OF_JOB_LINES.contains(&self.scenario)).then_some(Case { evidence, ..self })
+        (evidence != self.evidence && !self.is_leaderless() && !OF_JOB_LINES.contains(&self.scenario))
+            .then_some(Case { evidence, ..self })
     }
 
     fn draw_evidence(&self, dice: &mut Dice) -> Evidence {
@@ -295,6 +333,7 @@ impl Case {
             Shape::Keys => format!("lock:shard:{lock}"),
             Shape::Holders => format!("lock:permit:{lock}"),
             Shape::Jobs => format!("lock:job:{lock}"),
+            Shape::Turns | Shape::Once => format!("lock:account:{lock}"),
         }
     }
 
@@ -322,7 +361,11 @@ impl Case {
         add(is_keyed, &format!("keys = {MAX_KEYS}"));
         add(self.holders() > 1, &format!("holders = {}", self.holders()));
         add(work == Some(Work::Writes), "outside = ['api.test']");
+        add(self.shape == Shape::Turns, "shape = 'turns'");
+        add(self.shape == Shape::Once, "shape = 'once'");
         add(true, "candidate.command = 'replica'\n[deploy.candidate.observe]");
+        add(self.shape == Shape::Turns, "begins = 'GET api.test/invoices'");
+        add(self.shape == Shape::Once, "started = 'serving'");
         let key = if is_keyed { r" (?P<key>\d+)" } else { "" };
         let lines = format!("elected = 'acquired{key}'\ndeposed = 'lost{key}'");
         add(signal == Some(Signal::Lines), &lines);
@@ -337,7 +380,7 @@ impl Case {
             (Shape::Jobs, Some(Work::Lines)) => {
                 "job = 'began (?P<key>\\d+)'\nfinished = 'finished (?P<key>\\d+)'".into()
             }
-            (Shape::Jobs, _) => r"writes = 'POST api.test/invoices (?P<job>\d+)'".into(),
+            (Shape::Jobs | Shape::Once, _) => r"writes = 'POST api.test/invoices (?P<job>\d+)'".into(),
             (_, Some(Work::Lines)) => format!("work = 'billed{key}'"),
             _ => format!("writes = 'POST api.test/invoices{key}{token}'"),
         };

@@ -20,6 +20,8 @@ impl Oracle<'_> {
     pub fn ranges_of(&self, figure: &str) -> Option<Vec<Range>> {
         let has_elections = self.case.shape != Shape::Jobs && self.case.evidence.signal.is_some();
         match figure {
+            "broken turns" => Some(vec![0.0..=self.broken_turns(Nanos::ZERO).count() as f64]),
+            _ if self.case.is_leaderless() => None,
             "failover max" if has_elections => Some(self.failovers()),
             _ => self.range_of(figure).map(|range| vec![range]),
         }

@@ -7,6 +7,7 @@ mod agenda;
 mod case;
 mod dice;
 mod figures;
+mod leaderless;
 mod observer;
 mod oracle;
 mod program;

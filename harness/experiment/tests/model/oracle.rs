@@ -50,6 +50,13 @@ pub fn longest(spans: impl IntoIterator<Item = Span>) -> Nanos {
 impl Oracle<'_> {
     /// Returns the harms that the evidence of the run can show.
     pub fn harms(&self) -> BTreeSet<Harm> {
+        if self.case.is_leaderless() {
+            let shown = self
+                .harms_without_leader()
+                .into_iter()
+                .filter(|(_, is_shown)| *is_shown);
+            return shown.map(|(harm, _)| harm).collect();
+        }
         let (Oracle { case, truth }, evidence) = (*self, self.case.evidence);
         let (shows_work, shows_leaders) = (evidence.work.is_some(), evidence.signal.is_some());
         let (has_witness, has_leaders) = (self.has_witness(), case.shape != Shape::Jobs);
@@ -230,7 +237,7 @@ impl Oracle<'_> {
             .truth
             .work
             .iter()
-            .filter(|it| self.case.shape == Shape::Jobs && counts(it))
+            .filter(|it| matches!(self.case.shape, Shape::Jobs | Shape::Once) && counts(it))
         {
             *jobs.entry(done.key).or_default() += 1;
         }

@@ -4,6 +4,7 @@
 //! each tick with a lock that outlasts the run.
 use crate::agenda::{Agenda, Step, Task};
 use crate::case::{MAX_KEYS, Mistake::*, Shape};
+use crate::leaderless::{self, Worker};
 use crate::observer::{self, Line};
 use crate::server::{Answer, Command, Request};
 use splitbrain_core::Nanos;
@@ -25,6 +26,7 @@ pub enum Input {
     Finish(u64),
     /// A timeout counts as an error.
     Answer(u64, Answer),
+    Leaderless(leaderless::Input),
     Terminate,
     Release,
     Exit,
@@ -64,6 +66,7 @@ pub struct Program {
     /// Number of the connection to the server. An error closes it.
     pub connection: u64,
     pending: Vec<Pending>,
+    worker: Worker,
     requests: u64,
     tick: u64,
     has_failed: bool,
@@ -91,7 +94,10 @@ impl Program {
     /// `before` is the state in which the previous process of the host has ended.
     pub fn boot(before: &Program, agenda: &mut Agenda) -> Program {
         let (mut program, case) = (Program::default(), agenda.case);
-        if case.shape == Shape::Jobs {
+        if case.is_leaderless() {
+            Worker::boot(agenda);
+            return program;
+        } else if case.shape == Shape::Jobs {
             (program.tick, program.seats[0].works) = (agenda.wall_clock().0 / case.pace.0, true);
             program.await_tick(agenda);
             return program;
@@ -115,7 +121,12 @@ impl Program {
     pub fn handle(&mut self, input: Input, agenda: &mut Agenda) {
         let case = agenda.case;
         match input {
-            Input::Campaign(_) | Input::Tick if self.is_stopping => {}
+            Input::Campaign(_) | Input::Tick | Input::Leaderless(leaderless::Input::Ask) if self.is_stopping => {}
+            Input::Leaderless(input) => {
+                if let Some((command, lock)) = self.worker.handle(input, agenda) {
+                    self.send(0, command, lock, agenda);
+                }
+            }
             Input::Campaign(key) => self.campaign(key, agenda),
             Input::Watch(key) => {
                 self.seats[key].has_watch_timer = false;
@@ -201,8 +212,10 @@ impl Program {
             self.has_failed = true;
             self.connection = self.connection.max(request.connection + 1);
         }
-        if self.is_stopping {
+        if self.is_stopping || (case.is_leaderless() && command == Command::Release) {
             return;
+        } else if case.is_leaderless() {
+            return self.worker.on_answer(answer, sent, agenda);
         } else if case.shape == Shape::Jobs {
             self.seats[0].works &= !(case.has(WorkerDies) && self.has_failed);
             if matches!(answer, Answer::Yes(_)) {
@@ -277,7 +290,7 @@ impl Program {
     fn shut_down(&mut self, agenda: &mut Agenda) {
         let case = agenda.case;
         self.is_stopping = true;
-        if case.shape == Shape::Jobs {
+        if case.shape == Shape::Jobs || case.is_leaderless() {
             self.seats[0].works = false;
             return after(agenda, Nanos(case.pace.0 / 2), Input::Exit);
         } else if case.has(EarlyRelease) {

@@ -69,6 +69,9 @@ pub fn of_run(oracle: Oracle, said: &Judgement) -> Vec<Breach> {
 fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
     use Guarantee::*;
     let Oracle { case, truth } = oracle;
+    if case.is_leaderless() {
+        return case.mistake.is_some() && oracle.has_happened_without_leader(violation);
+    }
     let (has_repetition, meets) = (oracle.repeated_jobs(|_| true) > 0, |spans: Vec<Span>| {
         spans
             .iter()
@@ -102,6 +105,7 @@ fn has_happened(oracle: Oracle, violation: &Anomaly) -> bool {
 fn is_true(Oracle { case, truth }: Oracle, cause: &str) -> bool {
     match cause {
         "paused-leader" => truth.states.iter().any(|(_, state)| state.paused != 0),
+        "turn-outlives-lock" => !truth.faults.is_empty(),
         "server-forgets" => truth.forgotten > 0,
         _ => case.causes().contains(&cause),
     }

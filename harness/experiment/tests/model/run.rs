@@ -92,7 +92,7 @@ impl Run {
             title: "",
             partial_line_bytes: 0,
         };
-        let Explanation { causes, doubts } = causes::of_run(&TypedRun {
+        let Explanation { causes, doubts, .. } = causes::of_run(&TypedRun {
             released,
             header,
             events,

@@ -1,6 +1,7 @@
 //! The hosts and the network of a run, as a [`World`] for the real runner. It also keeps the truth.
 use crate::agenda::{Agenda, Process, SERVER, Step, Task, name, number};
 use crate::case::{Case, Mistake, Shape, Work};
+use crate::leaderless;
 use crate::observer::{self, Observer};
 use crate::program::{self, Program, Unit};
 use crate::server::{self, Answer, Request, Server};
@@ -228,7 +229,7 @@ impl Cluster {
             "sent": time - LATENCY,
             "ended": time + LATENCY,
             "key": (case.shape == Shape::Keys).then(|| key.to_string()),
-            "job": (case.shape == Shape::Jobs).then(|| key.to_string()),
+            "job": matches!(case.shape, Shape::Jobs | Shape::Once).then(|| key.to_string()),
             "token": case.has_tokens.then_some(token),
         }))
         .unwrap();
@@ -338,6 +339,7 @@ impl World for Cluster {
     fn submit_operation(&mut self, id: u64, host: Name, op: Op) {
         let step = match op {
             Op::Observe if number(host) != SERVER => Step::Observer(observer::Input::Ask(id)),
+            Op::Campaign => Step::Program(program::Input::Leaderless(leaderless::Input::Start)),
             Op::Run { job: grant } => {
                 self.truth.faults.push(self.agenda.now);
                 Step::Server(server::Input::Revoke { id, grant })

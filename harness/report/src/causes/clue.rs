@@ -111,6 +111,16 @@ pub(crate) enum Fact {
     JobLockLost,
     /// A job ran again after a fault, which may have come after its end.
     JobRepeatedAfterFault,
+    /// Without a fault, several replicas ran a job of their start.
+    JobRanAtEachStart,
+    /// Two short turns overlapped without a fault.
+    TurnsOverlappedInCalm,
+    /// Without a fault, a turn that another one overlapped took about a lease, or more.
+    TurnLongerThanLease,
+    /// A fault held up a turn for most of a lease, and another one overlapped it.
+    TurnOutlivedLock,
+    /// Two turns overlapped after the servers had lost their locks.
+    TurnLockLost,
     /// A job ran again when its local time occurred for the second time.
     JobInRepeatedHour,
     /// No job ran when the local time went forward.
@@ -141,6 +151,8 @@ pub(crate) enum Fact {
     ActedOnLateAnswer,
     /// A host died between a change and its next request, and nobody went on.
     CrashedBetweenSteps,
+    /// A host died after a change of an object for which the others then kept asking, and nobody went on.
+    CrashedInLock,
     /// A request lost its answer, and harm followed.
     HarmedByLostAnswer,
     /// A primary acknowledged writes beside its successor, and they are lost.

@@ -30,7 +30,7 @@ pub(super) struct Reign {
 
 /// A fault, for the time in which it certainly acted.
 pub(super) struct Fault {
-    id: u32,
+    pub id: u32,
     pub from: Nanos,
     pub to: Nanos,
     pub action: Action,
@@ -310,7 +310,8 @@ impl<'a> Course<'a> {
         match (&fault.action, fault.action.cut_links()) {
             (action, _) if action.is_revocation() => Some(Effect::LosesLock),
             (action, _) if action.step_fault().is_some() => {
-                (self.caught_steps.0.get(&fault.id)?.host() == Some(host)).then_some(Effect::Other)
+                let catch = self.caught_steps.0.get(&fault.id)?;
+                (catch.host() == Some(host) && catch.fault.then.is_none()).then_some(Effect::Other)
             }
             (action, Some(_)) if Course::cuts_off(fault, host, self.servers.iter().copied()) => {
                 Some(action.impairment().map_or(Effect::Silence, |_| Effect::Errors))

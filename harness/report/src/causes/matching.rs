@@ -45,6 +45,9 @@ pub struct Explanation {
     /// The evidence that decides no cause.
     #[serde(rename = "possible_causes", skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<Doubt>,
+    /// The requests before the worst anomaly of a single run, unless a cause has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<Sequence>,
 }
 
 /// Returns the causes of the named runs.
@@ -83,7 +86,11 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
     }
     free.retain(|(run, clue)| clue.is_harm && !explained.contains(run));
     let doubts = doubts::of(runs, &free, &shown);
-    Explanation { causes, doubts }
+    Explanation {
+        causes,
+        doubts,
+        sequence: None,
+    }
 }
 
 fn goes_with_limit(fact: Fact) -> bool {

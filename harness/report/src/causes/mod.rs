@@ -28,6 +28,7 @@ mod terms;
 #[cfg(test)]
 mod tests;
 mod ticks;
+mod turns;
 mod vacancies;
 mod writes;
 
@@ -144,6 +145,10 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         return clues;
     }
     let mut clues = match anomaly.guarantee {
+        ExclusiveWork if course.plan.shape.is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
+        // A broken invariant has the cause of the overlap that explains it.
+        NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
+        Recovery if course.plan.shape.is_once() => Vec::new(),
         ExclusiveWork if course.plan.shape.has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
         Exclusion | StepDown | ExclusiveWork if course.plan.shape.has_leaders() => overlaps::clues(course, anomaly),
         ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
@@ -174,7 +179,9 @@ pub fn of_run(run: &TypedRun) -> Explanation {
     if run.verdicts.iter().all(|verdict| verdict.anomalies.is_empty()) {
         return Explanation::default();
     }
-    let mut found = diagnose(&[("", &Reading::of(run))]);
+    let reading = Reading::of(run);
+    let mut found = diagnose(&[("", &reading)]);
+    found.sequence = (reading.sequence).filter(|_| found.causes.iter().all(|cause| cause.sequence.is_none()));
     found.causes.retain(|cause| cause.kind != CauseKind::Advice);
     found.causes.iter_mut().for_each(|cause| cause.rows.clear());
     found.doubts.iter_mut().for_each(|doubt| doubt.rows.clear());

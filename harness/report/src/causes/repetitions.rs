@@ -19,7 +19,11 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         (_, AddedEvent::Wrote(write)) => write.job.as_ref(),
         _ => None,
     };
-    let key = anomaly.evidence.iter().find_map(key_of);
+    // The evidence of an early turn has no job, or two.
+    let mut keys = anomaly.evidence.iter().filter_map(key_of);
+    let key = keys
+        .next()
+        .filter(|key| course.plan.shape.has_jobs() && keys.all(|other| other == *key));
     let Some(key) = key.filter(|_| !course.plan.shape.has_leaders() && course.has_lock()) else {
         return Vec::new();
     };
@@ -93,7 +97,9 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
 
 /// Explains the repetition of a job whose worker no fault has hit.
 fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
-    if is_race(course, first, second) {
+    if course.plan.shape.is_once() {
+        return (first.host != second.host).then_some(Fact::JobRanAtEachStart);
+    } else if is_race(course, first, second) {
         return Some(Fact::JobTakenAtOnce);
     } else if course.faults.iter().all(|fault| fault.from > second.from) {
         let is_running = first.finished.is_some_and(|end| end > second.from);

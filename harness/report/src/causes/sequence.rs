@@ -4,7 +4,8 @@ use super::steps::predecessor;
 use crate::text::truncate_text;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, Disturbance, StepEvent, WriteOutcome};
+use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
 
 const MAX_MESSAGES: usize = 12;
@@ -88,6 +89,13 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
             ..own.clone()
         };
         let (first, last) = match catch.fault.disturbance {
+            _ if catch.fault.then.is_some() => {
+                let stop = catch.fault.then.map_or("", |kind| kind.display_name());
+                (
+                    own.answer.clone(),
+                    note(caught.time, *host, format!("is hit by a {stop}")),
+                )
+            }
             Disturbance::Crash => ("never arrives".into(), note(caught.time, *host, "is killed")),
             Disturbance::LateRequest => ("held".into(), marked(released.time, format!("arrives, {}", own.answer))),
             Disturbance::LateAnswer => ("answer held".into(), marked(released.time, "answer arrives".into())),
@@ -99,6 +107,28 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     messages
 }
 
+/// Returns the begins and the ends of turns among the evidence of `anomaly`.
+fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
+    let events = (anomaly.evidence.iter()).filter_map(|index| course.run.events.get(*index as usize));
+    let message = |event: &TypedEvent| {
+        let (host, added) = event.added()?;
+        let (time, text, answer) = match added {
+            AddedEvent::TurnBegan(begin) => match begin.during {
+                Some((_, answered)) => (answered, begin.text.as_str(), "answered"),
+                None => (event.time, "begins its turn", ""),
+            },
+            AddedEvent::Wrote(write) => (write.ended, write.kind.as_str(), "accepted"),
+            AddedEvent::Job { .. } => (event.time, "works", ""),
+            _ => return None,
+        };
+        Some(Message {
+            answer: answer.into(),
+            ..note(time, host, text)
+        })
+    };
+    events.filter_map(message).collect()
+}
+
 impl Sequence {
     /// Returns `None` if no request is known to matter.
     pub(super) fn of(course: &Course, anomaly: &Anomaly) -> Option<Sequence> {
@@ -108,6 +138,9 @@ impl Sequence {
             let since = first.unwrap_or(anomaly.from - course.notice());
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
+        if course.plan.shape.is_turns() && anomaly.guarantee == Guarantee::ExclusiveWork {
+            messages.extend(turns(course, anomaly));
+        }
         let mut wins = Vec::new();
         for reign in &course.reigns {
             let is_rival = anomaly.hosts.contains(&reign.host) && reign.from <= anomaly.from + SLACK;
@@ -124,7 +157,10 @@ impl Sequence {
             .iter()
             .filter(|_| anomaly.guarantee == Guarantee::ExactlyOnce);
         let jobs = jobs.filter(|job| times.contains(&job.from));
-        wins.extend(jobs.map(|job| (job.host, job.from, format!("runs the job {}", job.key))));
+        wins.extend(jobs.map(|job| match job.key.as_str() {
+            "" => (job.host, job.from, "takes its turn".into()),
+            key => (job.host, job.from, format!("runs the job {key}")),
+        }));
         for (host, time, text) in wins {
             messages.extend(requests_before(course, host, time));
             messages.push(note(time, host, text));

@@ -6,7 +6,8 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, SLACK};
 use splitbrain_analysis::steps::StepCatch;
 use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
-use splitbrain_core::{Anomaly, Guarantee, Name};
+use splitbrain_core::{Anomaly, FaultKind, Guarantee, Name, Nanos};
+use std::collections::BTreeSet;
 
 /// Returns the request on which `request` rests: the latest read of its object, or else the one directly before it.
 pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEvent) -> Option<&'a StepEvent> {
@@ -18,6 +19,16 @@ pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEven
     check.or_else(|| recent.next())
 }
 
+/// Returns the latest change of `host` up to `request` on an object for which the others still asked at the end.
+fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &Anomaly) -> Option<&'a StepEvent> {
+    let late = anomaly.from + Nanos((anomaly.to - anomaly.from).0 / 2);
+    let asked = course.steps.values().flatten().filter(|it| it.sent >= late);
+    let asked = BTreeSet::from_iter(asked.map(StepEvent::object));
+    let own = course.steps.get(&host)?.iter().filter(|it| it.sent <= request.sent);
+    let mut changes = own.filter(|it| !it.reads && !it.is_work && !it.is_commit() && it.outcome == WriteOutcome::Ok);
+    changes.rfind(|it| asked.contains(it.object()))
+}
+
 /// Returns `None` for an anomaly that no disturbance explains.
 pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     (course.caught_steps.0.values()).find_map(|catch| of_catch(course, catch, anomaly))
@@ -27,6 +38,9 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     use Guarantee::*;
     let ((host, caught, request), released) = (catch.caught.as_ref()?, catch.released?.time);
     let (is_own, rival) = (anomaly.hosts.contains(host), catch.passed.map(|(rival, _)| rival));
+    // The turn of a rival can wait for the rows of the held one.
+    let other = anomaly.hosts.iter().copied().find(|other| other != host);
+    let rival = rival.or(other.filter(|_| course.plan.shape.is_turns()));
     let is_vacancy = matches!(anomaly.guarantee, Recovery | Progress) && caught.time <= anomaly.to;
     let soon = released - SLACK..=released + course.lease;
     // The first run of a job can be older than the hold.
@@ -38,11 +52,16 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         ExactlyOnce => soon.contains(&anomaly.to),
         _ => false,
     };
-    let earlier = predecessor(course, *host, request);
+    let is_ended = catch.fault.stop().is_some_and(|kind| kind != FaultKind::Pause);
+    let is_in_lock = is_ended && (catch.fault.then.is_some() || course.plan.shape.is_once());
+    let lock = kept_lock(course, *host, request, anomaly).filter(|_| is_vacancy && is_in_lock);
+    let earlier = lock.or(predecessor(course, *host, request));
     let is_refused = request.outcome == WriteOutcome::Fail;
     // Such a lock stays, whatever its holder assumes.
     let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
     let fact = match catch.fault.disturbance {
+        _ if lock.is_some() && !super::grants::all_expire(course) => Fact::CrashedInLock,
+        _ if catch.fault.then.is_some() => return None,
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
         _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,

@@ -179,7 +179,8 @@ fn without_jobs(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
             let start = course.start_of(host, anomaly.to);
             fault.from < start && start.max(fault.from + course.lease) + course.notice() <= anomaly.to
         };
-        let mut killed = (course.candidates()).filter(|host| course.effect(fault, *host) == Some(Effect::Killed));
+        let mut killed = (course.candidates())
+            .filter(|host| matches!(course.effect(fault, *host), Some(Effect::Killed | Effect::Terminated)));
         last.from < fault.from && killed.any(is_back)
     };
     if let Some(crash) = course

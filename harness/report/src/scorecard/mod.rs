@@ -277,7 +277,7 @@ impl Scorecard {
         let readings = Vec::from_iter(self.rows.iter().zip(readings).map(charged));
         let mut runs = Vec::from_iter(self.rows.iter().zip(&readings));
         runs.sort_by_key(|(row, _)| Reverse((row.fails, row.seen())));
-        let Explanation { mut causes, doubts } = diagnose(&Vec::from_iter(
+        let Explanation { mut causes, doubts, .. } = diagnose(&Vec::from_iter(
             runs.iter().map(|(row, it)| (row.scenario.as_str(), *it)),
         ));
         causes.sort_by_key(|cause| {

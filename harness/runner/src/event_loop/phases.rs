@@ -41,8 +41,10 @@ impl Loop<'_> {
     }
 
     pub(super) fn has_first_leader(&self) -> bool {
+        let shape = self.state.holders.shape();
         // A candidate of the protocol can report only the reigns of its keys.
-        self.state.view.has_leader() || (self.state.holders.shape().is_keyed() && self.state.holders.elections() > 0)
+        let has_leader = self.state.view.has_leader() || (shape.is_keyed() && self.state.holders.elections() > 0);
+        (has_leader || shape.is_once()) && self.requests.load_failure().is_none()
     }
 
     /// Explains why the setup phase has timed out.
@@ -62,8 +64,17 @@ impl Loop<'_> {
                 cause.unwrap_or_default()
             );
         }
+        if let Some(why) = self.requests.load_failure() {
+            return format!(
+                "the command load never succeeded within {limit} ({why}): correct it, and check that the program \
+                 listens on the address of its host"
+            );
+        }
         match self.state.hosts_without_status().join(", ").as_str() {
             "" if self.writers.is_some() => format!("no request that matches writes was accepted within {limit}"),
+            "" if self.state.holders.shape().is_turns() => {
+                format!("no turn took place within {limit}: for rare turns, set period in [deploy]")
+            }
             "" if !self.state.holders.shape().has_leaders() => {
                 format!(
                     "no job ran within {limit}: for rare jobs, set schedule in [deploy], or increase the option \
@@ -95,6 +106,7 @@ impl Loop<'_> {
         self.is_prolonged |= self.pace.as_mut().is_some_and(|pace| pace.prolongs_setup(now));
         self.is_prolonged |= (self.revocations.as_mut()).is_some_and(|it| it.prolongs_setup(now, &self.state.view));
         self.is_prolonged = self.is_prolonged || self.calendar.as_mut().is_some_and(|it| it.prolongs_recovery(now));
+        self.is_prolonged = self.is_prolonged || self.awaits_invariants(next, now);
         if !self.is_prolonged {
             self.enter(next);
         }
@@ -128,6 +140,7 @@ impl Loop<'_> {
             RunPhase::Setup if (self.has_first_leader() || is_served()) && self.state.hosts_not_ready().is_empty() => {
                 return self.enter_unless_prolonged(RunPhase::Faults, now);
             }
+            RunPhase::Setup if self.requests.is_checking(now) => return false,
             RunPhase::Setup if over => {
                 if self.extend_setup() {
                     return false;

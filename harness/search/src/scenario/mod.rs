@@ -58,6 +58,8 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "standby-crashes",
     "standby-is-redeployed",
     "all-start-at-once",
+    "one-starts-late",
+    "all-start-again",
     "worker-crashes-in-job",
     "worker-freezes-in-job",
     "worker-is-isolated-in-job",
@@ -157,6 +159,8 @@ enum Shape {
     Writes,
     /// The plan says when its job is due.
     Schedules,
+    /// The replicas work only at their starts.
+    Starts,
 }
 
 impl Scenario {

@@ -3,7 +3,7 @@ use super::times::Times;
 use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
-use splitbrain_core::added::{LockServer, WriteFault};
+use splitbrain_core::added::{DONE_LINE, LockServer, WriteFault};
 use splitbrain_core::fault::Target;
 use splitbrain_core::model::{Model, Placement, Subject, TypedHeader};
 use splitbrain_core::script::ScheduledFault;
@@ -21,6 +21,8 @@ const OTHER_SERVERS: &str = "other-servers";
 const EACH_PROCESS: &str = "process:*@leader";
 /// Value of the key `when` for the start of a job.
 const JOB: &str = "job";
+/// Value of the key `when` for the moment at which all replicas have got through their starts.
+const STARTED: &str = "started";
 /// Value of the key `clocks` for the clocks with which the servers measure leases.
 const LEASE_CLOCKS: &str = "of-leases";
 /// Servers that keep times of the wall clock. Others may use the monotonic clock, which only a restart can set back.
@@ -28,8 +30,6 @@ const WALL_CLOCK_SERVERS: [&str; 6] = ["redis", "valkey", "postgres", "mysql", "
 const SERVERS_WITHOUT_HTTP: [&str; 5] = ["redis", "postgres", "zookeeper", "mariadb", "mongodb"];
 /// A system without a bound for the step-down would otherwise wait for its whole recovery time.
 const MAX_NOTICE: Nanos = Nanos::secs(60);
-/// The default grace period of a pod.
-const GRACE: Nanos = Nanos::secs(30);
 
 /// Servers that run the same program.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +62,8 @@ pub struct Stage {
     shapes: Vec<Shape>,
     /// Pattern of the line at the start of a job.
     job_line: Option<String>,
+    /// The key `started`.
+    started_line: Option<String>,
     /// Name or command of the servers, if the plan starts them.
     server_program: String,
     /// Whether the roles are kinds of built-in servers, which send nothing to each other.
@@ -104,7 +106,8 @@ impl Stage {
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
         let can_revoke = server.is_some_and(|it| it != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
         let shapes = [
-            (Shape::Jobs, shape.has_job_lines()),
+            (Shape::Jobs, shape.has_jobs() && shape.has_job_lines()),
+            (Shape::Starts, shape.is_once()),
             (Shape::Schedules, shape.has_schedule()),
             (Shape::Keys, shape.has_leaders() && !shape.is_single()),
             (Shape::Clients, deploy.has_clients()),
@@ -119,6 +122,7 @@ impl Stage {
                 .filter_map(|(shape, has)| has.then_some(shape))
                 .collect(),
             job_line: deploy.judged_signal().and_then(|signal| signal.job.clone()),
+            started_line: deploy.judged_signal().and_then(|signal| signal.started.clone()),
             server_program: built_in.or(command).unwrap_or_default(),
             has_separate_roles,
             can_revoke,
@@ -127,7 +131,7 @@ impl Stage {
                 .collect(),
             step_obstacle: plan.obstacle_to_steps(),
             is_observed: plan.subject == Subject::ObservedProgram,
-            grace: (plan.placement != Placement::Simulator).then(|| deploy.grace.unwrap_or(GRACE)),
+            grace: (plan.placement != Placement::Simulator).then(|| deploy.grace_period()),
             receiver: plan.receiver(&header.hosts),
             timeout,
             notice: (timeout + Nanos::secs(1)).max(step_down.unwrap_or_default().min(MAX_NOTICE)),
@@ -166,8 +170,10 @@ impl Stage {
                 Shape::Clients,
                 Shape::Writes,
                 Shape::Schedules,
+                Shape::Starts,
             ],
             job_line: Some("job".into()),
+            started_line: None,
             server_program: String::new(),
             has_separate_roles: false,
             can_revoke: false,
@@ -209,7 +215,7 @@ pub struct Case {
     pub name: String,
     /// The scenario.
     pub scenario: Scenario,
-    /// Whether the case would not get its tick in a run with other cases.
+    /// Whether the case would not get its tick or its fresh data in a run with other cases.
     #[doc(hidden)]
     pub needs_own_run: bool,
     servers: Option<String>,
@@ -257,7 +263,10 @@ impl Scenario {
     /// Returns `true` if the scenario is only for another kind of system.
     #[doc(hidden)]
     pub fn is_foreign(&self, stage: &Stage) -> bool {
-        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape)) || (self.has_steps() && !stage.is_observed)
+        let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_calm() || self.has_steps();
+        self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
+            || (self.has_steps() && !stage.is_observed)
+            || (stage.shapes.contains(&Shape::Starts) && !acts_in_start)
     }
 
     /// Returns `true` if the scenario injects a fault.
@@ -279,10 +288,11 @@ impl Scenario {
     pub fn cases(&self, stage: &Stage) -> Result<Vec<Case>, ScenarioError> {
         if stage.can_revoke && !self.with_witness.is_empty() {
             return self.for_witness().cases(stage);
-        } else if let Some(shape) = self.only_for.filter(|_| self.is_foreign(stage)) {
+        } else if let Some(shape) = self.only_for.filter(|shape| !stage.shapes.contains(shape)) {
             return Err(ScenarioError::Needs(match shape {
                 Shape::Jobs => "the key job in the table observe",
                 Shape::Schedules => "the key schedule in [deploy]",
+                Shape::Starts => "shape = \"once\" in [deploy]",
                 Shape::Keys => "keys or several holders",
                 Shape::Clients => "the table [deploy.client]",
                 Shape::Writes => "the key writes in the table observe",
@@ -336,7 +346,8 @@ impl Scenario {
             }));
         }
         let places_tick = self.tick.is_some() || self.time_change.is_some();
-        let needs_own_run = stage.shapes.contains(&Shape::Schedules) && (places_tick || !stage.skips_waits);
+        let needs_own_run = stage.shapes.contains(&Shape::Starts)
+            || (stage.shapes.contains(&Shape::Schedules) && (places_tick || !stage.skips_waits));
         let mut cases = Vec::new();
         for (first, second) in &roles {
             let [servers, other_servers] = [first, second].map(|role| role.map(|role| role.name.clone()));
@@ -415,6 +426,7 @@ impl Case {
     fn script(&self, stage: &Stage, times: &Times, rng: &mut Rng) -> Result<Vec<ScheduledFault>, ScenarioError> {
         // The leader needs time to work. The random part lets a fault meet each phase of its renewals.
         let wait = scale(stage.timeout, 0.3).min(Nanos::secs(2)) + scale(stage.timeout, rng.random_range(0.0..0.34));
+        let wait = wait * u64::from(!stage.shapes.contains(&Shape::Starts));
         let fault = |(index, entry): (usize, &Table)| {
             let mut entry = entry.clone();
             times.apply(&mut entry)?;
@@ -475,6 +487,14 @@ impl Case {
                 line.ok_or(ScenarioError::Needs("the key job in the table observe"))?
             )
             .into();
+        }
+        if entry.get("when").and_then(Value::as_str) == Some(STARTED) {
+            let own = stage.started_line.iter().map(|line| format!("|{line}"));
+            entry.insert(
+                "when".into(),
+                format!("log:{DONE_LINE}{}", String::from_iter(own)).into(),
+            );
+            entry.insert("nth".into(), (stage.candidates.len() as i64).into());
         }
         let clocks = entry.get_mut("clock").and_then(|clock| clock.get_mut("clocks"));
         if let Some(clocks) = clocks.filter(|clocks| clocks.as_str() == Some(LEASE_CLOCKS)) {

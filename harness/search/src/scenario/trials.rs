@@ -3,6 +3,7 @@
 //! The name of a trial says all about it, so `run --scenario` repeats one without learning the steps again.
 use super::Scenario;
 use splitbrain_analysis::steps::{Learned, Seen, Situation};
+use splitbrain_core::FaultKind;
 use splitbrain_core::added::{Disturbance, StepFault};
 use toml::{Table, Value, toml};
 
@@ -10,6 +11,21 @@ use toml::{Table, Value, toml};
 pub const STEPS: &str = "steps";
 /// Follows the disturbance in the name of a long hold.
 const LONG: &str = "-long";
+
+/// The names of the trials that stop a worker inside its lock, each with its fault and what this does.
+const IN_LOCK: [(&str, FaultKind, &str); 3] = [
+    ("crash-in-lock", FaultKind::Kill, "is killed at the answer to"),
+    (
+        "freeze-in-lock",
+        FaultKind::Pause,
+        "stops for longer than its lease at the answer to",
+    ),
+    (
+        "redeploy-in-lock",
+        FaultKind::Terminate,
+        "gets SIGTERM at the answer to",
+    ),
+];
 
 /// One step in one situation, with one disturbance.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,11 +37,18 @@ pub struct Trial {
 impl Trial {
     /// Returns the disturbance, and whether its hold is long, as one word.
     pub fn action(&self) -> String {
-        format!(
-            "{}{}",
-            self.fault.disturbance.name(),
-            if self.fault.long { LONG } else { "" }
-        )
+        match self.in_lock() {
+            Some((name, ..)) => name.into(),
+            None => format!(
+                "{}{}",
+                self.fault.disturbance.name(),
+                if self.fault.long { LONG } else { "" }
+            ),
+        }
+    }
+
+    fn in_lock(&self) -> Option<(&'static str, FaultKind, &'static str)> {
+        IN_LOCK.into_iter().find(|(_, kind, _)| self.fault.then == Some(*kind))
     }
 
     /// Returns a name such as `steps/shutdown/request-is-late/DEL lease`.
@@ -43,7 +66,14 @@ impl Trial {
         let [STEPS, situation, action, step] = Vec::from_iter(name.trim().splitn(4, '/'))[..] else {
             return None;
         };
-        let disturbance: Disturbance = action.strip_suffix(LONG).unwrap_or(action).parse().ok()?;
+        let then = IN_LOCK
+            .iter()
+            .find(|(name, ..)| *name == action)
+            .map(|(_, kind, _)| *kind);
+        let disturbance = match then {
+            Some(_) => Disturbance::LateAnswer,
+            None => action.strip_suffix(LONG).unwrap_or(action).parse().ok()?,
+        };
         let (long, step) = (action.ends_with(LONG), step.to_string());
         (!step.is_empty() && (!long || disturbance.is_hold())).then_some(Trial {
             situation: Situation::ALL.into_iter().find(|it| it.name() == situation)?,
@@ -51,6 +81,7 @@ impl Trial {
                 disturbance,
                 step,
                 long,
+                then,
             },
         })
     }
@@ -61,7 +92,7 @@ impl Trial {
             Situation::Takeover => "leader-crashes",
             Situation::Shutdown => "leader-is-redeployed",
             Situation::Start => "all-start-at-once",
-            Situation::Holding | Situation::Job => "no-fault",
+            Situation::Holding | Situation::Job | Situation::FirstStart => "no-fault",
         }
     }
 
@@ -71,17 +102,18 @@ impl Trial {
             disturbance,
             step,
             long,
+            then,
         } = self.fault.clone();
         let (target, when) = match self.situation {
             Situation::Takeover => ("standbys", "in a takeover"),
             Situation::Holding => ("leader", "while it leads"),
             Situation::Shutdown => ("leader", "at its shutdown"),
             Situation::Job => ("candidates", "at its work"),
-            Situation::Start => ("candidates", "at its start"),
+            Situation::Start | Situation::FirstStart => ("candidates", "at its start"),
         };
         let lasting = match (self.situation, long) {
             (_, true) => "N + 2T",
-            (Situation::Job, _) if disturbance.is_hold() => "0.5T",
+            (Situation::Job, _) if disturbance.is_hold() && then.is_none() => "0.5T",
             // The request can be that of a standby that waits for the lease to end.
             (Situation::Takeover, _) if disturbance.is_hold() => "3T + 1s",
             _ => "2T + 1s",
@@ -92,13 +124,15 @@ impl Trial {
             Disturbance::LateAnswer => "has to wait for the answer to",
             Disturbance::NoAnswer => "gets no answer to",
         };
+        let what = self.in_lock().map_or(what, |(.., what)| what);
         let (incident, fault) = (format!("A replica {what} {step} {when}."), disturbance.name());
-        let own = toml! { fault = fault step = step long = long target = target lasting = lasting };
+        let mut own = toml! { fault = fault step = step long = long target = target lasting = lasting };
+        own.extend(then.map(|kind| ("then".into(), kind.name().into())));
         let provocation = match self.situation {
             Situation::Takeover => Some(toml! { fault = "kill" target = "leader" lasting = "3T + 1s" }),
             Situation::Shutdown => Some(toml! { fault = "terminate" target = "leader" lasting = "2T + 2s" }),
             Situation::Start => Some(toml! { fault = "kill" target = "candidates" lasting = "1.2T + 0.5s" }),
-            Situation::Holding | Situation::Job => None,
+            Situation::Holding | Situation::Job | Situation::FirstStart => None,
         };
         let script = Vec::from_iter([own].into_iter().chain(provocation).map(Value::Table));
         let file: Table = toml! { incident = incident script = script };
@@ -109,11 +143,50 @@ impl Trial {
     }
 }
 
+/// Like [`rank`], for a start with fresh data. It has no routine, so a crash can matter at each step.
+fn rank_in_first_start(seen: &Seen, disturbance: Disturbance, long: bool) -> Option<u32> {
+    use Disturbance::*;
+    let own = match disturbance {
+        _ if long => return None,
+        Crash if seen.is_work => 0,
+        LateAnswer if !seen.changes && seen.reads_work => 0,
+        LateRequest if seen.changes && !seen.is_work => 1,
+        Crash if seen.changes => 1,
+        LateAnswer if !seen.changes => 3,
+        NoAnswer if seen.changes && !seen.in_transaction => 4,
+        Crash => 5,
+        _ => return None,
+    };
+    Some(own)
+}
+
+/// Returns the trials that stop a worker between the last request before its work and the work itself.
+fn trials_in_lock(learned: &Learned) -> Vec<Trial> {
+    let steps = learned
+        .steps
+        .iter()
+        .filter(|((situation, _), seen)| *situation == Situation::Job && seen.leads_to_work > 1);
+    let last = steps.max_by_key(|(_, seen)| seen.leads_to_work);
+    let trials = last.into_iter().flat_map(|((situation, step), _)| {
+        IN_LOCK.map(|(_, kind, _)| Trial {
+            situation: *situation,
+            fault: StepFault {
+                disturbance: Disturbance::LateAnswer,
+                step: step.clone(),
+                long: false,
+                then: Some(kind),
+            },
+        })
+    });
+    trials.collect()
+}
+
 /// Returns how late a trial comes, or `None` if it could show nothing that other rows do not.
 fn rank(seen: &Seen, situation: Situation, disturbance: Disturbance, long: bool) -> Option<u32> {
     use {Disturbance::*, Situation::*};
     let usually = |count: u64| count * 2 > seen.count;
     let own = match disturbance {
+        _ if situation == FirstStart => return rank_in_first_start(seen, disturbance, long),
         // The scenarios of writes disturb the work of a leader.
         _ if seen.is_work && (situation != Job || disturbance != LateRequest || long) => return None,
         LateRequest if long && seen.changes => 7,
@@ -154,6 +227,7 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
                 disturbance,
                 step,
                 long,
+                then: None,
             };
             // Among equals, a rare request is more likely that of a lock than one of a poll.
             let place = rank(seen, situation, disturbance, long).map(|rank| (rank, seen.count));
@@ -161,7 +235,8 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
         }
     }
     all.sort_by_key(|(place, _)| *place);
-    all.into_iter().map(|(_, trial)| trial).collect()
+    let others = all.into_iter().map(|(_, trial)| trial);
+    trials_in_lock(learned).into_iter().chain(others).collect()
 }
 
 #[cfg(test)]

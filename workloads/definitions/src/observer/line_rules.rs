@@ -5,10 +5,11 @@ use super::key_lines::KeyLines;
 use super::leadership::{Leadership, shortened};
 use super::survey::LineSurvey;
 use crate::signal::jobs::JobPatterns;
+use crate::signal::turns::TurnPatterns;
 use crate::signal::{LinePatterns, LineSignals, NearestLines, line_shape};
 use anyhow::Result;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::added::machines::UNIT_ENDED_LINE;
+use splitbrain_core::added::{AddedEvent, TurnBegin, WorkShape};
 use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::{Epoch, Nanos};
 use std::collections::HashSet;
@@ -57,6 +58,7 @@ pub(super) struct LineRules {
     survey: Option<LineSurvey>,
     keys: Option<KeyLines>,
     jobs: Option<JobReader>,
+    turns: TurnPatterns,
     /// Ticks for which a job makes its host count as a leader. `Some` only for a pool of workers.
     busy: Option<u64>,
     /// Whether the lines that resemble `job` are reported in the place of `work`.
@@ -69,6 +71,11 @@ pub(super) struct LineRules {
 
 impl LineRules {
     pub fn new(observe: &Observe, added: &KeySettings, length: Tick) -> Result<LineRules> {
+        let (observe, added) = (&mut observe.clone(), &mut added.clone());
+        // The line of a turn is read like that of a job.
+        if let Some(line) = observe.work.take_if(|_| added.shape == Some(WorkShape::Turns)) {
+            added.observe.job = Some(line);
+        }
         let keys = [
             (SignalKey::Elected, observe.elected.as_deref()),
             // Without the key, the nearest lines help to write it.
@@ -96,6 +103,7 @@ impl LineRules {
             idle,
             keys: added.is_keyed.then(|| KeyLines::new(idle, length.count(WORK_GAP))),
             jobs: (JobPatterns::new(&added.observe).map_err(anyhow::Error::msg)?).map(JobReader::new),
+            turns: TurnPatterns::new(&added.observe).map_err(anyhow::Error::msg)?,
             busy: added.is_pool.then_some(busy),
             is_job_the_work: observe.work.is_none(),
             is_guessed: added.observe.guessed && observe.elected.is_some(),
@@ -172,6 +180,12 @@ impl LineRules {
                 leadership.follow("the program has ended");
             }
             return;
+        }
+        if let Some(key) = self.turns.begin_in(line) {
+            let (key, text, during) = (key.map(shortened), shortened(line), None);
+            leadership.report(AddedEvent::TurnBegan(TurnBegin { key, text, during }));
+        } else if self.turns.completes_start(line) {
+            leadership.report(AddedEvent::StartCompleted { line: shortened(line) });
         }
         let signals = self.patterns.read(line);
         let is_job = (self.jobs.as_mut()).is_some_and(|jobs| jobs.read_line(line, self.tick, leadership));

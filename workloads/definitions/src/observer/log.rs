@@ -7,6 +7,7 @@ use super::leadership::Leadership;
 use super::line_rules::{LineRules, Tick};
 use crate::signal::without_escape_sequences;
 use anyhow::{Context, Result};
+use splitbrain_core::added::DONE_LINE;
 use splitbrain_core::added::machines::UNIT_ENDED_LINE;
 use splitbrain_core::deploy::Observe;
 use splitbrain_frame::log_stream::{LogFile, OutputPipe};
@@ -89,9 +90,11 @@ impl LogReader {
         for line in String::from_utf8_lossy(&bytes[start..]).lines() {
             self.rules.read_line(&without_escape_sequences(line), leadership);
         }
-        // Beside a log file, the pipe only shows the end of a unit.
-        if String::from_utf8_lossy(&bytes[..start]).contains(UNIT_ENDED_LINE) {
-            self.rules.read_line(UNIT_ENDED_LINE, leadership);
+        // Beside a log file, the pipe only shows the end of the program.
+        for end in [UNIT_ENDED_LINE, DONE_LINE] {
+            if String::from_utf8_lossy(&bytes[..start]).contains(end) {
+                self.rules.read_line(end, leadership);
+            }
         }
         Ok(bytes.len())
     }

@@ -18,12 +18,14 @@
 mod address;
 mod command_driver;
 mod commands;
+mod invariants;
 mod jobs;
 mod key_lines;
 mod leadership;
 mod leases;
 mod line_rules;
 mod listeners;
+mod load;
 mod log;
 mod pages;
 mod ports;
@@ -51,12 +53,13 @@ use command_driver::CommandDriver;
 use commands::Commands;
 use leadership::{Leadership, shortened};
 use line_rules::Tick;
+use load::Load;
 use log::{LogReader, TICK};
 use ports::PortSurvey;
 use sampler::Sampler;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::added::machines::HOSTNAMES_VARIABLE;
-use splitbrain_core::added::{Column, ObserveKeys};
+use splitbrain_core::added::{AddedEvent, Column, DONE_LINE, InvariantKeys, ObserveKeys, WorkShape};
 use splitbrain_core::deploy::{Observe, WorkloadCommands};
 use splitbrain_core::model::Model;
 use splitbrain_core::wire::CandidateLine;
@@ -117,6 +120,19 @@ if preload=$(stdbuf -oL printenv LD_PRELOAD 2>/dev/null); then export LD_PRELOAD
     )
 }
 
+/// Returns shell code that runs `script`, and stays if it exits with 0 by itself. Its host then counts as healthy.
+#[doc(hidden)]
+pub fn staying_after(script: &str) -> String {
+    format!(
+        r#"trap 'terminated=1' TERM
+(
+{script}
+)
+status=$?; [ "$status$terminated" = 0 ] || exit "$status"
+trap - TERM; printf '\n%s\n' '{DONE_LINE}'; exec sleep 2000000000"#
+    )
+}
+
 /// Settings of the observer on one host. The observer has the working directory and the variables of the program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -166,6 +182,11 @@ pub struct AllSettings {
     pub patience: u32,
     /// Time between two samples while the runner asks rarely.
     pub calm_sampling: Option<Nanos>,
+    /// The command `load`, if this host is a replica.
+    pub load: Option<String>,
+    /// The invariants that this host checks.
+    #[serde(default)]
+    pub invariants: Vec<(String, InvariantKeys)>,
 }
 
 /// Says which ports a survey may ask, and at which address.
@@ -189,6 +210,7 @@ pub struct KeySettings {
     pub is_keyed: bool,
     /// Whether the hosts have jobs, but no leaders.
     pub is_pool: bool,
+    pub shape: Option<WorkShape>,
 }
 
 impl KeySettings {
@@ -197,6 +219,7 @@ impl KeySettings {
         let signal = plan.deploy.judged_signal().filter(|_| is_judged);
         KeySettings {
             observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
+            shape: plan.deploy.shape.filter(|_| is_judged),
             is_keyed: is_judged && plan.shape.is_keyed(),
             is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
             columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
@@ -231,6 +254,8 @@ struct ProgramObserver {
     writer: ProtocolWriter,
     leadership: Leadership,
     commands: Commands,
+    load: Option<Load>,
+    invariants: Vec<(String, InvariantKeys)>,
     /// `None` until the program starts.
     log: RefCell<Option<LogReader>>,
     /// The pipe of `log`.
@@ -267,6 +292,8 @@ impl ProgramObserver {
                 election_logger()
             }),
             commands: Commands::new(&settings, keys.columns.clone())?,
+            load: (all.load).map(|command| Load::new(settings.addresses.expand(&command, settings.host))),
+            invariants: all.invariants,
             settings,
             keys,
             survey: all.survey,
@@ -326,6 +353,8 @@ impl ProgramObserver {
         let mut gate = None;
         for step in &self.settings.steps {
             match step {
+                // The runner says when, so that the start meets its faults.
+                Step::StartProgram if is_first && self.keys.shape == Some(WorkShape::Once) => {}
                 Step::StartProgram => self.start_program().await?,
                 _ if !is_first => {}
                 Step::Connect(address) => wait.connect(*address).await?,
@@ -553,6 +582,23 @@ impl Observer for ProgramObserver {
             (Op::Scan, Some(clients)) => clients.scan().await,
             (Op::Digest, Some(clients)) => clients.stop().await,
             (Op::Release, Some(clients)) => clients.remove().await,
+            (Op::Next, _) => {
+                if let Some(load) = &self.load {
+                    load.run(&self.leadership).await;
+                }
+                Outcome::Ok(Answer::Done)
+            }
+            (Op::Read, _) => {
+                for (name, keys) in &self.invariants {
+                    let check = invariants::check(name, keys, &self.settings).await;
+                    (check.into_iter()).for_each(|it| self.writer.write_event(AddedEvent::Invariant(it).into()));
+                }
+                Outcome::Ok(Answer::Done)
+            }
+            (Op::Campaign, _) if self.keys.shape == Some(WorkShape::Once) && self.output.get().is_none() => {
+                let started = self.start_program().await;
+                started.map_or_else(|why| Outcome::Fail(format!("{why:#}")), |()| Outcome::Ok(Answer::Done))
+            }
             (Op::Campaign, _) if self.leads_by_writes() => {
                 self.leadership.lead(Epoch::NONE);
                 Outcome::Ok(Answer::Done)

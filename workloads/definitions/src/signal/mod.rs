@@ -7,6 +7,7 @@ mod lines;
 mod metrics;
 mod nearest;
 mod page;
+pub(crate) mod turns;
 mod writes;
 
 pub use lease::{LeaseRecord, split_lease_name};
@@ -38,9 +39,9 @@ pub fn check(observe: &Observe) -> Result<(), String> {
     check_with_keys(observe, &ObserveKeys::default(), false)
 }
 
-/// Like [`check`], for a table with the added `keys`. With `has_job_rows`, the effects make a signal unnecessary.
+/// Like [`check`], for a table with the added `keys`. With `needs_no_signal`, the rest of the plan shows the work.
 #[doc(hidden)]
-pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, has_job_rows: bool) -> Result<(), String> {
+pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: bool) -> Result<(), String> {
     let sources = [
         ("elected", observe.elected.is_some()),
         ("url", observe.url.is_some()),
@@ -51,7 +52,7 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, has_job_rows: bool
     let set = Vec::from_iter(sources.iter().filter(|(_, is_set)| *is_set).map(|(key, _)| *key));
     let has_work = observe.work.is_some() || keys.job.is_some() || keys.writes.is_some();
     match set[..] {
-        [] if !has_work && !has_job_rows && !observe.survey => {
+        [] if !has_work && !needs_no_signal && !observe.survey => {
             return Err(
                 "set one of elected, url, command, lease, address, work, writes and job; `splitbrain init PLAN` finds \
                  them"
@@ -62,7 +63,8 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, has_job_rows: bool
         _ => {}
     }
     let has_page = observe.url.is_some() || observe.command.is_some();
-    let has_lines = observe.elected.is_some() || observe.work.is_some() || keys.job.is_some();
+    let patterns = [&observe.elected, &observe.work, &keys.job, &keys.begins, &keys.started];
+    let has_lines = patterns.iter().any(|it| it.is_some());
     let (pages, lines) = ("url, command or lease", "elected, work or job");
     for (key, is_set, needs, is_met) in [
         (
@@ -131,6 +133,7 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, has_job_rows: bool
     keys.key.as_ref().map(entries::check).transpose()?;
     keys.writes.as_ref().map(writes::check).transpose()?;
     jobs::JobPatterns::new(keys)?;
+    turns::TurnPatterns::new(keys)?;
     LinePatterns::new(observe)?;
     PageRule::new(observe, str::to_string).map(drop)
 }

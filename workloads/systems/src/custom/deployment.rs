@@ -108,6 +108,8 @@ impl<'a> Deployment<'a> {
             polling_factor: self.plan.polling_factor(),
             patience: self.plan.patience(),
             calm_sampling: self.plan.calm_sampling().filter(|_| settings.is_judged),
+            load: self.plan.deploy.load.clone().filter(|_| settings.is_judged),
+            invariants: self.invariants_of(host),
             survey: SurveyScope {
                 has_older_ports: self.plan.placement.is_supervised(),
                 has_fixed_address: !self.plan.placement.has_attached_containers(),
@@ -289,6 +291,9 @@ impl<'a> Deployment<'a> {
             &part.command
         };
         let (mut script, mut arguments, mut name) = (shell::script(command), Vec::new(), name);
+        if self.plan.shape.is_once() && self.candidates.contains(&host) {
+            script = observer::staying_after(&script);
+        }
         if part.observe.is_some() {
             script = observer::program_script() + &Addresses::from_layout(self.site).expand(&script, host);
             name = splitbrain_core::deploy::OBSERVED_PROCESS;

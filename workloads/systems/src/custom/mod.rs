@@ -27,6 +27,7 @@ mod shapes;
 mod shell;
 mod time_bounds;
 mod trigger_lines;
+mod turns;
 mod wait_for_servers;
 mod witnesses;
 
@@ -116,6 +117,7 @@ impl System for CustomSystem {
         options::validate_third_party_plan(plan, &self.manifest())?;
         client_system::parse_work_duration(plan)?;
         time_bounds::check_plan(plan)?;
+        turns::check_plan(plan)?;
         shapes::check_plan(plan)?;
         plan.check_outside(|name| deployment::hosts(plan).iter().any(|host| host.name.as_str() == name))?;
         trigger_lines::check(&plan.deploy)?;

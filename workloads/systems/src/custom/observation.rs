@@ -18,7 +18,8 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     for (role, observe) in [("candidate", deploy.candidate.observe.as_ref()), ("server", server)] {
         let observe = observe.filter(|it| plan.subject != Subject::Database || Some(*it) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
-            signal::check_with_keys(&observe.released(), &observe.further_keys(), plan.shape.has_job_rows())
+            let needs_no_signal = plan.shape.has_job_rows() || deploy.shape.is_some();
+            signal::check_with_keys(&observe.released(), &observe.further_keys(), needs_no_signal)
         });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
     }
@@ -195,6 +196,8 @@ pub(crate) fn belief_source(deploy: &Deploy) -> Option<String> {
         ("the address", &observe.address.map(|address| address.to_string())),
         ("the work line", &observe.work),
         ("the job line", &observe.job),
+        ("the load", &deploy.load),
+        ("the shape", &deploy.shape.map(|shape| shape.name().into())),
         ("the effects", &effects.map(|effects| effects.command.clone())),
     ];
     (sources.iter()).find_map(|(kind, value)| Some(format!("{kind} '{}', read on each replica", value.as_ref()?)))

@@ -2,6 +2,7 @@
 use super::deployment::Deployment;
 use super::{operators, time_bounds};
 use crate::{kubernetes, server_groups};
+use splitbrain_core::added::InvariantKeys;
 use splitbrain_core::model::DeployedProgram;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::hosts::Addresses;
@@ -37,7 +38,8 @@ impl Deployment<'_> {
             steps.push(Step::OpenGate);
         }
         self.skip_earlier_data(&mut settings);
-        let has_commands = !settings.steps.is_empty() || settings.effects.is_some();
+        let has_commands =
+            !settings.steps.is_empty() || settings.effects.is_some() || !self.invariants_of(host).is_empty();
         (has_commands || self.clients(&settings).is_some() || self.witness(&settings).is_some()).then_some(settings)
     }
 
@@ -56,6 +58,12 @@ impl Deployment<'_> {
         steps.extend(part.ready.as_ref().map(|ready| repeat("ready", ready)));
         self.skip_earlier_data(&mut settings);
         part.observe.is_some().then_some(settings)
+    }
+
+    /// Returns the invariants that the observer of `host` checks.
+    pub(super) fn invariants_of(&self, host: Name) -> Vec<(String, InvariantKeys)> {
+        let own = (self.plan.deploy.invariants.iter()).filter(|(_, it)| it.hosts(&self.hosts).contains(&host));
+        own.map(|(name, it)| (name.clone(), it.keys())).collect()
     }
 
     /// Returns the settings of an observer without any step.

@@ -141,9 +141,9 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
             new(ExactlyOnce, Holds::Always, "the plan names jobs that run once"),
         );
     }
-    if shape.has_job_ends() {
+    if shape.has_job_ends() || shape.is_turns() {
         let holds = Holds::Unless(vec![FaultKind::Pause, FaultKind::Clock]);
-        let reason = "a lease protects a job while processes and clocks run";
-        add_or_replace_promise(promises, new(ExclusiveWork, holds, reason));
+        let reason = format!("a lease protects a {} while processes and clocks run", shape.unit());
+        add_or_replace_promise(promises, new(ExclusiveWork, holds, &reason));
     }
 }

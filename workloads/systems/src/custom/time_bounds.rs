@@ -9,7 +9,8 @@
 //! | recovery | the failover bound, and at least 15 s | violation |
 //!
 //! A server can end a session early, so an old leader may need all of T to notice its successor. A failover can need T
-//! twice, because servers renew all leases when they elect their own leader. An option overrides each bound.
+//! twice, because servers renew all leases when they elect their own leader. Periodic turns get three further periods
+//! to recover. An option overrides each bound.
 use crate::server_groups;
 use crate::zookeeper::server as zookeeper;
 use splitbrain_core::model::Model;
@@ -42,6 +43,8 @@ pub(super) const OPTIONS: [(&str, &str); 3] = [
 pub(super) const MIN_RECOVERY: Nanos = Nanos::secs(15);
 /// Recovery time of a database whose plan names no time. Failover managers often wait for 30 s.
 const DATABASE_RECOVERY: Nanos = Nanos::secs(60);
+/// Shortest time for a start that has to wait for the starts of other replicas.
+const START_RECOVERY: Nanos = Nanos::secs(30);
 /// Assumed recovery time of servers that are not built in.
 const OTHER_SERVERS_RECOVERY: Nanos = Nanos::secs(5);
 /// Time for a program to act on an expired timer.
@@ -62,6 +65,10 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
 /// Returns the time within which a leader must be elected while no fault is active.
 pub(super) fn recovery(plan: &Model) -> Result<Nanos, String> {
     let needed = failover(plan).or(server_recovery(plan)).unwrap_or_default();
+    let needed = match plan.shape.is_once() {
+        true => needed.max(START_RECOVERY),
+        false => needed + plan.deploy.period.unwrap_or_default() * 3,
+    };
     let is_untimed = plan.deploy.has_clients() && plan.deploy.failure_timeout.is_none();
     let least = if is_untimed { DATABASE_RECOVERY } else { MIN_RECOVERY };
     options::parse_positive_duration(plan, RECOVERY, needed.max(least))

@@ -1,4 +1,4 @@
-//! The calls that change keys. Each change in each branch of a transaction is one request.
+//! The calls that read or change keys. Each change in each branch of a transaction is one request.
 
 use super::message::{Field, Message};
 use crate::decoder::{Access, Ledger, MALFORMED, Result};
@@ -11,6 +11,7 @@ const MAX_DEPTH: usize = 8;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Method {
+    Range,
     Put,
     Delete,
     Transaction,
@@ -28,6 +29,7 @@ impl Method {
     pub fn at(path: &str) -> Option<Self> {
         let mut services = ["/etcdserverpb.KV/", "/v3/kv/", "/v3beta/kv/"].into_iter();
         match services.find_map(|service| path.strip_prefix(service))? {
+            "Range" | "range" => Some(Self::Range),
             "Put" | "put" => Some(Self::Put),
             "DeleteRange" | "deleterange" => Some(Self::Delete),
             "Txn" | "txn" => Some(Self::Transaction),
@@ -63,6 +65,7 @@ impl Call {
 
     fn add(&mut self, method: Method, request: Message, way: Vec<Step>, ledger: &mut Ledger) -> Result<()> {
         let (verb, second) = match method {
+            Method::Range => ("get", "rangeend"),
             Method::Put => ("put", "value"),
             Method::Delete => ("del", "rangeend"),
             Method::Transaction if way.len() == MAX_DEPTH => return Err(Unreadable::Limit),
@@ -73,7 +76,11 @@ impl Call {
             true => WriteChange::Conditional,
             false => WriteChange::Overwrite,
         };
-        let id = ledger.send(line, verb.into(), Access::Write(Some(change)))?;
+        let access = match method {
+            Method::Range => Access::Read,
+            _ => Access::Write(Some(change)),
+        };
+        let id = ledger.send(line, verb.into(), access)?;
         self.0.push((id, method, way));
         Ok(())
     }
@@ -123,5 +130,5 @@ fn had_effect(method: Method, way: &[Step], mut response: Message) -> Result<boo
         let operation = *response.all((3, "responses"))?.get(step.index).ok_or(MALFORMED)?;
         response = operation.all(step.result)?.pop().ok_or(MALFORMED)?;
     }
-    Ok(method == Method::Put || response.is_set((2, "deleted"))?)
+    Ok(method != Method::Delete || response.is_set((2, "deleted"))?)
 }

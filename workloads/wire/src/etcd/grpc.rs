@@ -30,7 +30,7 @@ pub struct Grpc {
     headers: loona_hpack::Decoder<'static>,
     /// The headers of the client that still lack their end.
     block: Vec<u8>,
-    /// For each stream that can change keys, the next message and its first bytes.
+    /// For each stream that reads or changes keys, the next message and its first bytes.
     streams: Table<u64, (Awaited, Vec<u8>)>,
 }
 

@@ -50,7 +50,7 @@ pub fn talks() -> Vec<Talk> {
         put.clone().server(data(&[])).gives("Ok"),
         put.clone().server(frame(1, 5, &[])).server(data(&[])).gives("Info"),
         put.server(frame(0, 0, &[1])).gives("Info Compressed"),
-        call("/etcdserverpb.KV/Range", &delete).server(data(&[])).gives(""),
+        call("/etcdserverpb.KV/Range", &delete).server(data(&[])).gives("Ok"),
         call("/shop.Orders/Put", &delete).gives("UnknownProtocol"),
     ]
 }

@@ -196,6 +196,7 @@ fn a_gap_settles_the_open_requests_and_ends_the_connection() {
         outcome: Outcome::Info,
         sent: 7,
         answered: None,
+        replied: None,
     };
     assert_eq!(
         connection.gap(),

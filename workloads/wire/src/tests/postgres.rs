@@ -183,6 +183,7 @@ fn a_write_lasts_until_its_commit() {
         outcome: Outcome::Ok,
         sent: 4,
         answered: Some(7),
+        replied: Some(5),
     };
     assert!(talk.events(1).contains(&Event::Settled(settled)));
     assert_eq!(talk.roles(), "ttcwr");

@@ -2,6 +2,7 @@
 use super::recording::View;
 use super::signal::Signal;
 use regex::{Regex, escape};
+use splitbrain_core::added::WorkShape;
 use splitbrain_core::model::Observe;
 use splitbrain_definitions::discovery::words::Rank;
 use splitbrain_definitions::signal::{compile, line_shape};
@@ -26,6 +27,7 @@ pub struct Hints {
 pub struct Told {
     pub hints: Hints,
     pub draft: Observe,
+    pub shape: Option<WorkShape>,
 }
 
 /// Returns the pattern of a hint. With `captures`, its `N` or else its first number is the group `key`.

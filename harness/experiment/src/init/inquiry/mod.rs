@@ -26,7 +26,7 @@ pub use hints::{Hints, Told};
 pub use result::{Bug, Failover, Finding};
 pub use scheduled::TickSurvey;
 pub use services::Member;
-pub use signal::Signal;
+pub use signal::{Signal, Way};
 pub use trial::{Setting, Step};
 
 use asking::Asking;

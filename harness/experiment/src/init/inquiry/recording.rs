@@ -1,7 +1,7 @@
 //! Collects what the hosts of a surveyed run show.
 use super::grants::{Grant, Grants, Majorities};
 use splitbrain_core::added::machines::UNIT_ENDED_LINE;
-use splitbrain_core::added::{AddedEvent, SampledRequest, WitnessReport};
+use splitbrain_core::added::{AddedEvent, SampledRequest, StepEvent, WitnessReport};
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Body, FaultKind, Kind, Name, Nanos};
@@ -31,6 +31,8 @@ pub(super) struct Recording {
     entries: Vec<(Nanos, Name, Entry)>,
     hosts: BTreeMap<Name, Host>,
     pub requests: Vec<(Nanos, Name, SampledRequest)>,
+    /// The requests before the first fault, with the reads, and without values.
+    pub steps: Vec<(Name, StepEvent)>,
     /// The first traffic of each host that its tap could not read.
     pub unread: BTreeMap<Name, String>,
     pub grants: Grants,
@@ -82,6 +84,7 @@ impl Recording {
         }
         match event.added() {
             Some((host, AddedEvent::Sampled(request))) => self.requests.push((now, host, request.clone())),
+            Some((host, AddedEvent::Step(step))) if self.first_fault.is_none() => self.steps.push((host, step.clone())),
             Some((host, AddedEvent::Unread(traffic))) => _ = self.unread.entry(host).or_insert(traffic.describe(host)),
             Some((server, AddedEvent::Lock(lock))) => {
                 let is_independent = self.witnesses.get(&server).is_some_and(|it| !it.replicated);

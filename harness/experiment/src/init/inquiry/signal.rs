@@ -1,6 +1,6 @@
 //! A possible signal of a service, and the reigns that it shows in a recording.
 use super::recording::View;
-use splitbrain_core::added::KeySelector;
+use splitbrain_core::added::{KeySelector, WorkShape};
 use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_definitions::discovery::known;
@@ -36,9 +36,23 @@ pub struct Signal {
     pub is_released: bool,
     /// Locks whose grants confirm the signal.
     pub lock: Option<Lock>,
+    /// How the replicas share the work, if they have no leader.
+    pub way: Option<Way>,
     pub(super) rank: Rank,
     /// Page, place and value of the sightings that show a leader. Without them, the lines show it.
     pub field: Option<(String, Selector, String)>,
+}
+
+/// The keys of a plan for work without a leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Way {
+    pub shape: WorkShape,
+    pub begins: Option<String>,
+    pub started: Option<String>,
+    pub period: Option<Nanos>,
+    pub timeout: Nanos,
+    /// Whether a run could show a flaw without an invariant.
+    pub can_fail: bool,
 }
 
 /// The locks that a signal follows.
@@ -121,6 +135,7 @@ impl Signal {
             library: None,
             is_released: false,
             lock: None,
+            way: None,
             rank,
             field: None,
         }

@@ -79,7 +79,7 @@ impl<'a> Accelerator<'a> {
             speed,
             pacing: speed
                 .pacing(timeout)
-                .filter(|it| (plan.placement.allows_speed() || !it.is_auto) && !plan.shape.skips_waits()),
+                .filter(|it| (plan.placement.allows_speed() || !it.is_auto) && plan.shape.gains_by_speed()),
             counts_brief: fails_from == Severity::Hazard,
             proves_each_kind: true,
             has_announced: AtomicBool::new(false),

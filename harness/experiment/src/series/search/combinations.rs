@@ -57,6 +57,7 @@ fn search(harness: &Harness, written: &Plan, is_alone: bool, scenario: &str) -> 
     let (applying, others): (Vec<_>, Vec<_>) = card
         .rows
         .iter()
+        .filter(|row| row.scenario != "steps")
         .partition(|row| row.summary == "the search has ended before it");
     assert!(applying[0].is_calm && applying.iter().any(|row| row.scenario == scenario));
     assert!(

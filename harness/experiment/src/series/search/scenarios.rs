@@ -164,7 +164,10 @@ impl Setting {
             }
             .over(plan);
         }
-        if let Some(case) = cases.iter().find(|it| it.needs_own_run) {
+        if let Some(case) = cases
+            .iter()
+            .find(|it| it.needs_own_run && self.header.plan.shape.has_schedule())
+        {
             if cases.len() > 1 && self.stage.skips_waits {
                 return Err(Error::usage_error(format!(
                     "the scenario {} places its own tick: run it alone",

@@ -169,7 +169,7 @@ fn causes(stories: impl IntoIterator<Item = Story>) -> Vec<Diagnosis> {
 
 /// Returns the causes with their rows, and then the possible ones with a question mark.
 fn by_row(stories: impl IntoIterator<Item = Story>) -> String {
-    let Explanation { causes, doubts } = explain(stories);
+    let Explanation { causes, doubts, .. } = explain(stories);
     let causes = causes.iter().map(|it| format!("{}: {}", it.rows.concat(), it.name));
     let doubts = doubts
         .iter()

@@ -5,6 +5,7 @@ use super::scene::{Scene, ends_leader, family};
 use super::stems::regex;
 use super::tracks::{Sample, Track};
 use super::values::{self, Meaning, Values};
+use super::ways::takes_turns;
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
@@ -62,6 +63,8 @@ pub(super) struct Activity<'a> {
     /// the work does not.
     pub is_locking: bool,
     pub is_error: bool,
+    /// Whether the replicas take a lock anew for each repetition.
+    pub is_turn: bool,
 }
 
 /// Returns all activities, the best one first.
@@ -81,11 +84,15 @@ pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
         let example = variant.track.example();
         variant.is_locking |= locking.iter().any(|it| it.regex.is_match(example));
     }
+    for position in 0..all.len() {
+        all[position].is_turn = takes_turns(&all[position], &all, scene);
+    }
     all.sort_by_cached_key(|it| {
         let (track, example) = (it.track, it.track.example());
         let tier = match it.behaviour {
             _ if it.is_error => Behaviour::Passing,
             own if it.is_locking => own.max(Behaviour::Once),
+            Behaviour::Everyone if it.is_turn => Behaviour::Turns,
             own => own.max(Behaviour::Pool),
         };
         let source = (
@@ -145,6 +152,7 @@ impl<'a> Activity<'a> {
                 false => locks.iter().any(|name| acts_on(track, name)),
             },
             is_error: track.is_line && words::is_error_report(track.example()),
+            is_turn: false,
         };
         let goes_on = activity.goes_on(scene);
         if goes_on || track.is_told || track.adds() {

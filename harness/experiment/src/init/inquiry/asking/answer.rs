@@ -3,13 +3,14 @@ use super::activity::{Activity, Behaviour};
 use super::list::example_of;
 use super::scene::{Scene, ends_leader};
 use super::tracks::Sample;
+use super::ways;
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::result::{Bug, Failover, Finding};
 use crate::init::inquiry::signal::{Lock, Signal};
 use crate::init::inquiry::trial::MAX_LEASE;
-use splitbrain_core::added::LockServer;
+use splitbrain_core::added::{LockServer, WorkShape};
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_definitions::discovery::words::{self, Rank};
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,11 +125,12 @@ pub(super) fn belongs_to(signal: &Signal, own: &Activity, capture: Capture, scen
     }
 }
 
-/// Returns `base` with this work. Its signal stays if it fits the work, or if the user has named it (`keeps`).
+/// Returns `base` with this work. Its signal stays if it fits the work, or if the user has named it (`keeps`). `shape`
+/// is what the draft says.
 pub(super) fn with_work(
     base: &Finding,
     keeps: bool,
-    (own, capture): (&Activity, Capture),
+    (own, capture, shape): (&Activity, Capture, Option<WorkShape>),
     all: &[Activity],
     scene: Scene,
 ) -> Finding {
@@ -157,7 +159,27 @@ pub(super) fn with_work(
             .writes
             .insert(0, track.slots()[slot].regex.as_str().replace("?P<key>", "?P<job>")),
     }
-    if kept.is_none() {
+    let takes_turns = shape == Some(WorkShape::Turns) || (own.is_turn && capture == Capture::Nothing);
+    if kept.is_none() && takes_turns {
+        let (way, counter) = ways::of_turns(own, all, scene);
+        (signal.way, signal.observe.work) = (Some(way), signal.observe.work.take().or(counter.filter(|_| !is_job)));
+    } else if kept.is_none() && is_job {
+        signal.way = ways::of_start(own, all, scene);
+    }
+    if let Some(way) = &signal.way {
+        let is_rare = way.period.is_none() && way.shape == WorkShape::Turns && own.period > RARE;
+        return Finding {
+            start: if is_rare { own.period * 2 } else { own.samples[0].time },
+            bug: overlap(own, capture, &signal, scene).filter(|_| is_job),
+            proven: vec![signal],
+            failovers: Vec::new(),
+            revoking: None,
+            other_locks: Vec::new(),
+            is_selected: true,
+            has_selected_work: true,
+            ..finding
+        };
+    } else if kept.is_none() {
         let locks = if is_job { Vec::new() } else { own.locks(scene) };
         let period = period_of_keys(own, capture, scene);
         signal.lock = (!locks.is_empty()).then(|| Lock::of(&locks));
@@ -242,8 +264,8 @@ fn overlap(own: &Activity, capture: Capture, signal: &Signal, scene: Scene) -> O
         let turns = Vec::from_iter(samples.chunk_by(|a, b| a.host == b.host).map(|turn| turn[0].host));
         let [a, b, _, _, ..] = turns[..] else { return None };
         let mut bug = without_fault(format!("{a} and {b} both did the work"));
-        bug.what += ". If replicas may take turns, this plan gives false violations: select a value that names the \
-                     job, or give the lines of the lock with --elected and --deposed";
+        bug.what += ". If replicas may take turns, this plan gives false violations: add shape = \"turns\" to [deploy] \
+                     of a draft, or select a value that names the job";
         (!signal.is_released && signal.holders == 1).then_some(bug)
     })
 }

@@ -2,6 +2,7 @@
 use super::activity::{Activity, Behaviour};
 use super::scene::Scene;
 use super::values::{Meaning, Values, bare};
+use super::ways::is_at_start;
 use crate::init::inquiry::addresses;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::{Choice, Lanes, Question, Source, Value};
@@ -34,10 +35,10 @@ pub(super) struct List {
 impl List {
     /// `signals` are the guesses of the trial, the best one first.
     pub fn new(service: &str, all: &[Activity], signals: &[Signal], scene: Scene) -> List {
-        let (work, elections) = (distinct_work(all), elections(all, signals, scene));
-        let good = work
-            .iter()
-            .take_while(|it| it.twice().is_some() || (it.behaviour <= Behaviour::Turns && !it.is_locking));
+        let (work, elections) = (distinct_work(all, scene), elections(all, signals, scene));
+        let good = work.iter().take_while(|it| {
+            it.twice().is_some() || it.is_turn || (it.behaviour <= Behaviour::Turns && !it.is_locking)
+        });
         let (first, rest) = work.split_at(good.count().min(BEFORE_ELECTIONS));
         let of_work = |it: &&Activity| work_choice(it, all, scene);
         let elections = elections.into_iter().map(|it| election_choice(it, scene));
@@ -73,11 +74,12 @@ impl List {
     }
 }
 
-fn distinct_work<'l, 'a>(all: &'l [Activity<'a>]) -> Vec<&'l Activity<'a>> {
+fn distinct_work<'l, 'a>(all: &'l [Activity<'a>], scene: Scene) -> Vec<&'l Activity<'a>> {
     let (mut listed, mut covered) = (Vec::new(), BTreeSet::new());
     for own in all
         .iter()
-        .filter(|it| (it.behaviour != Behaviour::Passing || it.twice().is_some()) && !it.is_error)
+        .filter(|it| it.behaviour != Behaviour::Passing || it.twice().is_some() || is_at_start(it, all, scene))
+        .filter(|it| !it.is_error)
     {
         let samples = Vec::from_iter(own.samples.iter().map(|it| std::ptr::from_ref(*it)));
         let known = samples.iter().filter(|it| covered.contains(*it)).count();
@@ -210,6 +212,8 @@ fn work_choice(own: &Activity, all: &[Activity], scene: Scene) -> (Choice, Subje
     let repetitions = own.twice().and_then(|jobs| jobs.repetitions(scene));
     let behaviour = match own.behaviour {
         _ if repetitions.is_some() => format!("possible bug: {}", repetitions.unwrap_or_default()),
+        _ if own.is_turn => format!("turns under a short lock, by {}", hosts(", ")),
+        _ if is_at_start(own, all, scene) => "at the start, once for each value".into(),
         Behaviour::Keyed => "one replica for each key".into(),
         Behaviour::Moves => format!("repeated by {}", hosts(", then by ")),
         Behaviour::Pool => "any replica, once for each value".into(),

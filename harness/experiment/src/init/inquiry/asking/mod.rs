@@ -2,7 +2,7 @@
 //!
 //! All work and all jobs come from one ranking. The first fault waits until an activity has shown its rhythm. If the
 //! program also shows an election, the [`Trial`] chooses the faults that prove it, and goes on while the user reads the
-//! question. Otherwise, one kill is the only fault.
+//! question. Otherwise, one kill is the only fault. Turns need none.
 mod activity;
 mod answer;
 mod list;
@@ -16,6 +16,7 @@ mod stems;
 mod tests;
 mod tracks;
 mod values;
+mod ways;
 mod wishes;
 
 use super::guesses::of_known_server;
@@ -52,6 +53,8 @@ enum Course {
     /// The trial chooses the faults.
     Trial,
     Kill(Episode),
+    /// The replicas take turns, so there is no failover to measure.
+    Turns,
 }
 
 pub(super) struct Asking {
@@ -83,13 +86,13 @@ impl Asking {
     }
 
     pub fn has_begun(&self) -> bool {
-        matches!(self.course, Course::Kill(_))
+        matches!(self.course, Course::Kill(_) | Course::Turns)
     }
 
     /// Says what the service waits for.
     pub fn awaited(&self, trial: &Trial) -> &'static str {
         match self.course {
-            Course::Watching => "a leader, or work that repeats",
+            Course::Watching | Course::Turns => "a leader, or work that repeats",
             Course::Trial => trial.awaited(),
             Course::Kill(_) => "another replica to take over",
         }
@@ -126,6 +129,7 @@ impl Asking {
             Course::Trial if self.holds_trial && trial.episodes().first().is_some_and(is_healed) => return None,
             Course::Trial => trial.advance(recording, setting, steps)?,
             Course::Kill(episode) if is_healed(episode) => trial.abandon(view, setting),
+            Course::Turns => trial.abandon(view, setting),
             _ => return None,
         };
         Some(self.conclude(tried, trial, view, setting))
@@ -197,6 +201,17 @@ impl Asking {
         if !is_told && of_known_server(view, &setting.probes).is_some() {
             return self.course = Course::Trial;
         }
+        let turn = wished
+            .or(turn_of_work(&all))
+            .filter(|it| it.is_turn && !setting.told.names_election());
+        let may_be_turns = turn.is_some() || (!setting.told.names_election() && ways::may_recur(&all, scene));
+        if may_be_turns && !shows_leader(trial, turn, view, setting) {
+            if turn.is_some_and(|it| waited > LONG_WATCH && ways::is_settled(it, scene)) {
+                return self.course = Course::Turns;
+            } else if waited < setting.patience * 3 + LONG_WATCH {
+                return;
+            }
+        }
         let awaits_work =
             ripe.is_none() && (!self.wishes.is_empty() || waited < if has_writes { SLOW } else { LONG_WATCH });
         let awaits_election =
@@ -258,6 +273,20 @@ impl Asking {
 fn best_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
     let convincing = all.iter().filter(|it| it.is_convincing());
     convincing.min_by_key(|it| it.is_pooled())
+}
+
+/// Returns the best turns, unless other work is more telling.
+fn turn_of_work<'l, 'a>(all: &'l [Activity<'a>]) -> Option<&'l Activity<'a>> {
+    all.iter()
+        .find(|it| it.is_turn || it.is_convincing())
+        .filter(|it| it.is_turn)
+}
+
+/// Returns `true` if the words of the program state an election, or if its lines enclose each of the `turns`.
+fn shows_leader(trial: &mut Trial, turns: Option<&Activity>, view: View, setting: &Setting) -> bool {
+    trial.guess(view, setting);
+    let has_only_lines = turns.is_some_and(|it| it.track.is_line);
+    (trial.signals().first()).is_some_and(|best| best.is_stated() || (best.is_released && has_only_lines))
 }
 
 /// Returns `true` if the trial must choose the faults. It restarts attached programs, so that they show an election.

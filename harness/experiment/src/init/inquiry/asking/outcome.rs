@@ -4,6 +4,7 @@ use super::answer::{Capture, belongs_to, bug_of_election, missed_step_down, with
 use super::list::{List, Subject, is_election};
 use super::scene::Scene;
 use super::values::{Meaning, Values};
+use super::ways::is_at_start;
 use super::wishes::Wish;
 use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::Pick;
@@ -115,7 +116,7 @@ impl Outcome<'_> {
         let mut finding = with_work(
             base,
             is_told || base.has_selected_work,
-            (own, capture),
+            (own, capture, self.setting.told.shape),
             self.all,
             self.scene,
         );
@@ -130,7 +131,8 @@ impl Outcome<'_> {
         let proven = base.proven.first().map(|it| (it, "its leaders do not fit this work"));
         let stated = base.dropped.iter().find(|(it, _)| it.is_stated());
         let election = proven.or(stated.map(|(it, why)| (it, why.as_str())));
-        let election = election.filter(|_| !is_election(signal) && !self.setting.told.draft.is_sampled());
+        let is_needed = !is_election(signal) && signal.way.is_none() && !self.setting.told.draft.is_sampled();
+        let election = election.filter(|_| is_needed);
         let work = base.proven.first().and_then(|it| it.observe.work.as_ref());
         let work = work.filter(|work| *work != own.track.regex.as_str());
         let of_election = election.map(|(it, why)| {
@@ -173,15 +175,18 @@ impl Outcome<'_> {
                 let is_single = own.locks(scene).len() < 2 && own.behaviour != Behaviour::Keyed;
                 self.setting.are_servers || it.is_released || (it.observe.work.is_some() && is_single)
             };
-            own.is_convincing()
-                && is_tested
-                && (fits || !is_fixed)
-                && !(own.track.is_line && best.is_some_and(has_lines))
+            let is_leaderless = best.is_none() && !told.names_election() && !told.draft.is_sampled();
+            (own.is_turn && is_leaderless)
+                || (own.is_convincing()
+                    && is_tested
+                    && (fits || !is_fixed)
+                    && !(own.track.is_line && best.is_some_and(has_lines)))
         };
         // Replicas also repeat each other in harmless ways, and the line of a renewal is a weak sign of work.
         let is_last_resort = |own: &&Activity| match own.twice() {
             _ if best.is_some() || told.names_election() || own.is_convincing() => false,
             Some(jobs) => !own.track.slots()[jobs.slot].is_whole,
+            None if is_at_start(own, self.all, scene) => true,
             None => own.track.is_line && own.behaviour == Behaviour::Moves && !own.is_error,
         };
         let of_work = |own: &Activity| {

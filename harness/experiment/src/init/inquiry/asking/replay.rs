@@ -1,5 +1,5 @@
 //! Lets the inquiry of a service follow the faults of a recorded run, instead of choosing them.
-use super::{Asking, Course, best_work, has_trial, ranked};
+use super::{Asking, Course, best_work, has_trial, ranked, turn_of_work};
 use crate::init::inquiry::recording::{Episode, Recording, View};
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::trial::{Setting, Step, Trial};
@@ -27,7 +27,10 @@ impl Asking {
             let is_tried = has_trial(trial, best_work(&all), view, setting);
             let has_activity =
                 best_work(&all).is_some() || trial.signals().is_empty() || !recording.requests.is_empty();
-            self.course = Course::Trial;
+            self.course = match turn_of_work(&all).is_some() && *step == Step::Finish {
+                true => Course::Turns,
+                false => Course::Trial,
+            };
             if let (&Step::Inject(kind, host), false, true) = (step, is_tried, has_activity) {
                 self.course = Course::Kill(Episode::new(kind, host, host, view.now()));
                 return None;
@@ -38,7 +41,7 @@ impl Asking {
                 episode.healed = view.now();
                 return None;
             }
-            Course::Kill(_) => trial.abandon(view, setting),
+            Course::Kill(_) | Course::Turns => trial.abandon(view, setting),
             _ => {
                 trial.work = self.lines_of_work(trial, view);
                 trial.follow(step, recording, setting)?

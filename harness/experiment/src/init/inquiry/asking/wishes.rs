@@ -3,6 +3,7 @@ use super::activity::{Activity, Behaviour};
 use super::scene::Scene;
 use super::tracks::Tracks;
 use super::values::{Meaning, Values};
+use super::ways::is_at_start;
 use crate::init::inquiry::hints::{Told, pattern};
 use regex::Regex;
 
@@ -128,7 +129,7 @@ impl Wish {
             false => own.proposed_value(all, scene).filter(|it| match self.drafted {
                 Some(_) => it.meaning == Meaning::Key,
                 None if own.behaviour == Behaviour::Turns => own.locks(scene).is_empty(),
-                None if own.behaviour == Behaviour::Passing => own.twice().is_some(),
+                None if own.behaviour == Behaviour::Passing => own.twice().is_some() || is_at_start(own, all, scene),
                 None => own.behaviour <= Behaviour::Alone,
             }),
         }

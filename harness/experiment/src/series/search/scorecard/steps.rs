@@ -73,12 +73,15 @@ impl Card<'_> {
             return;
         };
         let (mut entries, mut skipped) = (Vec::new(), Vec::new());
-        for trial in trials(&steps.learned) {
+        let all = trials(&steps.learned);
+        // These trials stand for the rows that crash, freeze and redeploy a worker.
+        let budget = steps.budget + all.iter().filter(|it| it.fault.then.is_some()).count();
+        for trial in all {
             let control = self.entries.iter().position(|it| it.row.scenario == trial.control());
             let entry = match control.map(|index| self.row(index)) {
                 // Harm that needs no disturbance would be charged to each step.
                 Some(row) if row.seen() == RowResult::Violation => Err(format!("{} fails already", row.scenario)),
-                _ if entries.len() >= steps.budget => Err(NO_TIME.to_string()),
+                _ if entries.len() >= budget => Err(NO_TIME.to_string()),
                 _ => Entry::of_trial(trial.clone(), setting, &steps.permission),
             };
             match entry {

@@ -226,7 +226,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
     assert_eq!(names(Some("dns-fails")).unwrap(), ["no-fault", "dns-fails"]);
     // Of the scenarios for one leader, only the two for single processes do not apply.
     let of_one_leader = (Scenarios::default().0.iter())
-        .filter(|it| !it.is_foreign(&setting.stage) && !it.deep)
+        .filter(|it| !it.is_foreign(&setting.stage) && !it.deep && it.name != "steps")
         .count();
     assert_eq!(names(Some("all")).unwrap().len(), of_one_leader - 2);
     assert!(names(Some("dns")).unwrap_err().message().contains("list scenarios"));
@@ -451,9 +451,10 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
         );
         assert_eq!(order.last(), Some(&"main-server-fails-after-very-long-reign"));
         assert_eq!(card.count_rows(), (order.len() - 7, order.len()));
+        // The row of the steps has no trial, because these histories have no request.
         let summary = card.finish(model).summary();
         assert!(
-            summary.starts_with(&format!("{} scenarios", order.len())) && summary.ends_with(", 7 not run"),
+            summary.starts_with(&format!("{} scenarios", order.len() + 1)) && summary.ends_with(", 8 not run"),
             "{summary}"
         );
     });

@@ -120,6 +120,7 @@ fn inquire_into(draft: &Model, hints: Hints, program: impl Fn(&Turn) -> Vec<Stri
         told: Told {
             hints,
             draft: drafted(draft),
+            shape: draft.deploy.shape,
         },
     };
     let start = |host| {

@@ -1,0 +1,214 @@
+//! Pairs the begins of turns with their ends.
+//!
+//! An *end* is a write of any outcome, or a line of work. It belongs to the last begin of its process and key that can
+//! precede it, unless an earlier end has used this begin. If the order is uncertain, the later begin counts, because a
+//! shorter turn proves less.
+//!
+//! Without the key `begins`, a turn begins with the grant of its *guard*: the lock that the replicas have taken last
+//! before most of these turns. Only a grant that has expired counts. Its holder can have released any other one
+//! without a write.
+
+use crate::grants::{Grant, GrantLog};
+use crate::steps::CaughtSteps;
+use splitbrain_core::added::{AddedEvent, Disturbance, LockChange};
+use splitbrain_core::event::Position;
+use splitbrain_core::model::{Model, TypedEvent, has_key_group};
+use splitbrain_core::{Body, Name, Nanos, SmallMap};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Error of the times of two requests that one tap has read.
+const TAP_ERROR: Nanos = Nanos::millis(1);
+/// Time by which the report of a witness can follow that of a later write.
+const WITNESS_LAG: Nanos = Nanos::millis(100);
+/// Fewest turns that show their guard.
+const MIN_GUARDED: usize = 3;
+
+/// A request, a line or a grant, with the bounds of its time.
+#[derive(Clone, Debug)]
+pub struct Mark {
+    pub at: Position,
+    pub earliest: Nanos,
+    pub latest: Nanos,
+    /// The line, the request without its values, or the name of the lock.
+    pub text: String,
+    pub is_line: bool,
+}
+
+/// One short use of a lock.
+#[derive(Clone, Debug)]
+pub struct Turn {
+    pub host: Name,
+    /// `None` if the run does not show the begin.
+    pub begin: Option<Mark>,
+    pub end: Mark,
+    /// Whether the end is a line, or a write that was accepted.
+    pub has_effect: bool,
+    /// Whether the end counts for the rhythm of the turns. One turn can send several kinds of write.
+    pub is_beat: bool,
+}
+
+/// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
+#[derive(Default)]
+pub struct TurnLog {
+    shape: splitbrain_core::model::LeaderShape,
+    has_begins: bool,
+    /// Whether the key of a line `job` is that of its turn.
+    has_line_keys: bool,
+    delay: Nanos,
+    answered: SmallMap<Name, Nanos>,
+    /// For each key and host, the lines and the requests, in the order of their earliest times.
+    begins: BTreeMap<(String, Name), [Vec<Mark>; 2]>,
+    ends: BTreeMap<String, Vec<Turn>>,
+    starts: Vec<(Name, Nanos)>,
+    /// The hosts of which the tap has missed requests.
+    incomplete: BTreeSet<Name>,
+}
+
+impl TurnLog {
+    pub(super) fn new(plan: &Model) -> TurnLog {
+        let signal = plan.deploy.judged_signal().cloned().unwrap_or_default();
+        TurnLog {
+            shape: plan.shape,
+            has_begins: signal.begins.is_some(),
+            has_line_keys: signal.work.is_some() || signal.begins.as_deref().is_some_and(has_key_group),
+            delay: signal.line_delay(),
+            ..TurnLog::default()
+        }
+    }
+
+    pub(super) fn note_answer(&mut self, host: Name, invoked: Nanos) {
+        let answered = self.answered.or_default(host);
+        *answered = invoked.max(*answered);
+    }
+
+    pub(super) fn apply_event(&mut self, event: &TypedEvent) {
+        if let Body::Started { host, .. } = event.body {
+            self.starts.push((host, event.time));
+        }
+        let Some((host, added)) = event.added() else { return };
+        let of_line = (*self.answered.or_default(host) - self.delay, event.time);
+        let mark = |text: &String, during: Option<(Nanos, Nanos)>| Mark {
+            at: event.position(),
+            earliest: during.unwrap_or(of_line).0,
+            latest: during.unwrap_or(of_line).1,
+            text: text.clone(),
+            is_line: during.is_none(),
+        };
+        let (key, end, has_effect) = match added {
+            AddedEvent::TurnBegan(begin) => {
+                let (key, new) = (begin.key.clone().unwrap_or_default(), mark(&begin.text, begin.during));
+                let own = &mut self.begins.entry((key, host)).or_default()[usize::from(new.is_line)];
+                return own.insert(own.partition_point(|it| it.earliest <= new.earliest), new);
+            }
+            AddedEvent::Unread(traffic) if traffic.lost => {
+                self.incomplete.insert(host);
+                return;
+            }
+            AddedEvent::Job { key, line } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), true),
+            AddedEvent::Wrote(write) => {
+                let end = mark(&write.kind, Some((write.sent, write.ended)));
+                (write.key.as_ref(), end, write.is_accepted())
+            }
+            _ => return,
+        };
+        self.ends
+            .entry(key.cloned().unwrap_or_default())
+            .or_default()
+            .push(Turn {
+                host,
+                begin: None,
+                end,
+                has_effect,
+                is_beat: self.shape.started_job(added).is_some(),
+            });
+    }
+
+    fn last_begin(&self, key: &str, Turn { host, end, .. }: &Turn) -> Option<Mark> {
+        let lists = self.begins.get(&(key.to_string(), *host))?;
+        let can_precede = |begin: &Mark| match (begin.is_line, end.is_line) {
+            (true, true) => begin.at < end.at,
+            (false, true) => begin.earliest <= end.latest,
+            (_, false) => begin.earliest <= end.earliest + TAP_ERROR,
+        };
+        let last = lists
+            .iter()
+            .filter_map(|all| all[..all.partition_point(can_precede)].last());
+        last.max_by_key(|begin| begin.latest).cloned()
+    }
+
+    /// Returns the turns of each key in the order of their ends, and whether the run could show a begin of them.
+    pub fn turns(&self, caught: &CaughtSteps, grants: &GrantLog) -> impl Iterator<Item = (&str, Vec<Turn>, bool)> {
+        let mut held = BTreeMap::<Name, Vec<&Grant>>::new();
+        for (holder, grant) in grants.grants().iter().filter_map(|it| Some((it.holder?, it))) {
+            held.entry(holder).or_default().push(grant);
+        }
+        self.ends.iter().map(move |(key, ends)| {
+            let mut turns = ends.clone();
+            turns.sort_by_key(|turn| turn.end.earliest);
+            let guard = guard(&turns, &held).filter(|_| !self.has_begins);
+            let mut used = BTreeSet::new();
+            for turn in &mut turns {
+                let begin = match guard {
+                    Some(guard) => expired_grant(turn, guard, &held),
+                    None => self.last_begin(key, turn),
+                };
+                let has_one_process = |begin: &Mark| {
+                    let mut starts = self.starts.iter().filter(|(host, _)| *host == turn.host);
+                    !starts.any(|(_, at)| (begin.latest..=turn.end.latest).contains(at))
+                };
+                let begin = begin.filter(|it| used.insert(it.at) && has_one_process(it));
+                turn.begin = begin.filter(|_| !self.incomplete.contains(&turn.host));
+                turn.end.earliest = turn.end.earliest.max(release_of(turn, caught).unwrap_or_default());
+            }
+            turns.sort_by_key(|turn| turn.end.earliest);
+            let is_judged = guard.is_some() || turns.iter().any(|turn| turn.begin.is_some());
+            (key.as_str(), turns, is_judged)
+        })
+    }
+}
+
+/// Returns the grants that the host of `turn` can have got before its end, the latest one first.
+fn grants_before<'a>(turn: &Turn, held: &BTreeMap<Name, Vec<&'a Grant>>) -> impl Iterator<Item = &'a Grant> {
+    let own = held.get(&turn.host).map_or(&[][..], Vec::as_slice);
+    let count = own.partition_point(|it| it.from().time - it.events[0].1.age <= turn.end.latest + WITNESS_LAG);
+    own[..count].iter().rev().copied()
+}
+
+fn guard<'a>(turns: &[Turn], held: &BTreeMap<Name, Vec<&'a Grant>>) -> Option<&'a str> {
+    let (mut locks, mut all) = (BTreeMap::<&str, (BTreeSet<_>, BTreeSet<_>)>::new(), 0);
+    for turn in turns.iter().filter(|turn| turn.is_beat) {
+        all += 1;
+        if let Some(grant) = grants_before(turn, held).next() {
+            let (grants, hosts) = locks.entry(grant.key()).or_default();
+            grants.insert(grant.from());
+            hosts.insert(turn.host);
+        }
+    }
+    let guards = |(grants, hosts): &(BTreeSet<_>, BTreeSet<_>)| {
+        grants.len() >= MIN_GUARDED && grants.len() * 4 >= all * 3 && hosts.len() > 1
+    };
+    locks.into_iter().find(|(_, uses)| guards(uses)).map(|(key, _)| key)
+}
+
+fn expired_grant(turn: &Turn, guard: &str, held: &BTreeMap<Name, Vec<&Grant>>) -> Option<Mark> {
+    let grant = grants_before(turn, held).find(|grant| grant.key() == guard)?;
+    (grant.end()?.1.change == LockChange::Expired).then(|| Mark {
+        at: grant.from(),
+        earliest: grant.from().time - grant.events[0].1.age,
+        latest: grant.from().time,
+        text: guard.into(),
+        is_line: false,
+    })
+}
+
+/// Returns the time until which a fault has kept the write of `turn`, or its commit, from the server.
+fn release_of(turn: &Turn, caught: &CaughtSteps) -> Option<Nanos> {
+    let holds = (caught.0.values()).filter(|it| it.fault.disturbance == Disturbance::LateRequest);
+    let releases = holds.filter_map(|catch| {
+        let ((host, _, step), released) = (catch.caught.as_ref()?, catch.released?.time);
+        let during = turn.end.earliest..=turn.end.latest;
+        let is_own = *host == turn.host && step.is_work && !turn.end.is_line;
+        (is_own && during.contains(&step.sent) && during.contains(&released)).then_some(released)
+    });
+    releases.max()
+}

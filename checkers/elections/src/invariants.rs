@@ -1,0 +1,92 @@
+//! Judges the checks of the invariants of a plan.
+//!
+//! A broken invariant is the harm itself. It has the severity of the overlap or the repetition that can explain it,
+//! and is otherwise a violation. An invariant that was not checked after the recovery is unknown.
+
+use crate::checker::{AtEnd, CheckerInfo};
+use crate::facts::fact;
+use crate::findings::{Findings, count};
+use crate::state::State;
+use crate::table::Kind;
+use splitbrain_core::added::InvariantCheck;
+use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::model::OwnGuarantee;
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict};
+
+pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
+    name: OwnGuarantee::Invariants.name(),
+    about: "the invariants of the plan hold before the first fault and after the recovery",
+    applies: |header| !header.plan.deploy.invariants.is_empty(),
+    new: || Box::new(AtEnd(|state| judge(state, &[]))),
+};
+
+/// A check, with its event and its host.
+pub(crate) type Check = (Position, Name, InvariantCheck);
+
+/// Judges the invariants again, with what the other checkers have found.
+pub(crate) fn weigh(verdicts: &mut [Verdict], state: &State) {
+    let Some(own) = verdicts.iter().position(|verdict| verdict.checker == CHECKER.name) else {
+        return;
+    };
+    let can_harm = |it: &&Anomaly| {
+        use Guarantee::*;
+        matches!(it.guarantee, ExclusiveWork | ExactlyOnce | OrderedEffects)
+    };
+    let harms = Vec::from_iter(verdicts.iter().flat_map(|verdict| &verdict.anomalies).filter(can_harm));
+    verdicts[own] = judge(state, &harms);
+}
+
+fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
+    let (mut findings, mut doubt) = (Findings::default(), None);
+    let healed = state.phases.get(&RunPhase::Recovery);
+    for name in state.header.plan.deploy.invariants.keys() {
+        let own = state.invariants.iter().filter(|(.., check)| check.name == *name);
+        let Some((at, host, check)) = own.clone().find(|(.., check)| !check.rows.is_empty()) else {
+            let is_last = |(at, ..): &&Check| healed.is_some_and(|healed| at > healed);
+            let last = own.filter(is_last).min_by_key(|(.., check)| check.error.is_some());
+            doubt = doubt.or(match last {
+                Some((_, host, check)) => (check.error.as_ref())
+                    .map(|why| format!("the invariant '{name}' failed to run on {host}: {why}; correct it in the plan")),
+                None if state.phases.contains_key(&RunPhase::Final) => Some(format!(
+                    "no host has checked the invariant '{name}': a query needs a server with PostgreSQL at port 5432 or \
+                     MySQL at port 3306"
+                )),
+                None => Some("the run ended before the invariants were checked".into()),
+            });
+            continue;
+        };
+        let is_early = healed.is_none_or(|healed| at < healed);
+        let held = own.filter(|(earlier, _, it)| !is_early && Some(earlier) < healed && it.error.is_none());
+        let since = held.map(|(earlier, ..)| earlier.time).max().unwrap_or(Nanos::ZERO);
+        let when = if is_early {
+            "before the first fault"
+        } else {
+            "at the end of the run"
+        };
+        let mut story = vec![format!("{host} checked it {when} (#{}), and found:", at.index)];
+        story.extend(check.rows.iter().cloned());
+        let title = format!("the invariant '{name}' is broken {when}: {:.100}", check.rows[0]);
+        let causes = harms.iter().filter(|it| since <= it.to && it.from <= at.time);
+        let cause = causes.max_by_key(|it| it.severity);
+        story.extend(cause.map(|it| format!("This can follow from another finding: {}.", it.title)));
+        let kind = match cause.map(|it| it.severity) {
+            Some(Severity::Hazard) => Kind::ExplainedInvariant,
+            _ => Kind::BrokenInvariant,
+        };
+        let found = fact(OwnGuarantee::Invariants, title, story, &[*at], &[*host]);
+        findings.add(found.of_kind(kind).lasting(since, at.time));
+    }
+    let all = count(
+        state.header.plan.deploy.invariants.len() as u64,
+        "invariant",
+        "invariants",
+    );
+    match doubt.filter(|_| findings.is_empty()) {
+        Some(why) => Verdict::unknown(CHECKER.name, why),
+        None => findings.verdict(
+            CHECKER.name,
+            state,
+            format!("{} of {all} broken", findings.anomaly_count()),
+        ),
+    }
+}

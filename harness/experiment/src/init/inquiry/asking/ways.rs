@@ -1,0 +1,213 @@
+//! Recognizes work without a leader: turns under a short lock, and jobs at the start.
+
+use super::activity::{Activity, Behaviour};
+use super::scene::Scene;
+use super::tracks::Sample;
+use super::values::Meaning;
+use crate::init::inquiry::correlation::contains_word;
+use crate::init::inquiry::signal::Way;
+use crate::init::inquiry::trial::MAX_LEASE;
+use regex::escape;
+use splitbrain_core::Nanos;
+use splitbrain_core::added::{DONE_LINE, StepEvent, WorkShape};
+
+/// Failure timeout of a lock whose server states no lease.
+const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
+/// Turns with longer gaps are seen too seldom to show that the replicas alternate.
+const RARE: Nanos = Nanos::secs(5);
+/// The gaps of faster turns depend on the load of the machine.
+const MIN_PERIOD: Nanos = Nanos::secs(2);
+
+/// The samples of one turn. There is at least one.
+type Turn<'l, 'a> = &'l [&'a Sample];
+
+/// Returns the turns before the first fault.
+fn turns<'l, 'a>(own: &'l Activity<'a>, scene: Scene) -> Vec<Turn<'l, 'a>> {
+    let is_close = |gap: Nanos| own.period > RARE && gap * 8 < own.period;
+    Vec::from_iter((own.calm(scene)).chunk_by(|a, b| a.host == b.host && is_close(b.time - a.time)))
+}
+
+/// Returns the time around a turn in which its other requests and lines lie.
+fn surroundings(turn: Turn, own: &Activity) -> std::ops::RangeInclusive<Nanos> {
+    let margin = Nanos(own.period.0 / 4);
+    turn[0].time - margin..=turn[turn.len() - 1].time + margin
+}
+
+/// Returns `true` if the replicas take a lock anew for each repetition of `own`.
+pub(super) fn takes_turns(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+    let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
+    if !is_work || !own.locks(scene).is_empty() || own.proposed_value(all, scene).is_some() {
+        return false;
+    }
+    let turns = turns(own, scene);
+    let claims = all.iter().filter(|it| it.is_locking && !it.track.is_line);
+    let claims = Vec::from_iter(claims.flat_map(|it| it.calm(scene)));
+    let alternates = turns.windows(2).filter(|it| it[0][0].host != it[1][0].host).count() >= 3;
+    let recurring = scene.view.grants().filter(|it| scene.recurs(it)).count();
+    // A leader renews its lease between its turns too.
+    let is_enclosed = |pair: &[Turn]| {
+        let (host, near) = (pair[0][0].host, surroundings(pair[0], own));
+        let has_claim = |from, to| {
+            claims
+                .iter()
+                .any(|it| it.host == host && (from..=to).contains(&it.time))
+        };
+        has_claim(*near.start(), pair[0][0].time)
+            && has_claim(pair[0][0].time, *near.end())
+            && !has_claim(*near.end(), *surroundings(pair[1], own).start())
+    };
+    match own.period > RARE {
+        true => turns.len() > 1 && turns.windows(2).all(is_enclosed),
+        false => alternates && recurring.max(claims.len()) * 4 >= turns.len() * 3,
+    }
+}
+
+/// Returns the time from one turn to the next, if it is regular. The starts of the replicas can cause further turns.
+fn period(turns: &[Turn], own: &Activity) -> Option<Nanos> {
+    let gaps = turns.windows(2).map(|pair| pair[1][0].time - pair[0][0].time);
+    let gaps = Vec::from_iter(gaps.skip_while(|gap| *gap * 2 < own.period));
+    let (shortest, longest) = (*gaps.iter().min()?, *gaps.iter().max()?);
+    let seconds = (shortest + Nanos::millis(500)).0 / Nanos::secs(1).0;
+    let needed = match seconds {
+        _ if (seconds + 1) % 60 <= 2 && shortest > RARE => 1,
+        _ if shortest > RARE * 2 => 2,
+        _ => 4,
+    };
+    (shortest >= MIN_PERIOD && gaps.len() >= needed && longest * 3 <= shortest * 4).then_some(Nanos::secs(seconds))
+}
+
+/// Returns `true` if the turns have been watched for long enough to tell their period.
+pub(super) fn is_settled(own: &Activity, scene: Scene) -> bool {
+    let turns = turns(own, scene);
+    let has_ended = turns
+        .last()
+        .is_some_and(|it| scene.view.now() > *surroundings(it, own).end());
+    match own.period > RARE {
+        true => has_ended && (period(&turns, own).is_some() || turns.len() > 5),
+        false => turns.len() > 8,
+    }
+}
+
+/// Returns `true` if a lock may be that of a rare turn, whose end or whose repetition is still to come.
+pub(super) fn may_recur(all: &[Activity], scene: Scene) -> bool {
+    let has_work = |from: Nanos, to: Nanos| {
+        let writes = all.iter().filter(|it| !it.is_locking && !it.track.is_line);
+        writes
+            .flat_map(|it| &it.samples)
+            .any(|it| (from..to).contains(&it.time))
+    };
+    let is_rare_turn = scene.view.grants().last().is_some_and(|it| match it.end {
+        Nanos::MAX => it.is_permanent && scene.view.now() < it.start.1 + USUAL_TIMEOUT,
+        end => !scene.recurs(it) && has_work(it.start.1, end),
+    });
+    is_rare_turn && !all.iter().any(|it| is_at_start(it, all, scene))
+}
+
+/// Returns a pattern for the read of the written object that precedes most writes. A read before the lock is no begin.
+fn preceding_read(own: &Activity, scene: Scene) -> Option<String> {
+    let head = String::from_iter(own.track.example().split_inclusive(' ').take(3));
+    let is_own = |it: &StepEvent| !it.object().is_empty() && !it.is_commit() && contains_word(&head, it.object());
+    let (mut reads, mut writes) = (Vec::new(), 0);
+    for host in scene.view.hosts {
+        let steps = scene.view.recording.steps.iter().filter(|it| it.0 == *host);
+        let mut steps = Vec::from_iter(steps.map(|it| &it.1));
+        steps.sort_by_key(|it| it.sent);
+        for (position, _) in steps.iter().enumerate().filter(|(_, it)| is_own(it) && !it.reads) {
+            let earlier = steps[..position].iter().rev();
+            let mut in_lock = earlier.take_while(|it| it.reads && !it.step.to_lowercase().contains("lock"));
+            reads.extend(in_lock.find(|it| is_own(it)).copied());
+            writes += 1;
+        }
+    }
+    let read = reads.first().filter(|_| reads.len() * 2 > writes)?;
+    let verb = read.step.split(' ').next()?;
+    Some(format!(r"(?i)^{}\b.*\b{}\b", escape(verb), escape(read.object())))
+}
+
+/// Returns the lines that occur once in each turn, in their order, and whether each one precedes the work.
+fn lines_of_turns(turns: &[Turn], own: &Activity, all: &[Activity], scene: Scene) -> Vec<(String, bool)> {
+    let lines = all
+        .iter()
+        .filter(|it| it.track.is_line && !it.track.is_variant && !it.is_error && it.id != own.id);
+    let is_once_each = |line: &&Activity| {
+        let fits =
+            |(it, turn): (&&Sample, &Turn)| it.host == turn[0].host && surroundings(turn, own).contains(&it.time);
+        line.calm(scene).len() == turns.len() && line.calm(scene).iter().zip(turns).all(fits)
+    };
+    let mut lines = Vec::from_iter(
+        lines
+            .filter(|it| it.track.regex.captures_len() == 1)
+            .filter(is_once_each),
+    );
+    lines.sort_by_key(|it| it.samples[0].time);
+    let precedes = |line: &Activity| line.samples.iter().zip(turns).all(|(it, turn)| it.time < turn[0].time);
+    Vec::from_iter(lines.iter().map(|it| (it.track.regex.to_string(), precedes(it))))
+}
+
+/// Returns the keys for turns of `own`, and the line that counts them if one turn repeats the work.
+pub(super) fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, Option<String>) {
+    let turns = turns(own, scene);
+    let lines = lines_of_turns(&turns, own, all, scene);
+    let (repeats, first_line) = (turns.iter().any(|it| it.len() > 1), lines.iter().rfind(|it| it.1));
+    let counter = lines.iter().find(|it| !it.1).filter(|_| repeats && !own.track.is_line);
+    let period = period(&turns, own).filter(|_| !repeats || counter.is_some());
+    let read = preceding_read(own, scene).filter(|_| !own.track.is_line);
+    let begins = read.or(first_line.filter(|_| own.period > RARE).map(|it| it.0.clone()));
+    let locks = Vec::from_iter(scene.view.grants().filter(|it| scene.recurs(it) || own.period > RARE));
+    let lease = locks.iter().filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
+    let unstated = USUAL_TIMEOUT.max(period.filter(|_| locks.is_empty()).unwrap_or_default());
+    let way = Way {
+        shape: WorkShape::Turns,
+        can_fail: begins.is_some() || period.is_some() || lease.is_some(),
+        begins,
+        started: None,
+        period,
+        timeout: lease.unwrap_or(unstated),
+    };
+    (way, counter.filter(|_| period.is_some()).map(|it| it.0.clone()))
+}
+
+/// Returns `true` if `own` adds some jobs at the start, in a program that has a lock.
+pub(super) fn is_at_start(own: &Activity, all: &[Activity], scene: Scene) -> bool {
+    let has_jobs = own
+        .values
+        .first()
+        .is_some_and(|it| matches!(it.meaning, Meaning::Job | Meaning::Twice));
+    let has_lock = scene.view.grants().next().is_some() || all.iter().any(|it| it.is_locking && !it.track.is_line);
+    has_jobs && has_lock && own.track.adds() && !own.is_locking && of_start(own, all, scene).is_some()
+}
+
+/// Returns the keys for work that has ended, if each replica has then logged the end of its start.
+pub(super) fn of_start(own: &Activity, all: &[Activity], scene: Scene) -> Option<Way> {
+    let first = own
+        .calm(scene)
+        .first()
+        .filter(|_| own.behaviour == Behaviour::Passing)?;
+    let ends_start = |line: &&Activity| {
+        let follows = |it: &&Sample| {
+            own.calm(scene)
+                .iter()
+                .all(|job| job.host != it.host || job.time < it.time + RARE)
+        };
+        let (calm, replicas) = (line.calm(scene), scene.view.hosts);
+        calm.len() == replicas.len()
+            && replicas.iter().all(|host| calm.iter().any(|it| it.host == *host))
+            && calm.iter().all(follows)
+            && calm[calm.len() - 1].time >= first.time
+    };
+    let lines = all
+        .iter()
+        .filter(|it| it.track.is_line && !it.track.is_variant && !it.is_error);
+    let plain = lines.filter(|it| it.behaviour == Behaviour::Passing && it.track.regex.captures_len() == 1);
+    let last = plain
+        .filter(ends_start)
+        .max_by_key(|it| it.calm(scene).last().map(|it| it.time))?;
+    Some(Way {
+        shape: WorkShape::Once,
+        begins: None,
+        started: (last.track.example() != DONE_LINE).then(|| last.track.regex.to_string()),
+        period: None,
+        timeout: USUAL_TIMEOUT,
+        can_fail: true,
+    })
+}

@@ -1,0 +1,2 @@
+CREATE TABLE IF NOT EXISTS wallet AS SELECT 0 AS balance;
+CREATE TABLE IF NOT EXISTS deposits (id serial);
