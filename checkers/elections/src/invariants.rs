@@ -6,12 +6,11 @@
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::fact;
 use crate::findings::{Findings, count};
-use crate::state::State;
+use crate::state::{Check, State};
 use crate::table::Kind;
-use splitbrain_core::added::InvariantCheck;
-use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict};
+use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: OwnGuarantee::Invariants.name(),
@@ -19,9 +18,6 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     applies: |header| !header.plan.deploy.invariants.is_empty(),
     new: || Box::new(AtEnd(|state| judge(state, &[]))),
 };
-
-/// A check, with its event and its host.
-pub(crate) type Check = (Position, Name, InvariantCheck);
 
 /// Judges the invariants again, with what the other checkers have found.
 pub(crate) fn weigh(verdicts: &mut [Verdict], state: &State) {
@@ -45,11 +41,12 @@ fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
             let is_last = |(at, ..): &&Check| healed.is_some_and(|healed| at > healed);
             let last = own.filter(is_last).min_by_key(|(.., check)| check.error.is_some());
             doubt = doubt.or(match last {
-                Some((_, host, check)) => (check.error.as_ref())
-                    .map(|why| format!("the invariant '{name}' failed to run on {host}: {why}; correct it in the plan")),
+                Some((_, host, check)) => check.error.as_ref().map(|why| {
+                    format!("the invariant '{name}' failed to run on {host}: {why}; correct it in the plan")
+                }),
                 None if state.phases.contains_key(&RunPhase::Final) => Some(format!(
-                    "no host has checked the invariant '{name}': a query needs a server with PostgreSQL at port 5432 or \
-                     MySQL at port 3306"
+                    "no host has checked the invariant '{name}': a query needs a server with PostgreSQL at port 5432 \
+                     or MySQL at port 3306"
                 )),
                 None => Some("the run ended before the invariants were checked".into()),
             });

@@ -8,7 +8,7 @@ use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::added::{AddedEvent, InvariantCheck};
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
@@ -22,6 +22,9 @@ use splitbrain_core::{Body, Guarantee, HostRole, Name, Nanos, Promise, Severity,
 use splitbrain_core::{deploy, name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+
+/// A check of an invariant, with its event and its host.
+pub(crate) type Check = (Position, Name, InvariantCheck);
 
 /// Shortest silence that can hide an election.
 const MIN_SILENCE: Nanos = Nanos::secs(1);
@@ -63,7 +66,7 @@ pub(crate) struct State {
     pub fault_log: FaultLog,
     pub fault_effects: FaultEffects,
     pub caught_steps: CaughtSteps,
-    pub invariants: Vec<crate::invariants::Check>,
+    pub invariants: Vec<Check>,
     /// A server that has no part in the election.
     pub receiver: Option<Name>,
     /// The hosts of each kind of built-in servers, if there are several.

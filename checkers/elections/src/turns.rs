@@ -6,7 +6,7 @@
 //! No lease protects a turn that a fault has delayed for most of this lease. Such an overlap is a limit.
 //!
 //! **Period.** A turn is early if less than half of the period has certainly passed since the previous one. If a fault
-//! has delayed or broken off the previous turn, the early one may be on time, or a retry.
+//! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry.
 
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{is_of_network, notice_time, touches};
@@ -172,7 +172,9 @@ fn is_disturbed(first: &Turn, next: &Turn, period: Nanos, state: &State) -> bool
         FaultKind::Clock => fault.is_active_in(from - period, to),
         _ => fault.is_active_in(from, to) && touches(state, fault, &[first.host]),
     };
-    delays(first.host, from - period, to, state).next().is_some() || state.fault_log.faults().iter().any(breaks_off)
+    let mut replicas = state.header.hosts.iter().filter(|it| it.accepts_operations);
+    replicas.any(|it| delays(it.name, from - period, to, state).next().is_some())
+        || state.fault_log.faults().iter().any(breaks_off)
 }
 
 fn period(state: &State) -> Verdict {

@@ -78,8 +78,11 @@ pub struct JobLog {
 
 impl JobLog {
     pub(super) fn new(header: &TypedHeader) -> JobLog {
-        let deploy = &header.plan.deploy;
+        let (deploy, mut rhythm) = (&header.plan.deploy, Rhythm::default());
+        let idle = deploy.judged_signal().and_then(|signal| signal.idle);
+        rhythm.stated = (deploy.period.or(idle.filter(|_| header.plan.shape.is_turns()))).unwrap_or_default();
         JobLog {
+            rhythm,
             shape: header.plan.shape,
             reader: deploy.effects.as_ref().and_then(|effects| effects.host(&header.hosts)),
             delay: deploy

@@ -19,6 +19,8 @@ const MIN_SILENCE: Nanos = Nanos::secs(1);
 pub struct Rhythm {
     /// The last beat, and its host.
     pub last: Option<(Position, Name)>,
+    /// The gap that the plan states. A short run can show less than one.
+    pub(super) stated: Nanos,
     /// The gaps, in classes of about equal lengths. A run can have millions, and the lookout asks after each event.
     classes: BTreeMap<u64, Class>,
     /// The beats before the first fault: their number, the first and the last time, and the longest gap.
@@ -84,7 +86,8 @@ impl Rhythm {
 
     /// Returns the usual gap, or `None` before the second beat.
     pub fn usual_gap(&self) -> Option<Nanos> {
-        (self.median(|class| class.calm_time.0)).max(self.median(|class| class.gaps))
+        let measured = (self.median(|class| class.calm_time.0)).max(self.median(|class| class.gaps));
+        measured.map(|gap| gap.max(self.stated))
     }
 
     /// Returns the longest gap that is known to be normal: the usual one, or any gap before the first fault.

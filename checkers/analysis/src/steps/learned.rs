@@ -1,7 +1,7 @@
 //! Learns the steps of a program from its runs. Nothing here knows what a lock is.
 use super::winner;
 use crate::writers::with_reigns;
-use splitbrain_core::added::{AddedEvent, StepEvent};
+use splitbrain_core::added::{AddedEvent, StepEvent, WriteOutcome};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::{TypedEvent, TypedHeader};
@@ -77,6 +77,8 @@ pub struct Learned {
 struct Moments {
     beliefs: Beliefs,
     faults_began: Option<Nanos>,
+    /// The time at which each host was first ready. Earlier requests can be those of the command `setup`.
+    ready: BTreeMap<Name, Nanos>,
     /// The hosts that a fault has hit.
     targets: BTreeSet<Name>,
     /// Whether a leader has stepped down that no fault had hit, as one that holds its lock for a moment does.
@@ -96,6 +98,7 @@ impl Moments {
         }
         match &event.body {
             Body::Fault(step) => self.targets.extend(&step.targets),
+            Body::Ready { host } => _ = self.ready.entry(*host).or_insert(event.time),
             Body::Deposed { host, .. } => self.has_turns |= !self.targets.contains(host),
             _ => {}
         }
@@ -128,11 +131,12 @@ impl Moments {
             let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
             own.any(|it| it.first_evidence.time <= at && it.end.as_ref().is_none_or(|(end, _)| at <= end.time))
         };
+        let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
         match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
-            _ if header.plan.shape.is_once() => Some(Situation::FirstStart),
+            _ if header.plan.shape.is_once() => is_ready.then_some(Situation::FirstStart),
             Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
-            None if !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
+            None if is_ready && !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
             }
             None if self.faults_began.is_none_or(|began| time < began) => Some(Situation::Start),
@@ -160,6 +164,18 @@ impl Learned {
         });
         let near = near(header.failure_timeout());
         let work = moments.steps.values().flatten().filter(|it| it.is_work);
+        let mut counts = BTreeMap::<String, usize>::new();
+        for step in moments
+            .steps
+            .values()
+            .flatten()
+            .filter(|it| it.outcome != WriteOutcome::Fail)
+        {
+            *counts.entry(step.step.clone()).or_default() += 1;
+        }
+        // A poll goes on inside the lock, but also far from it.
+        let most = work.clone().count() * 4;
+        let is_routine = |step: &StepEvent| counts.get(&step.step).is_some_and(|count| *count > most);
         let work = BTreeSet::from_iter(work.map(|it| it.object().to_lowercase()));
         for (host, mut steps) in std::mem::take(&mut moments.steps) {
             steps.sort_by_key(|step| step.sent);
@@ -183,12 +199,14 @@ impl Learned {
                 seen.in_transaction |= step.in_transaction;
                 seen.follows += u64::from(earlier.clone().next().is_some());
                 seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
-                let next = steps
-                    .get(index + 1)
-                    .filter(|it| it.sent <= step.sent + header.failure_timeout());
-                let leads_to_work = match next {
+                let mut later =
+                    (steps[index + 1..].iter()).take_while(|it| it.sent <= step.sent + header.failure_timeout());
+                let leads_to_work = match later.clone().next() {
                     // The commit of the work counts as work too.
-                    _ if !work.is_empty() => next.is_some_and(|it| it.is_work && !it.is_commit()),
+                    _ if !work.is_empty() => {
+                        let is_work = |it: &StepEvent| it.is_work && !it.is_commit();
+                        !is_routine(step) && later.find(|it| !is_routine(it)).is_some_and(is_work)
+                    }
                     Some(next) => moments.has_win(host, step.sent, next.sent),
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
                 };

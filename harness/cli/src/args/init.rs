@@ -48,7 +48,7 @@ pub struct InitArgs {
     /// Command that one host repeats until it succeeds, for example to create a table or to initiate a cluster
     #[arg(long, value_name = "CMD")]
     pub setup: Option<String>,
-    /// Command that makes one replica work, such as 'curl -fsS -X POST http://{name}:8000/'; it is repeated for each one
+    /// Command that is repeated to make each replica work, such as 'curl -fsS -X POST http://{name}:8000/'
     #[arg(long, value_name = "CMD")]
     pub load: Option<String>,
     /// Lease or session time of the program [default: from the measured failover]

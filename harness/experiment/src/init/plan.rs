@@ -144,7 +144,7 @@ impl Discovery {
                 // For writes, the default is at least the failure timeout.
                 observe
                     .idle
-                    .take_if(|idle| !signal.writes.is_empty() && Some(*idle) <= timeout);
+                    .take_if(|idle| !signal.writes.is_empty() && signal.way.is_none() && Some(*idle) <= timeout);
                 observe.key.clone_from(&signal.key);
                 if let Some(way) = &signal.way {
                     observe.begins.clone_from(&way.begins);
@@ -175,6 +175,7 @@ impl Discovery {
 
         if self.finding.start > SLOW_START {
             let failover = deploy.failure_timeout.unwrap_or_default() * 2 + Nanos::secs(5);
+            let failover = failover + deploy.period.unwrap_or_default() * 3;
             let time = (self.finding.start * 2).max(SLOW_RECOVERY).max(failover);
             let seconds = time.0.div_ceil(Nanos::secs(1).0);
             plan.edit(|plan| _ = plan.options.entry("recovery".into()).or_insert(format!("{seconds}s")));

@@ -20,10 +20,13 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         _ => None,
     };
     // The evidence of an early turn has no job, or two.
-    let mut keys = anomaly.evidence.iter().filter_map(key_of);
+    let keys = anomaly.evidence.iter().filter_map(key_of);
+    let is_own = |key: &&String| course.plan.deploy.period.is_none() || keys.clone().all(|other| other == *key);
     let key = keys
+        .clone()
         .next()
-        .filter(|key| course.plan.shape.has_jobs() && keys.all(|other| other == *key));
+        .filter(is_own)
+        .filter(|_| course.plan.shape.has_jobs());
     let Some(key) = key.filter(|_| !course.plan.shape.has_leaders() && course.has_lock()) else {
         return Vec::new();
     };

@@ -37,7 +37,10 @@ impl Requests {
     pub fn of(plan: &Model, hosts: &[HostSpec]) -> Requests {
         let (deploy, is_once) = (&plan.deploy, plan.shape.is_once());
         let replicas = hosts.iter().filter(|host| host.accepts_operations);
-        let gap = Nanos(deploy.failure_timeout.unwrap_or_default().0 / ROUNDS).max(MIN_LOAD_GAP);
+        // The failure timeout of a survey is only its patience.
+        let is_survey = deploy.judged_signal().is_some_and(|signal| signal.survey);
+        let timeout = deploy.failure_timeout.filter(|_| !is_survey).unwrap_or_default();
+        let gap = Nanos(timeout.0 / ROUNDS).max(MIN_LOAD_GAP);
         Requests {
             unstarted: replicas.filter(|_| is_once).map(|host| host.name).collect(),
             load_gap: deploy.load.as_ref().map(|_| gap),

@@ -46,7 +46,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
         ),
         (
             has_shape && signal.work.is_some() && (shape.has_jobs() || shape.is_once()),
-            "work shows a turn that has no job: remove it; name a job with the key job, or with the group job in writes",
+            "work shows a turn that has no job: remove it; name a job with the key job, or a group job in writes",
         ),
         (
             !has_matching_keys(&signal),

@@ -44,7 +44,8 @@ pub fn talks() -> Vec<Talk> {
         call(5, &set, 0, &[]).gives("Ok"),
         call(5, &set, -103, &[]).gives("Fail"),
         call(1, &create, -118, &[]).gives("Info"),
-        call(4, &node, 0, &[]).gives(""),
+        call(4, &node, 0, &[]).gives("Ok"),
+        call(9, &node, 0, &[]).gives(""),
     ]
 }
 

@@ -1,11 +1,8 @@
-//! Ranks the tracks by how the replicas share them. Words only break ties.
-//!
-//! The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
+//! Describes how the replicas share a track.
 use super::scene::{Scene, ends_leader, family};
 use super::stems::regex;
 use super::tracks::{Sample, Track};
 use super::values::{self, Meaning, Values};
-use super::ways::takes_turns;
 use crate::init::inquiry::grants::Grant;
 use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
@@ -17,7 +14,10 @@ use std::sync::LazyLock;
 
 /// Samples within this time can be one action, such as the steps of a start.
 const BURST: Nanos = Nanos::millis(1500);
-static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
+/// The replicas that wait for each other at their starts follow each other within this time.
+const STARTS: Nanos = Nanos::secs(12);
+
+pub(super) static READS: LazyLock<Regex> = LazyLock::new(|| regex(r"(?i)^(select|get|head) "));
 /// Requests with which the lock servers keep a lock or a session.
 static UPKEEP: LazyLock<Regex> = LazyLock::new(|| {
     regex(concat!(
@@ -67,56 +67,8 @@ pub(super) struct Activity<'a> {
     pub is_turn: bool,
 }
 
-/// Returns all activities, the best one first.
-pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
-    // The name of a lock is a path, or it begins with that of its table.
-    let names = scene.view.grants().map(|it| family(&it.key));
-    let names = names.map(|name| name.split('/').next().filter(|it| !it.is_empty()).unwrap_or(name));
-    let locks = BTreeSet::from_iter(names.filter(|name| name.len() > 2));
-    let mut all = Vec::from_iter((0..scene.tracks.all.len()).filter_map(|id| Activity::new(id, scene, &locks)));
-    // Only the holder sends the variant of a statement that renews its lock.
-    let locking = Vec::from_iter(
-        all.iter()
-            .filter(|it| it.is_locking && !it.track.is_variant)
-            .map(|it| it.track),
-    );
-    for variant in all.iter_mut().filter(|it| it.track.is_variant) {
-        let example = variant.track.example();
-        variant.is_locking |= locking.iter().any(|it| it.regex.is_match(example));
-    }
-    for position in 0..all.len() {
-        all[position].is_turn = takes_turns(&all[position], &all, scene);
-    }
-    all.sort_by_cached_key(|it| {
-        let (track, example) = (it.track, it.track.example());
-        let tier = match it.behaviour {
-            _ if it.is_error => Behaviour::Passing,
-            own if it.is_locking => own.max(Behaviour::Once),
-            Behaviour::Everyone if it.is_turn => Behaviour::Turns,
-            own => own.max(Behaviour::Pool),
-        };
-        let source = (
-            !track.is_line && READS.is_match(example),
-            track.is_line,
-            track.is_variant,
-        );
-        let pattern = track.regex.as_str();
-        // A job that was queued once can still run twice.
-        let words = (
-            words::is_about_election(pattern),
-            track.is_line && words::names_queueing(pattern),
-        );
-        let kind = (it.twice().is_none(), tier, it.is_locking, source, !track.adds());
-        let is_single = it.twice().is_some_and(|own| track.slots()[own.slot].is_whole);
-        // Without a lasting lock, the replica whose timer is first can look like a leader.
-        let is_doubtful = it.behaviour == Behaviour::Moves && it.locks(scene).is_empty();
-        (kind, is_doubtful, it.behaviour, is_single, words, it.samples[0].time)
-    });
-    all
-}
-
 impl<'a> Activity<'a> {
-    fn new(id: usize, scene: Scene<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
+    pub fn new(id: usize, scene: Scene<'a>, locks: &BTreeSet<&str>) -> Option<Activity<'a>> {
         let (track, doubtful) = (&scene.tracks.all[id], scene.doubtful_times());
         let counts = |it: &Sample| {
             !doubtful
@@ -188,7 +140,7 @@ impl<'a> Activity<'a> {
         self.samples[self.samples.len() - 1]
     }
 
-    /// Returns `true` if one process repeats the activity, and if it has not ended by itself.
+    /// Returns `true` if the activity is repeated, and if it has not ended by itself.
     fn goes_on(&self, scene: Scene) -> bool {
         let repeats = |host: &Name| {
             let own = Vec::from_iter(self.samples.iter().filter(|it| it.host == *host).map(|it| it.time));
@@ -204,7 +156,8 @@ impl<'a> Activity<'a> {
                 .any(|own| own.target == it.host && own.start < it.time)
         };
         let is_recent = |it: &&Sample| it.time + self.period * 2 + BURST > scene.calm_until();
-        self.hosts().iter().any(repeats) && self.samples.iter().rfind(is_first_process).is_some_and(is_recent)
+        let is_repeated = self.hosts().iter().any(repeats) || (self.period > STARTS && self.calm(scene).len() > 1);
+        is_repeated && self.samples.iter().rfind(is_first_process).is_some_and(is_recent)
     }
 
     fn classify(&self, goes_on: bool, scene: Scene) -> Behaviour {
@@ -316,7 +269,7 @@ impl<'a> Activity<'a> {
     /// Returns the value that the plan should capture. One replica can win each job of a pool, so that it looks like a
     /// leader. It then has no lasting lock, and competes again for each job.
     pub fn proposed_value(&self, all: &[Activity], scene: Scene) -> Option<&Values<'a>> {
-        let best = self.values.first()?;
+        let best = self.values.first().filter(|_| !self.is_turn)?;
         let is_claim = |it: &Activity| {
             it.is_locking && !it.track.is_line && it.calm(scene).len().abs_diff(self.calm(scene).len()) <= 1
         };

@@ -167,7 +167,8 @@ pub(super) fn with_work(
         signal.way = ways::of_start(own, all, scene);
     }
     if let Some(way) = &signal.way {
-        let is_rare = way.period.is_none() && way.shape == WorkShape::Turns && own.period > RARE;
+        let is_rare = way.period.is_none() && way.shape == WorkShape::Turns && own.period > ways::RARE;
+        signal.observe.idle = is_rare.then(|| whole_seconds(own.period));
         return Finding {
             start: if is_rare { own.period * 2 } else { own.samples[0].time },
             bug: overlap(own, capture, &signal, scene).filter(|_| is_job),

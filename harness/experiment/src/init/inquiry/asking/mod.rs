@@ -7,6 +7,7 @@ mod activity;
 mod answer;
 mod list;
 mod outcome;
+mod ranking;
 #[cfg(test)]
 mod replay;
 mod scene;
@@ -26,10 +27,12 @@ use super::result::Finding;
 use super::signal::Signal;
 use super::trial::{MAX_LEASE, Setting, Step, Trial};
 use super::turns::{lacks_release, unrenewed_grants};
-use activity::{Activity, Behaviour, ranked};
+use activity::{Activity, Behaviour};
 use list::List;
 use outcome::Outcome;
+use ranking::ranked;
 use scene::Scene;
+use splitbrain_core::added::WorkShape;
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_definitions::discovery::words::Rank;
 use splitbrain_definitions::probe::Kind;
@@ -73,6 +76,7 @@ pub(super) struct Asking {
 impl Asking {
     pub fn new(setting: &Setting, since: Nanos) -> Asking {
         let mut tracks = Tracks::default();
+        tracks.are_turns = setting.told.shape == Some(WorkShape::Turns);
         Asking {
             course: Course::Watching,
             wishes: wishes(&setting.told, &mut tracks),

@@ -16,7 +16,7 @@ const MAX_VARIANTS: usize = 150;
 const VARIANT_SAMPLES: usize = 5;
 /// The access log of a request for a page, or of a handshake in another protocol.
 static PROBE_ANSWER: LazyLock<Regex> =
-    LazyLock::new(|| regex(r#"\bGET "?/|code 40\d, message|" 40\d |Not Found: /|(?i:invalid http)"#));
+    LazyLock::new(|| regex(r#"\bGET "?/|code (40\d|501), message|" 40\d |Not Found: /|(?i:invalid http)"#));
 
 /// One line, or one request with its answer.
 pub(super) struct Sample {
@@ -102,6 +102,8 @@ pub(super) struct Tracks {
     pub samples: Vec<Arc<Sample>>,
     /// A track keeps its position.
     pub all: Vec<Track>,
+    /// Whether the user has said that the replicas take turns.
+    pub are_turns: bool,
     counts: BTreeMap<(bool, String), usize>,
     stems_of_shapes: BTreeMap<String, Vec<String>>,
     /// Numbers of the lines and of the requests that were read.

@@ -14,7 +14,7 @@ use splitbrain_core::added::{DONE_LINE, StepEvent, WorkShape};
 /// Failure timeout of a lock whose server states no lease.
 const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
 /// Turns with longer gaps are seen too seldom to show that the replicas alternate.
-const RARE: Nanos = Nanos::secs(5);
+pub(super) const RARE: Nanos = Nanos::secs(5);
 /// The gaps of faster turns depend on the load of the machine.
 const MIN_PERIOD: Nanos = Nanos::secs(2);
 
@@ -36,7 +36,11 @@ fn surroundings(turn: Turn, own: &Activity) -> std::ops::RangeInclusive<Nanos> {
 /// Returns `true` if the replicas take a lock anew for each repetition of `own`.
 pub(super) fn takes_turns(own: &Activity, all: &[Activity], scene: Scene) -> bool {
     let is_work = !own.is_locking && !own.is_error && own.behaviour != Behaviour::Passing;
-    if !is_work || !own.locks(scene).is_empty() || own.proposed_value(all, scene).is_some() {
+    let has_value = own.proposed_value(all, scene).is_some();
+    if is_work && scene.tracks.are_turns {
+        // The values of a counter look like jobs.
+        return !has_value || !(own.track.adds() || own.track.is_line);
+    } else if !is_work || has_value || !own.locks(scene).is_empty() {
         return false;
     }
     let turns = turns(own, scene);
@@ -144,13 +148,28 @@ fn lines_of_turns(turns: &[Turn], own: &Activity, all: &[Activity], scene: Scene
     Vec::from_iter(lines.iter().map(|it| (it.track.regex.to_string(), precedes(it))))
 }
 
+/// Returns `true` if the other replicas were refused at each turn. Each one then has its own timer, and the lock only
+/// keeps the turns apart.
+fn is_contested(turns: &[Turn], own: &Activity, scene: Scene) -> bool {
+    turns.iter().all(|turn| {
+        let refused = scene
+            .tracks
+            .samples
+            .iter()
+            .filter(|it| it.is_refused && it.host != turn[0].host);
+        let mut in_turn = refused.filter(|it| surroundings(turn, own).contains(&it.time));
+        in_turn.any(|it| scene.view.grants().any(|lock| contains_word(&it.text, &lock.key)))
+    })
+}
+
 /// Returns the keys for turns of `own`, and the line that counts them if one turn repeats the work.
 pub(super) fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, Option<String>) {
     let turns = turns(own, scene);
     let lines = lines_of_turns(&turns, own, all, scene);
     let (repeats, first_line) = (turns.iter().any(|it| it.len() > 1), lines.iter().rfind(|it| it.1));
     let counter = lines.iter().find(|it| !it.1).filter(|_| repeats && !own.track.is_line);
-    let period = period(&turns, own).filter(|_| !repeats || counter.is_some());
+    let is_promised = (!repeats || counter.is_some()) && !is_contested(&turns, own, scene);
+    let period = period(&turns, own).filter(|_| is_promised);
     let read = preceding_read(own, scene).filter(|_| !own.track.is_line);
     let begins = read.or(first_line.filter(|_| own.period > RARE).map(|it| it.0.clone()));
     let locks = Vec::from_iter(scene.view.grants().filter(|it| scene.recurs(it) || own.period > RARE));

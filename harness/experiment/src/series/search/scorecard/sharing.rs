@@ -254,6 +254,11 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
         let figures = figures.filter(|it| FIGURES.contains(&it.name.as_str()));
         let mut part = FinishedRun::new(Observation::default(), Default::default());
         part.figures = figures.map(|it| (it.name.clone(), it.value)).collect();
+        // The plan of the window still has the steps of the other members.
+        let has_step = alone.script.iter().any(|fault| fault.step_fault().is_some());
+        judged
+            .verdicts
+            .retain(|it| has_step || it.checker != splitbrain_elections::STEPS);
         part.remarks = remarks(&judged.history, &judged.verdicts);
         part.observation
             .findings
