@@ -116,6 +116,7 @@ pub struct Nemesis {
     follows_exits: bool,
     /// Grace period of a termination at a step.
     grace: Nanos,
+    failure_timeout: Nanos,
     caught_writes: CaughtWrites,
     caught_steps: CaughtSteps,
     recovery_timeout: Nanos,
@@ -149,6 +150,7 @@ impl Nemesis {
             leader_timeout: LEADER_TIMEOUT,
             follows_exits: plan.follows_exits(),
             grace: plan.deploy.grace_period(),
+            failure_timeout: Nanos::ZERO,
             caught_writes: CaughtWrites::default(),
             caught_steps: CaughtSteps::default(),
             recovery_timeout: Nanos::secs(15),
@@ -163,7 +165,7 @@ impl Nemesis {
         self.leader_timeout = LEADER_TIMEOUT
             .max(next_job)
             .max(self.leaders.work_gap.unwrap_or_default());
-        self.recovery_timeout = recovery_timeout;
+        (self.failure_timeout, self.recovery_timeout) = (failure_timeout, recovery_timeout);
         if let Some(episodes) = &mut self.episodes {
             (episodes.failure_timeout, episodes.recovery_timeout) = (failure_timeout, recovery_timeout);
             let start = recovery_timeout * u64::from(self.leaders.holders.shape().is_once());
@@ -376,7 +378,12 @@ impl Nemesis {
             {
                 let mut entry = ScheduledFault::new(kind, Nanos::ZERO, lasting).with_target(Target::Host(host));
                 entry.grace = (kind == FaultKind::Terminate).then_some(self.grace);
-                self.schedule.insert_stop(entry, &self.topology);
+                self.schedule.insert_derived(entry, &self.topology);
+            }
+            if catch.passed.is_some_and(|(_, at)| at.index == event.index) && shape.has_leaders() {
+                let hold = faults::hold_of_rival(catch, self.failure_timeout);
+                hold.into_iter()
+                    .for_each(|entry| self.schedule.insert_derived(entry, &self.topology));
             }
             (self.ledger).move_end(*fault, |lasting| {
                 faults::end_of_step(catch, lasting, self.recovery_timeout, !shape.has_leaders())

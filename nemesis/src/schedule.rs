@@ -216,11 +216,11 @@ impl Schedule {
         Ok(())
     }
 
-    /// Adds the fault that stops a host which has reached its step. A replay gets it from the fault of the step.
-    pub(crate) fn insert_stop(&mut self, entry: ScheduledFault, topology: &Topology) {
+    /// Adds a fault that follows from the catch of a step. A replay gets it from the fault of the step.
+    pub(crate) fn insert_derived(&mut self, entry: ScheduledFault, topology: &Topology) {
         let planned = PlannedFault::from_entry(&entry, topology, &mut Streams::new(0));
         let position = PlannedFault::DERIVED;
-        let planned = planned.expect("each candidate can be stopped");
+        let planned = planned.expect("the fault of the step had the same needs");
         self.script.push_front(PlannedFault { position, ..planned });
     }
 

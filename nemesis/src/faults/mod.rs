@@ -21,7 +21,7 @@ mod terminate;
 mod write;
 
 pub(crate) use partition::{CUT, StandIns, check_named_hosts};
-pub(crate) use step::end_of_step;
+pub(crate) use step::{end_of_step, hold_of_rival};
 pub use terminate::downtime;
 pub(crate) use write::end_of_catch;
 

@@ -54,3 +54,18 @@ pub(crate) fn end_of_step(catch: &StepCatch, lasting: Nanos, recovery_timeout: N
         (_, None) => end,
     }
 }
+
+/// Returns the fault that keeps the rival of a late request from its server for a part of the lease. If the request has
+/// ended the lock of the rival, the rival could otherwise notice this, or take the lock again, before any harm shows.
+pub(crate) fn hold_of_rival(catch: &StepCatch, timeout: Nanos) -> Option<ScheduledFault> {
+    let is_short = catch.fault.disturbance == Disturbance::LateRequest && !catch.fault.long;
+    let (rival, _) = catch.passed.filter(|_| is_short && catch.released.is_none())?;
+    let fault = StepFault {
+        step: "*".into(),
+        long: true,
+        ..catch.fault.clone()
+    };
+    let mut entry = ScheduledFault::new(FaultKind::Connection, Nanos::ZERO, Nanos(timeout.0 / 2));
+    fault.write_keys(&mut entry);
+    Some(entry.with_target(Target::Host(rival)))
+}

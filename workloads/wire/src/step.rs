@@ -4,6 +4,8 @@
 use crate::event::{Protocol, Request};
 
 const MAX_OBJECT: usize = 60;
+/// The most columns or fields in each part of a name.
+const MAX_FIELDS: usize = 3;
 /// Shortest run of letters that is taken for a random value.
 const RANDOM_LETTERS: usize = 24;
 
@@ -35,6 +37,20 @@ impl Request {
             }
         });
         Some(Vec::from_iter(kind.chain((!object.is_empty()).then_some(object))).join(" "))
+    }
+}
+
+/// Names the fields that a change sets and tests. A lock often takes and renews with the same fields, but other tests.
+pub(crate) fn fields(set: impl Iterator<Item = String>, tested: impl Iterator<Item = String>) -> String {
+    let names = |all: &mut dyn Iterator<Item = String>| {
+        let names = all.filter(|it| !it.starts_with(|letter: char| letter.is_ascii_digit()));
+        Vec::from_iter(names.take(MAX_FIELDS).map(|it| without_values(&it)))
+    };
+    let (mut words, tested) = (names(&mut { set }), names(&mut { tested }));
+    words.extend((!tested.is_empty()).then(|| "if".into()).into_iter().chain(tested));
+    match words.is_empty() {
+        true => String::new(),
+        false => format!("({})", words.join(" ")),
     }
 }
 

@@ -13,7 +13,7 @@ pub struct StepCatch {
     pub injected: Nanos,
     /// The first request that any target has sent. It has its outcome once that is known.
     pub caught: Option<(Name, Position, StepEvent)>,
-    /// The first other host that has passed the step, was elected, or began work since. After a stop, the victim.
+    /// The first other host that was elected, began work or, in a pool, passed the step. After a stop, the victim.
     pub passed: Option<(Name, Position)>,
     /// The request for the healing. Nothing that was held has arrived before it.
     pub released: Option<Position>,
@@ -75,7 +75,8 @@ impl StepCatch {
                 if !step.is_work && !self.is_of_lock && self.passed.is_none() {
                     self.objects.entry(host).or_default().insert(step.object().into());
                 }
-                (step.step == request.step && step.may_change()).then_some(host)
+                // Each standby can send such a request for a session of its own.
+                (step.step == request.step && step.may_change() && !shape.has_leaders()).then_some(host)
             }
             Some((host, AddedEvent::Wrote(write))) if shape.follows_writes() => {
                 (write.is_work() && write.sent > since.time).then_some(host)

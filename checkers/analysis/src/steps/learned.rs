@@ -56,6 +56,8 @@ pub struct Seen {
     pub follows: u64,
     /// The same after a step that may have changed something, or at any time after such a step with the same object.
     pub follows_change: u64,
+    /// Number of those that the server accepted, directly before another change of the same object.
+    pub precedes_change: u64,
     /// Number of those that came directly before or after an election, a step-down or a job of their host.
     pub surrounds: u64,
     /// Number of those that were the last request of their host before its work.
@@ -151,6 +153,14 @@ fn near(timeout: Nanos) -> Nanos {
     Nanos(timeout.0 / 20).max(Nanos::millis(100))
 }
 
+/// Returns the second of `steps`, if the first two are one change in two requests.
+pub fn second_change(steps: &[StepEvent], near: Nanos) -> Option<&StepEvent> {
+    let [first, second, ..] = steps else { return None };
+    let is_change = |it: &StepEvent| !it.reads && !it.is_work && !it.in_transaction && it.outcome == WriteOutcome::Ok;
+    let is_close = second.sent <= first.ended + near && first.object() == second.object();
+    (is_change(first) && is_change(second) && is_close).then_some(second)
+}
+
 impl Learned {
     pub fn of(header: &TypedHeader, events: &[TypedEvent]) -> Learned {
         let (mut moments, mut learned) = (Moments::default(), Learned::default());
@@ -199,6 +209,7 @@ impl Learned {
                 seen.in_transaction |= step.in_transaction;
                 seen.follows += u64::from(earlier.clone().next().is_some());
                 seen.follows_change += u64::from(ends_turn || earlier.any(|it| it.may_change() && !it.in_transaction));
+                seen.precedes_change += u64::from(second_change(&steps[index..], near).is_some());
                 let mut later =
                     (steps[index + 1..].iter()).take_while(|it| it.sent <= step.sent + header.failure_timeout());
                 let leads_to_work = match later.clone().next() {
@@ -237,6 +248,7 @@ impl Learned {
             seen.in_transaction |= more.in_transaction;
             seen.follows += more.follows;
             seen.follows_change += more.follows_change;
+            seen.precedes_change += more.precedes_change;
             seen.surrounds += more.surrounds;
             seen.leads_to_work += more.leads_to_work;
             seen.reads_work |= more.reads_work;

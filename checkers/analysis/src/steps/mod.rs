@@ -3,7 +3,7 @@ mod caught;
 mod learned;
 
 pub use caught::{CaughtSteps, StepCatch};
-pub use learned::{Learned, Seen, Situation};
+pub use learned::{Learned, Seen, Situation, second_change};
 
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::model::{LeaderShape, TypedEvent};

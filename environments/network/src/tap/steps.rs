@@ -64,6 +64,7 @@ impl Steps {
         };
         step.outcome = match settled.outcome {
             Outcome::Ok | Outcome::Partial => WriteOutcome::Ok,
+            Outcome::Undecided if step.reads => WriteOutcome::Ok,
             Outcome::Fail => WriteOutcome::Fail,
             Outcome::Undecided | Outcome::Info => WriteOutcome::Info,
         };
@@ -75,9 +76,10 @@ impl Steps {
         self.completed.clear();
     }
 
-    /// Marks a request with this name, if the latest packet has completed one.
+    /// Marks a request with this name, if the latest packet has completed one. `*` is each request but the work.
     pub fn catch(&mut self, fault: u32, name: &str, how: Disturbance, server: SocketAddr, all: &mut Findings) -> bool {
-        let is_wanted = |id: &&u64| self.open.get(id).is_some_and(|it| it.step.eq_ignore_ascii_case(name));
+        let fits = |it: &StepEvent| it.step.eq_ignore_ascii_case(name) || (name == "*" && !it.is_work);
+        let is_wanted = |id: &&u64| self.open.get(id).is_some_and(fits);
         let Some(step) = (self.completed.iter().find(is_wanted)).and_then(|id| self.open.get_mut(id)) else {
             return false;
         };

@@ -71,6 +71,30 @@ fn requests_before(course: &Course, host: Name, time: Nanos) -> Vec<Message> {
     pair.into_iter().flatten().map(|step| request(host, step)).collect()
 }
 
+/// Returns the latest requests before `time` with which two hosts have read one object before either has changed it.
+fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
+    let mut pairs = Vec::new();
+    for (host, own) in &course.steps {
+        let recent = Vec::from_iter(
+            own.iter()
+                .filter(|it| (time - course.notice()..time).contains(&it.sent)),
+        );
+        for (position, read) in recent.iter().enumerate().filter(|(_, it)| it.reads) {
+            let next = recent[position + 1..].iter().find(|it| it.object() == read.object());
+            let change = next.filter(|it| !it.reads && !it.is_work && it.sent <= read.sent + course.share(20));
+            pairs.extend(change.map(|change| (*host, *read, *change)));
+        }
+    }
+    let all = pairs.iter().flat_map(|a| pairs.iter().map(move |b| (a, b)));
+    let races =
+        all.filter(|(a, b)| a.0 < b.0 && a.2.step == b.2.step && a.1.sent.max(b.1.sent) < a.2.ended.min(b.2.ended));
+    let last = races
+        .max_by_key(|(a, _)| a.1.sent)
+        .into_iter()
+        .flat_map(|(a, b)| [a, b]);
+    Vec::from_iter(last.flat_map(|(host, read, change)| [request(*host, read), request(*host, change)]))
+}
+
 /// Returns the disturbed requests, with their predecessors and their ends.
 fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let mut messages = Vec::new();
@@ -161,8 +185,15 @@ impl Sequence {
             "" => (job.host, job.from, "takes its turn".into()),
             key => (job.host, job.from, format!("runs the job {key}")),
         }));
+        // A queue can lie between the race and its jobs.
+        let is_calm_repetition = first.is_none() && anomaly.guarantee == Guarantee::ExactlyOnce;
+        let race = is_calm_repetition
+            .then(|| race_before(course, anomaly.from))
+            .unwrap_or_default();
+        let has_race = !race.is_empty();
+        messages.extend(race);
         for (host, time, text) in wins {
-            messages.extend(requests_before(course, host, time));
+            messages.extend(requests_before(course, host, time).into_iter().filter(|_| !has_race));
             messages.push(note(time, host, text));
         }
         messages.sort_by(|a, b| a.seconds.total_cmp(&b.seconds));

@@ -4,7 +4,7 @@
 //! hold is that of any silent connection.
 use super::clue::{Clue, Fact};
 use super::course::{Course, SLACK};
-use splitbrain_analysis::steps::StepCatch;
+use splitbrain_analysis::steps::{StepCatch, second_change};
 use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
 use splitbrain_core::{Anomaly, FaultKind, Guarantee, Name, Nanos};
 use std::collections::BTreeSet;
@@ -27,6 +27,12 @@ fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &
     let own = course.steps.get(&host)?.iter().filter(|it| it.sent <= request.sent);
     let mut changes = own.filter(|it| !it.reads && !it.is_work && !it.is_commit() && it.outcome == WriteOutcome::Ok);
     changes.rfind(|it| asked.contains(it.object()))
+}
+
+/// Returns the change that has followed such a request at an earlier time.
+fn missing_change<'a>(course: &'a Course, request: &StepEvent) -> Option<&'a StepEvent> {
+    let pairs = course.steps.values().flat_map(|own| own.windows(2));
+    (pairs.filter(|pair| pair[0].step == request.step)).find_map(|pair| second_change(pair, course.share(5)))
 }
 
 /// Returns `None` for an anomaly that no disturbance explains.
@@ -54,6 +60,14 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     };
     let is_ended = catch.fault.stop().is_some_and(|kind| kind != FaultKind::Pause);
     let is_in_lock = is_ended && (catch.fault.then.is_some() || course.plan.shape.is_once());
+    let second = missing_change(course, request).filter(|_| is_vacancy && is_ended && course.plan.shape.has_leaders());
+    if let Some(second) = second.filter(|_| catch.fault.then.is_some()) {
+        return Some(Clue {
+            protocol: Some(request.protocol),
+            earlier: request.step.clone(),
+            ..Clue::new(Fact::CrashedBetweenSteps, *host).about(&second.step)
+        });
+    }
     let lock = kept_lock(course, *host, request, anomaly).filter(|_| is_vacancy && is_in_lock);
     let earlier = lock.or(predecessor(course, *host, request));
     let is_refused = request.outcome == WriteOutcome::Fail;

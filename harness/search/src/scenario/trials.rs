@@ -35,6 +35,16 @@ pub struct Trial {
 }
 
 impl Trial {
+    fn stop_at(situation: Situation, step: &str, kind: FaultKind) -> Trial {
+        let fault = StepFault {
+            disturbance: Disturbance::LateAnswer,
+            step: step.into(),
+            long: false,
+            then: Some(kind),
+        };
+        Trial { situation, fault }
+    }
+
     /// Returns the disturbance, and whether its hold is long, as one word.
     pub fn action(&self) -> String {
         match self.in_lock() {
@@ -167,18 +177,17 @@ fn trials_in_lock(learned: &Learned) -> Vec<Trial> {
         .iter()
         .filter(|((situation, _), seen)| *situation == Situation::Job && seen.leads_to_work > 1);
     let last = steps.max_by_key(|(_, seen)| seen.leads_to_work);
-    let trials = last.into_iter().flat_map(|((situation, step), _)| {
-        IN_LOCK.map(|(_, kind, _)| Trial {
-            situation: *situation,
-            fault: StepFault {
-                disturbance: Disturbance::LateAnswer,
-                step: step.clone(),
-                long: false,
-                then: Some(kind),
-            },
-        })
-    });
+    let trials = (last.into_iter())
+        .flat_map(|((situation, step), _)| IN_LOCK.map(|(_, kind, _)| Trial::stop_at(*situation, step, kind)));
     trials.collect()
+}
+
+/// Returns the trials that kill a standby at the answer to the first of two changes. A refused poll can have the name of
+/// the second change, and `crash-at-step` would hit that poll.
+fn trials_between_changes(learned: &Learned) -> impl Iterator<Item = Trial> {
+    let firsts = (learned.steps.iter())
+        .filter(|((situation, _), seen)| *situation == Situation::Takeover && seen.precedes_change > 0);
+    firsts.map(|((situation, step), _)| Trial::stop_at(*situation, step, FaultKind::Kill))
 }
 
 /// Returns how late a trial comes, or `None` if it could show nothing that other rows do not.
@@ -236,7 +245,10 @@ pub fn trials(learned: &Learned) -> Vec<Trial> {
     }
     all.sort_by_key(|(place, _)| *place);
     let others = all.into_iter().map(|(_, trial)| trial);
-    trials_in_lock(learned).into_iter().chain(others).collect()
+    let stops = trials_in_lock(learned)
+        .into_iter()
+        .chain(trials_between_changes(learned));
+    stops.chain(others).collect()
 }
 
 #[cfg(test)]

@@ -104,21 +104,24 @@ impl Command {
                 "autocommit",
                 "startTransaction",
             ];
-            let (line, kind) = match lists(ON_COLLECTIONS, word) {
+            let (mut line, kind) = match lists(ON_COLLECTIONS, word) {
                 true => describe(word, collection, message.body, &hidden)?,
                 false => (Line::of(word), name(word.as_bytes()).into()),
             };
-            command.has_list = has_list(&line);
+            (command.has_list, line.detail) = (has_list(&line), change::detail(message.body));
             command.ids.push(ledger.send(line, kind, access)?);
             return Ok(command);
         };
         let namespaces = message.items("nsInfo");
         for item in message.items(batch) {
             command.multi |= word != "insert" && (number(item, "multi") == Some(1) || number(item, "limit") == Some(0));
-            let (line, kind) = match verb {
+            let (mut line, kind) = match verb {
                 Verb::BulkWrite => describe_operation(item, &namespaces)?,
                 _ => describe(word, collection, item, &[])?,
             };
+            if word != "insert" {
+                line.detail = change::detail(item);
+            }
             command.has_list |= has_list(&line);
             command.listed_ids = listed_ids(item).filter(|_| command.ids.is_empty() && line.batches.len() == 1);
             let change = change::of(if verb == Verb::BulkWrite { first(item)?.0 } else { word }, item);

@@ -7,6 +7,7 @@ use crate::batch;
 use crate::decoder::{Access, Ledger, Result, lists};
 use crate::event::Outcome;
 use crate::line::{Line, MAX_LINE, name};
+use crate::step;
 use splitbrain_core::added::WriteChange;
 
 const MODIFIERS: &[&str] = &[
@@ -29,8 +30,6 @@ const OTHER_VERBS: &str = "CREATE ALTER DROP RENAME TRUNCATE GRANT REVOKE COMMEN
 const MAX_OUTLINE: usize = 4096;
 /// The most tokens of a statement that are read to tell what it changes.
 const MAX_TOKENS: usize = MAX_LINE;
-/// The most columns in the name of a step.
-const MAX_COLUMNS: usize = 3;
 
 #[derive(Clone, PartialEq, Eq)]
 pub enum Action {
@@ -71,7 +70,7 @@ pub struct Statement {
     /// The lists in the line that was sent last.
     lists: Lists,
     kind: String,
-    /// The first columns that an `UPDATE` sets.
+    /// The first columns that an `UPDATE` sets and tests.
     columns: String,
 }
 
@@ -284,12 +283,14 @@ fn folded(token: &Token, dialect: Dialect) -> String {
 }
 
 fn columns(update: &[Token]) -> String {
-    let pairs = update.windows(2).skip_while(|pair| !pair[0].is("SET"));
-    let set = pairs
-        .take_while(|pair| !pair[0].is("WHERE"))
-        .filter(|pair| pair[1].is("="));
-    let names = Vec::from_iter(set.filter_map(|pair| pair[0].name()).map(name).take(MAX_COLUMNS));
-    format!("({})", names.join(" "))
+    let (set, condition) = update.split_at(update.iter().position(|it| it.is("WHERE")).unwrap_or(update.len()));
+    fn compared<'a>(tokens: &[Token<'a>]) -> impl Iterator<Item = String> {
+        let is_operator = |it: &Token| it.is("IS") || it.text.first().is_some_and(|sign| b"=<>!".contains(sign));
+        let pairs = tokens.windows(2).filter(move |pair| is_operator(&pair[1]));
+        pairs.filter_map(|pair| pair[0].name()).map(|it| name(it).into())
+    }
+    let set = &set[set.iter().position(|it| it.is("SET")).unwrap_or(set.len())..];
+    step::fields(compared(set), compared(condition))
 }
 
 fn kind(verb: &str, tokens: &[Token]) -> String {

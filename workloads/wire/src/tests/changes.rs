@@ -139,3 +139,19 @@ fn of_etcd_and_zookeeper() {
         assert_eq!(changes(&zookeeper::call(operation, &fields, 0, &[])), [Some(change)]);
     }
 }
+
+#[test]
+fn the_step_of_an_update_has_the_fields_that_it_sets_and_tests() {
+    let sql = |text| postgres::query(text, "!42601, I");
+    let mongo = |query| mongodb::start().ask(rawdoc! { "update": "t", "updates": [{ "q": query, "u": {} }] });
+    for (talk, step) in [
+        (sql("UPDATE t SET a = 1, b = 'c = 2'"), "UPDATE t (a b)"),
+        (
+            sql("UPDATE t SET a = 1 WHERE 1 = 1 AND t.a IS NULL AND b <= now()"),
+            "UPDATE t (a if a b)",
+        ),
+        (mongo(rawdoc! { "_id": 7, "$or": [] }), "update t (if _id or)"),
+    ] {
+        assert_eq!(talk.requests().pop().unwrap().step().unwrap(), step);
+    }
+}
