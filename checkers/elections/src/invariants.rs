@@ -3,7 +3,6 @@
 //! A broken invariant is the harm itself. It has the severity of the overlap or the repetition that can explain it,
 //! and is otherwise a violation. An invariant that was not checked after the recovery is unknown.
 
-use crate::checker::{AtEnd, CheckerInfo};
 use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::{Check, State};
@@ -12,16 +11,11 @@ use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
 
-pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::Invariants.name(),
-    about: "the invariants of the plan hold before the first fault and after the recovery",
-    applies: |header| !header.plan.deploy.invariants.is_empty(),
-    new: || Box::new(AtEnd(|state| judge(state, &[]))),
-};
+pub(crate) const NAME: &str = OwnGuarantee::Invariants.name();
 
 /// Judges the invariants again, with what the other checkers have found.
 pub(crate) fn weigh(verdicts: &mut [Verdict], state: &State) {
-    let Some(own) = verdicts.iter().position(|verdict| verdict.checker == CHECKER.name) else {
+    let Some(own) = verdicts.iter().position(|verdict| verdict.checker == NAME) else {
         return;
     };
     let can_harm = |it: &&Anomaly| {
@@ -32,7 +26,7 @@ pub(crate) fn weigh(verdicts: &mut [Verdict], state: &State) {
     verdicts[own] = judge(state, &harms);
 }
 
-fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
+pub(crate) fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
     let (mut findings, mut doubt) = (Findings::default(), None);
     let healed = state.phases.get(&RunPhase::Recovery);
     for name in state.header.plan.deploy.invariants.keys() {
@@ -79,11 +73,7 @@ fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
         "invariants",
     );
     match doubt.filter(|_| findings.is_empty()) {
-        Some(why) => Verdict::unknown(CHECKER.name, why),
-        None => findings.verdict(
-            CHECKER.name,
-            state,
-            format!("{} of {all} broken", findings.anomaly_count()),
-        ),
+        Some(why) => Verdict::unknown(NAME, why),
+        None => findings.verdict(NAME, state, format!("{} of {all} broken", findings.anomaly_count())),
     }
 }

@@ -120,7 +120,12 @@ pub const CHECKERS: &[CheckerInfo] = &[
     signals::CHECKER,
     clients::CLIENTS,
     coverage::CHECKER,
-    invariants::CHECKER,
+    CheckerInfo {
+        name: invariants::NAME,
+        about: "the invariants of the plan hold before the first fault and after the recovery",
+        applies: |header| !header.plan.deploy.invariants.is_empty(),
+        new: || Box::new(checker::AtEnd(|state| invariants::judge(state, &[]))),
+    },
     work::CHECKER,
     turns::PERIOD,
     effects::CHECKER,

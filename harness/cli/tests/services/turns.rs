@@ -44,7 +44,7 @@ fn a_load_shows_a_lost_update_in_the_turns_and_in_the_data() {
 
 #[test]
 fn a_query_cannot_write_and_its_error_is_shown() {
-    let with_query = |plan: &str| plan.replace("SELECT * FROM", "WITH d AS (DELETE FROM deposits) SELECT * FROM");
+    let with_query = |plan: &str| plan.replace("count(*) FROM deposits", "1 FROM deposits LIMIT 1 FOR UPDATE");
     let bench = wallet(|plan| with_query(plan).replace("own-lock", "row-lock"));
     let out = bench.run("run wallet.toml --faults none --time-limit 2s").exits(3).out;
     assert!(out.contains("read-only transaction"), "{out}");
@@ -54,7 +54,8 @@ fn a_query_cannot_write_and_its_error_is_shown() {
 fn a_load_that_never_succeeds_ends_the_run_with_its_error() {
     let bench = wallet(|plan| plan.replace(":8000", ":8001"));
     let ran = bench.run("run wallet.toml --faults none");
-    assert!(ran.err.contains("load") && ran.err.contains("8001"), "{}", ran.err);
+    let out = ran.exits(4).out;
+    assert!(out.contains("load never succeeded") && out.contains("8001"), "{out}");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn no_row_of_postgres_is_missed_or_wrongly_accepted() {
         ("keyless", "OOOO"),
         ("copy", "OOOO"),
         ("clause", "IIII"),
-        ("feeds", "OOFO"),
+        ("feeds", "OOIO"),
     ];
     compare("postgres", POSTGRES, &ways);
 }

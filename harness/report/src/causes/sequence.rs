@@ -102,7 +102,9 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
         let Some(((host, caught, step), released)) = catch.caught.as_ref().zip(catch.released) else {
             continue;
         };
-        if anomaly.to < caught.time || released.time + course.notice() * 2 < anomaly.from {
+        // A vacancy counts only from the healing of the last fault.
+        let is_past = anomaly.guarantee != Guarantee::Recovery && released.time + course.notice() * 2 < anomaly.from;
+        if anomaly.to < caught.time || is_past {
             continue;
         }
         let own = request(*host, step);
@@ -187,9 +189,10 @@ impl Sequence {
         }));
         // A queue can lie between the race and its jobs.
         let is_calm_repetition = first.is_none() && anomaly.guarantee == Guarantee::ExactlyOnce;
-        let race = is_calm_repetition
-            .then(|| race_before(course, anomaly.from))
-            .unwrap_or_default();
+        let race = match is_calm_repetition {
+            true => race_before(course, anomaly.from),
+            false => Vec::new(),
+        };
         let has_race = !race.is_empty();
         messages.extend(race);
         for (host, time, text) in wins {

@@ -182,8 +182,8 @@ fn trials_in_lock(learned: &Learned) -> Vec<Trial> {
     trials.collect()
 }
 
-/// Returns the trials that kill a standby at the answer to the first of two changes. A refused poll can have the name of
-/// the second change, and `crash-at-step` would hit that poll.
+/// Returns the trials that kill a standby at the answer to the first of two changes. A refused poll can have the name
+/// of the second change, and `crash-at-step` would hit that poll.
 fn trials_between_changes(learned: &Learned) -> impl Iterator<Item = Trial> {
     let firsts = (learned.steps.iter())
         .filter(|((situation, _), seen)| *situation == Situation::Takeover && seen.precedes_change > 0);
