@@ -14,6 +14,7 @@
 //! The summary quotes the most similar lines that the program has written. The checker never reports a violation.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::state::State;
+use splitbrain_core::added::AddedEvent;
 use splitbrain_core::added::machines::UNREACHABLE;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::SignalKey;
@@ -34,6 +35,8 @@ const QUOTED_LINES: usize = 3;
 
 #[derive(Default)]
 struct Signals {
+    /// Whether the load has succeeded.
+    is_served: bool,
     matched: BTreeSet<SignalKey>,
     /// Whether a process ended in the setup phase. The checker `coverage` then names the cause.
     has_failed_to_start: bool,
@@ -127,6 +130,7 @@ impl Checker for Signals {
     fn process_event(&mut self, event: &TypedEvent, state: &State) {
         let is_setup = state.phases.keys().eq([&RunPhase::Setup]);
         self.has_failed_to_start |= is_setup && matches!(event.body, Body::Exited { .. });
+        self.is_served |= matches!(event.added(), Some((_, AddedEvent::Load { error: None })));
         let Body::Pattern {
             key, line, similarity, ..
         } = &event.body
@@ -147,6 +151,8 @@ impl Checker for Signals {
         let observe = state.header.plan.deploy.judged_signal().expect("the checker applies");
         if self.has_failed_to_start {
             return Verdict::not_applicable(CHECKER.name, "a process failed to start");
+        } else if state.header.plan.deploy.load.is_some() && !self.is_served && state.abort_reason.is_some() {
+            return Verdict::not_applicable(CHECKER.name, "the load never succeeded");
         }
         if let Some(problem) = self.problem(observe, state) {
             if let Some((_, causes)) = state.abort_reason.as_ref().and_then(|why| why.split_once(UNREACHABLE)) {

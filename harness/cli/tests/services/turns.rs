@@ -54,8 +54,9 @@ fn a_query_cannot_write_and_its_error_is_shown() {
 fn a_load_that_never_succeeds_ends_the_run_with_its_error() {
     let bench = wallet(|plan| plan.replace(":8000", ":8001"));
     let ran = bench.run("run wallet.toml --faults none");
-    let out = ran.exits(4).out;
-    assert!(out.contains("load never succeeded") && out.contains("8001"), "{out}");
+    let out = ran.exits(3).out;
+    let last = out.lines().find(|line| line.contains("No verdict")).unwrap();
+    assert!(last.contains("load never succeeded") && last.contains("8001"), "{out}");
 }
 
 #[test]
