@@ -328,7 +328,11 @@ impl State {
             true => MIN_SILENCE.max(work.rhythm.usual_gap().unwrap_or_default() * 3 * self.shape.holders() as u64),
             false => Nanos::MAX,
         };
-        work.shifts(|host, from, to| to - from > silence && self.time_at_once(&[host], from, to) > silence)
+        // The first election of a host always shows.
+        let has_led = |host: Name| self.beliefs.reigns().iter().any(|reign| reign.host == host);
+        work.shifts(|host, from, to| {
+            to - from > silence && has_led(host) && self.time_at_once(&[host], from, to) > silence
+        })
     }
 
     /// Returns the promised maximum time until all hosts agree on a new leader. Returns `None` if the system does not
