@@ -73,6 +73,9 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let is_refused = request.outcome == WriteOutcome::Fail;
     // Such a lock stays, whatever its holder assumes.
     let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
+    // A replica that works without leading has not taken the answer for a lease.
+    let mut reigns = course.reigns.iter().filter(|it| it.host == *host);
+    let claims = !course.plan.shape.has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
     let fact = match catch.fault.disturbance {
         _ if lock.is_some() && !super::grants::all_expire(course) => Fact::CrashedInLock,
         _ if catch.fault.then.is_some() => return None,
@@ -80,7 +83,7 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,
         _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,
         Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,
-        Disturbance::LateAnswer if is_own => Fact::ActedOnLateAnswer,
+        Disturbance::LateAnswer if is_own && claims => Fact::ActedOnLateAnswer,
         Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,
         Disturbance::LateRequest if !request.reads => Fact::CameAfterRival,
         _ => return None,
