@@ -2,6 +2,7 @@
 use crate::common::{Bench, verdict};
 
 const WALLET: &str = include_str!("../../../../workloads/examples/wallet.toml");
+const PROGRAM: &str = include_str!("../../../../workloads/examples/wallet.py");
 const MIGRATION: &str = r#"name = "once"
 [deploy]
 servers = "postgres"
@@ -18,7 +19,7 @@ observe = { writes = 'INSERT INTO credits\D*(?P<job>\d+)' }
 fn wallet(edit: impl Fn(&str) -> String) -> Bench {
     let bench = Bench::new();
     for (name, text) in [
-        ("wallet.py", include_str!("../../../../workloads/examples/wallet.py")),
+        ("wallet.py", PROGRAM),
         ("wallet.sql", include_str!("../../../../workloads/examples/wallet.sql")),
         ("wallet.toml", &format!("name = 'wallet'\n{}", edit(WALLET))),
     ] {
@@ -31,6 +32,10 @@ fn wallet(edit: impl Fn(&str) -> String) -> Bench {
 fn a_load_shows_a_lost_update_in_the_turns_and_in_the_data() {
     for (mode, code, validity) in [("own-lock", 1, "invalid"), ("row-lock", 0, "valid")] {
         let bench = wallet(|plan| plan.replace("own-lock", mode));
+        // On a busy machine, turns of a millisecond can overlap without a proof in their times.
+        let slow = PROGRAM.replace("fetchall()", "fetchall(); threading.Event().wait(0.5)");
+        assert_ne!(slow, PROGRAM);
+        std::fs::write(bench.dir.path().join("wallet.py"), slow).unwrap();
         bench.run("run wallet.toml --faults none --time-limit 10s").exits(code);
         for checker in ["exclusive-work", "invariants"] {
             assert_eq!(
