@@ -162,7 +162,11 @@ impl Listing for Etcd {
             }
             // A key without a lease can get a new holder by a write.
             let revision = if lease == 0 { "mod_revision" } else { "create_revision" };
-            let grant = format!("{lease} {} {path}", number(&entry[revision]));
+            let grant = match holder {
+                // Its holder can attach a lease later, or replace the lease.
+                Some(host) => format!("{host} {} {path}", number(&entry["create_revision"])),
+                None => format!("{lease} {} {path}", number(&entry[revision])),
+            };
             let mut times = Value::Null;
             if lease != 0 {
                 times = (self
