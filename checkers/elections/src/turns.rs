@@ -84,7 +84,12 @@ fn delays(host: Name, from: Nanos, to: Nanos, state: &State) -> impl Iterator<It
 /// host. The holds of steps and the pauses of a replica have their own rules.
 fn is_long(turn: &Turn, all: &[Turn], state: &State) -> bool {
     let earlier = all[..all.partition_point(|it| it.end.earliest < turn.end.earliest)].iter();
-    let since = earlier.rev().find(|it| it.host == turn.host);
+    let mut earlier = earlier.rev().filter(|it| it.host == turn.host);
+    if turn.begin.is_none() && state.header.plan.deploy.begin_pattern().is_some() {
+        // This is a further write of an earlier turn.
+        earlier.find(|it| it.begin.is_some());
+    }
+    let since = earlier.next();
     let (from, to) = (since.map_or(Nanos::ZERO, |it| it.end.earliest), turn.end.latest);
     let is_cause = |fault: &LoggedFault| {
         let is_own_pause = fault.kind == FaultKind::Pause && fault.action.hosts().contains(&turn.host);

@@ -89,6 +89,8 @@ pub(crate) enum Fact {
     JobsEndedWithCrash,
     /// Two undisturbed hosts started one job at the same moment, and most other jobs ran once.
     JobTakenAtOnce,
+    /// Several hosts ran most jobs, and had read one object before either changed it.
+    JobsRacedFor,
     /// A replica that was late repeated a job.
     JobRepeatedLate,
     /// Without a fault, several hosts ran most jobs.

@@ -4,6 +4,7 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
+use super::sequence::has_race_before;
 use splitbrain_core::added::AddedEvent;
 use splitbrain_core::{Action, Anomaly, Nanos};
 use std::collections::BTreeMap;
@@ -108,7 +109,9 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
             true => Some(Fact::OutlivedLease),
-            false => repeats_most_in_calm(course).then_some(Fact::JobsRanEverywhere),
+            false if !repeats_most_in_calm(course) => None,
+            false if has_race_before(course, second.from) => Some(Fact::JobsRacedFor),
+            false => Some(Fact::JobsRanEverywhere),
         };
     }
     let is_late = |job: &Job| {

@@ -95,6 +95,11 @@ fn race_before(course: &Course, time: Nanos) -> Vec<Message> {
     Vec::from_iter(last.flat_map(|(host, read, change)| [request(*host, read), request(*host, change)]))
 }
 
+/// Returns `true` if two hosts have read one object shortly before `time`, and both have then tried to change it.
+pub(super) fn has_race_before(course: &Course, time: Nanos) -> bool {
+    !race_before(course, time).is_empty()
+}
+
 /// Returns the disturbed requests, with their predecessors and their ends.
 fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let mut messages = Vec::new();
