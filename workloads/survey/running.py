@@ -50,7 +50,7 @@ class Survey:
     def scorecard(self, library: Library, copy: Path, store: Path) -> Table:
         plan, lines = (library.folder / PLAN).read_text(), library.about["by-hand"]
         (copy / PLAN).write_text(edited(plan, lines) if lines else plan)
-        command = [self.splitbrain, "test", PLAN, "--seed", "1", "--store", str(store)]
+        command = [self.splitbrain, "test", PLAN, "--keep-going", "--seed", "1", "--store", str(store)]
         command += self.search_flags
         command += ["--fetch"] if "--fetch" in library.about["init"] else []
         stored, setting = store / "searches/latest/search.json", self.setting()

@@ -23,6 +23,7 @@
 mod acquittal;
 mod active_faults;
 mod address;
+mod any_speed;
 mod applied;
 mod blame;
 mod checker;
@@ -96,6 +97,8 @@ mod write_order;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use any_speed::proven_at_any_speed;
 pub use checker::{CheckerInfo, Judge};
 #[doc(hidden)]
 pub use coverage::IDLE_CLOCK_JUMPS;

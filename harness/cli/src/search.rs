@@ -1,6 +1,9 @@
 //! Implements the commands `test`, `search` and `shrink`, and `run` with `--repeat` or `--until-fail`.
+mod progress;
 pub mod scorecard;
 mod text;
+
+pub use progress::with_status_line;
 
 use crate::args::scenarios::ScenarioArgs;
 use crate::args::search::{RepeatArgs, SearchArgs, ShrinkArgs, StrategyChoice};
@@ -8,25 +11,26 @@ use crate::args::{RunArgs, TestArgs};
 use crate::ci::CiFiles;
 use crate::exit::{self, Failure};
 use crate::output::{print, print_json};
+use crate::plan_flags;
 use crate::status_line::StatusLine;
-use crate::{interrupts, plan_flags};
-use splitbrain_core::Nanos;
+use progress::{Detail, with_progress};
 use splitbrain_experiment::plan_file::WrittenPlan;
+use splitbrain_experiment::scorecard::Scorecard;
 use splitbrain_experiment::{
-    Harness, Progress, RepeatOptions, Scenarios, ScorecardOptions, SearchGoal, SearchOptions, SearchStrategy,
+    Harness, RepeatOptions, Scenarios, ScorecardOptions, ScoredSearch, SearchGoal, SearchOptions, SearchStrategy,
     ShrinkOptions, Varied,
 };
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 /// The plan that `init` writes.
 const DEFAULT_PLAN: &str = "splitbrain.toml";
 
-/// Runs `splitbrain test`, which is a search that ends after its scorecard. `words` is its command line.
+/// Runs `splitbrain test`. `words` is its command line.
 pub fn test(mut flags: RunArgs, args: TestArgs, mut words: Vec<OsString>) -> Result<ExitCode, Failure> {
     if !flags.names_subject() {
         if !Path::new(DEFAULT_PLAN).exists() {
@@ -40,70 +44,131 @@ pub fn test(mut flags: RunArgs, args: TestArgs, mut words: Vec<OsString>) -> Res
         // The commands of the rows need the file, because `run` has no default plan.
         words.insert(1, DEFAULT_PLAN.into());
     }
-    search(&flags, &args.into(), &words)
+    let (ends_if_void, args) = (args.ends_if_void(), SearchArgs::from(args));
+    let mut request = Request::read(&flags, &args, &words)?;
+    request.card.ends_if_void = ends_if_void;
+    let result = request.execute(if args.verbose { Detail::Runs } else { Detail::Rows })?;
+    if let Some(card) = result.scorecard.as_ref().filter(|_| !flags.json) {
+        print(&text::format_test(
+            &result,
+            card,
+            &text::Style::of(&flags, args.verbose),
+        ))?;
+        print(&request.comparison(&result))?;
+        print(&format!(
+            "\n{}",
+            scorecard::format_verdict(card, result.outcome.exit_code)
+        ))?;
+    }
+    request.finish(&result)
 }
 
 /// Runs `splitbrain search`. `words` is its command line, from which the commands for single rows follow.
 pub fn search(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<ExitCode, Failure> {
-    refuse_single_run_flags(flags)?;
-    let options = |written: &WrittenPlan| SearchOptions {
-        runs: args.runs,
-        time: args.time,
-        first: (args.first.clone()).map(|checker| checker.map_or(SearchGoal::Failure, SearchGoal::Checker)),
-        jobs: args.jobs,
-        strategy: match args.strategy {
-            StrategyChoice::Guided => SearchStrategy::Guided,
-            StrategyChoice::Random => SearchStrategy::Random,
-        },
-        adds_faults: flags.faults().kinds.is_none(),
-        varies: if args.no_vary { Vec::new() } else { not_set(written) },
-        shrinks: !args.no_shrink,
-        corpus: (!args.no_corpus).then(|| args.corpus.clone().unwrap_or(flags.store.join("corpus"))),
-        shard: args.shard,
-        fail_on: flags.fail_on.to_fail_on(),
-    };
-    let (mut ci, mut card) = (CiFiles::open(&args.ci)?, scorecard_options(flags, args, words)?);
-    let earlier = args
-        .failed
-        .then(|| scorecard::latest_failure(&flags.store))
-        .transpose()?;
-    if let Some((earlier, _)) = &earlier {
-        let failing = earlier.rows.iter().filter(|row| scorecard::needs_change(row));
-        (card.selected, card.is_alone) = (Some(failing.map(|row| row.scenario.clone()).collect()), true);
-    }
-    card.baseline = std::mem::take(&mut ci.baseline);
-    let is_printed = Arc::new(AtomicBool::new(false));
+    let (mut request, is_printed) = (Request::read(flags, args, words)?, Arc::new(AtomicBool::new(false)));
     if !flags.json {
         let (is_printed, style) = (Arc::clone(&is_printed), text::Style::of(flags, args.verbose));
-        card.before_shrinking = Box::new(move |search| {
+        request.card.before_shrinking = Box::new(move |search| {
             StatusLine::new(false).clear();
             // If standard output is broken, the output of the result reports it.
             let _ = print(&text::format_search(search, &style));
             is_printed.store(true, Ordering::Relaxed);
         });
     }
-    let search = with_status_line(&flags.store, flags.json, |harness| {
-        let mut written = plan_flags::plan_for_search(flags, harness, card.selected.is_some() || card.is_alone)?;
-        written.plan.seed = written.plan.seed.or(earlier.as_ref().map(|(_, seed)| *seed));
-        harness.search_with_scorecard(&written.plan, &options(&written), &card)
-    })?;
-    let (outcome, style) = (&search.outcome, text::Style::of(flags, args.verbose));
+    let (result, style) = (request.execute(Detail::Runs)?, text::Style::of(flags, args.verbose));
     match is_printed.load(Ordering::Relaxed) {
-        _ if flags.json => print_json(&search)?,
-        true => print(&text::format_shrunk(&search, &style))?,
-        false => print(&text::format_search(&search, &style))?,
+        _ if flags.json => {}
+        true => print(&(text::format_shrunk(&result, &style) + &request.comparison(&result)))?,
+        false => print(&(text::format_search(&result, &style) + &request.comparison(&result)))?,
     }
-    if let Some(((earlier, _), card)) = earlier.as_ref().zip(search.scorecard.as_ref()).filter(|_| !flags.json) {
-        print(&format!(
-            "\nsince the last scorecard:\n{}",
-            scorecard::format_comparison(earlier, card)
-        ))?;
+    request.finish(&result)
+}
+
+/// What the flags of `test` or `search` ask for.
+struct Request<'a> {
+    flags: &'a RunArgs,
+    args: &'a SearchArgs,
+    card: ScorecardOptions,
+    ci: CiFiles,
+    /// The scorecard whose rows `--failed` repeats, and its seed.
+    earlier: Option<(Scorecard, u64)>,
+}
+
+impl<'a> Request<'a> {
+    fn read(flags: &'a RunArgs, args: &'a SearchArgs, words: &[OsString]) -> Result<Request<'a>, Failure> {
+        refuse_single_run_flags(flags)?;
+        let (mut ci, mut card) = (CiFiles::open(&args.ci)?, scorecard_options(flags, args, words)?);
+        let earlier = args
+            .failed
+            .then(|| scorecard::latest_failure(&flags.store))
+            .transpose()?;
+        if let Some((earlier, _)) = &earlier {
+            let failing = earlier.rows.iter().filter(|row| scorecard::needs_change(row));
+            (card.selected, card.is_alone) = (Some(failing.map(|row| row.scenario.clone()).collect()), true);
+        }
+        card.baseline = std::mem::take(&mut ci.baseline);
+        Ok(Request {
+            flags,
+            args,
+            card,
+            ci,
+            earlier,
+        })
     }
-    // The result was printed, so these errors do not change the exit code.
-    outcome.save_error.as_ref().map(exit::print_error);
-    let summarized = ci.append_summary(|| text::format_markdown(&search));
-    summarized.as_ref().err().map(exit::print_error);
-    Ok(ExitCode::from(outcome.exit_code))
+
+    fn execute(&self, detail: Detail) -> Result<ScoredSearch, Failure> {
+        let Request {
+            flags,
+            args,
+            card,
+            earlier,
+            ..
+        } = self;
+        let options = |written: &WrittenPlan| SearchOptions {
+            runs: args.runs,
+            time: args.time,
+            first: (args.first.clone()).map(|checker| checker.map_or(SearchGoal::Failure, SearchGoal::Checker)),
+            jobs: args.jobs,
+            strategy: match args.strategy {
+                StrategyChoice::Guided => SearchStrategy::Guided,
+                StrategyChoice::Random => SearchStrategy::Random,
+            },
+            adds_faults: flags.faults().kinds.is_none(),
+            varies: if args.no_vary { Vec::new() } else { not_set(written) },
+            shrinks: !args.no_shrink,
+            corpus: (!args.no_corpus).then(|| args.corpus.clone().unwrap_or(flags.store.join("corpus"))),
+            shard: args.shard,
+            fail_on: flags.fail_on.to_fail_on(),
+        };
+        with_progress(
+            &flags.store,
+            if flags.json { Detail::Nothing } else { detail },
+            |harness| {
+                let mut written =
+                    plan_flags::plan_for_search(flags, harness, card.selected.is_some() || card.is_alone)?;
+                written.plan.seed = written.plan.seed.or(earlier.as_ref().map(|(_, seed)| *seed));
+                harness.search_with_scorecard(&written.plan, &options(&written), card)
+            },
+        )
+    }
+
+    fn comparison(&self, result: &ScoredSearch) -> String {
+        let both = self.earlier.iter().zip(&result.scorecard);
+        let changes = both.map(|((earlier, _), card)| scorecard::format_comparison(earlier, card));
+        String::from_iter(changes.map(|text| format!("\nsince the last scorecard:\n{text}")))
+    }
+
+    /// Prints the JSON, and writes the summary.
+    fn finish(self, result: &ScoredSearch) -> Result<ExitCode, Failure> {
+        if self.flags.json {
+            print_json(result)?;
+        }
+        // The result was printed, so these errors do not change the exit code.
+        result.outcome.save_error.as_ref().map(exit::print_error);
+        let summarized = self.ci.append_summary(|| text::format_markdown(result));
+        summarized.as_ref().err().map(exit::print_error);
+        Ok(ExitCode::from(result.outcome.exit_code))
+    }
 }
 
 fn scorecard_options(flags: &RunArgs, args: &SearchArgs, words: &[OsString]) -> Result<ScorecardOptions, Failure> {
@@ -195,153 +260,6 @@ pub fn refuse_single_run_flags(flags: &RunArgs) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// Executes `work` with a harness that shows its progress and handles interrupts.
-pub fn with_status_line<T>(
-    store: &Path,
-    is_quiet: bool,
-    work: impl FnOnce(&Harness) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let state = Mutex::new((StatusLine::new(is_quiet), String::new(), false));
-    let harness = Harness::of_the_binary(store).with_progress(move |progress| {
-        let (line, system, is_scoring) = &mut *state.lock().expect("only one thread reports progress");
-        show(line, system, is_scoring, progress);
-    });
-    interrupts::cancel_runs_on_interrupt(&harness)?;
-    work(&harness).inspect(|_| StatusLine::new(is_quiet).clear())
-}
-
-fn show(line: &mut StatusLine, system: &mut String, is_scoring: &mut bool, progress: Progress<'_>) {
-    match progress {
-        Progress::Starting(plan) => *system = plan.title(),
-        Progress::SearchStarted {
-            plan,
-            jobs,
-            follows_load,
-            schedules,
-        } => {
-            let more = if follows_load { " or more" } else { "" };
-            let continued = match schedules {
-                0 => String::new(),
-                n => format!(", continuing a corpus of {n} schedules"),
-            };
-            let (environment, seed) = (plan.environment, plan.seed.unwrap_or(0));
-            line.print_permanent_line(&format!(
-                "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{more}{continued}"
-            ));
-        }
-        Progress::Timed {
-            time,
-            episode,
-            shrinking,
-            ..
-        } => {
-            let seconds = |time: Nanos| format!("{:.0} s", time.as_secs_f64().ceil());
-            let runs = time.map(|time| {
-                format!(
-                    "the runs end after {}, or at most one episode of {} later",
-                    seconds(time),
-                    seconds(episode)
-                )
-            });
-            let shrinking = shrinking.map(|time| format!("shrinking then takes at most {}", seconds(time)));
-            let parts = Vec::from_iter(runs.into_iter().chain(shrinking));
-            if !parts.is_empty() {
-                line.print_permanent_line(&parts.join("; "));
-            }
-        }
-        Progress::ScorecardStarted { runs, time, speed, .. } => {
-            let time = scorecard::rough_time(time.into());
-            let speed = (speed > 1).then(|| format!(" at up to {speed} times real speed"));
-            let runs = splitbrain_report::text::plural(runs as u64, "scenario", "scenarios");
-            line.print_permanent_line(&format!(
-                "the scorecard runs {runs}, and takes about {time}{}",
-                speed.unwrap_or_default()
-            ));
-        }
-        Progress::Unconfirmed {
-            scenario,
-            finding,
-            causes,
-            ..
-        } => {
-            let colon = if scenario.is_empty() { "" } else { ": " };
-            let causes = String::from_iter(causes.iter().map(|cause| format!("; {cause}")));
-            let text = format!(
-                "{scenario}{colon}unconfirmed {}: {}{causes}",
-                finding.kind, finding.title
-            );
-            line.print_permanent_line(&splitbrain_report::text::truncate_text(&text, 600));
-        }
-        Progress::Confirming { kind, .. } => line.print_permanent_line(&format!("repeating at real speed: {kind}")),
-        Progress::ScenarioEnded { row, .. } => line.print_permanent_line(&scorecard::progress_line(row)),
-        Progress::Found { run, finding } => {
-            line.print_permanent_line(&format!("run {run}: {}: {}", finding.kind, finding.title));
-        }
-        Progress::Narrowed { dropped, why } => {
-            line.print_permanent_line(&format!("continuing without {dropped}, because {why}"));
-        }
-        Progress::Diagnosed(cause) => line.print_permanent_line(&cause.headline()),
-        Progress::Scored {
-            done,
-            unconfirmed,
-            rows,
-            elapsed,
-            left,
-        } => {
-            *is_scoring = left.is_some();
-            let Some(left) = left else { return };
-            line.update(|| {
-                let open = if unconfirmed > 0 {
-                    format!(", {unconfirmed} more to confirm")
-                } else {
-                    String::new()
-                };
-                let (seconds, left) = (elapsed.as_secs(), scorecard::rough_time(left));
-                format!("{seconds} s: {done} of {rows} rows{open}, about {left} left")
-            });
-        }
-        Progress::Searched { search, elapsed } if !*is_scoring => line.update(|| {
-            let states = match search.corpus.reached_state_count() {
-                0 => String::new(),
-                states => format!(", {states} states"),
-            };
-            let (seconds, runs, findings) = (elapsed.as_secs(), search.summary.runs, search.summary.findings.len());
-            format!("{seconds} s: {runs} runs{states}, kinds of anomaly: {findings}")
-        }),
-        Progress::Restoring { why, .. } => {
-            line.print_permanent_line(&format!("restoring the cluster, which has not recovered: {why}"));
-        }
-        Progress::Throttled { jobs, .. } => line.print_permanent_line(&format!(
-            "a run has failed on this busy machine: trying it again; concurrent runs: {jobs}"
-        )),
-        Progress::Reproducing => line.print_permanent_line("reproducing the anomaly"),
-        Progress::ShrinkStarted { kind, faults } => {
-            line.print_permanent_line(&format!("shrinking the {kind}; faults: {faults}"));
-        }
-        Progress::Shrinking { runs, max_runs, faults } => {
-            line.update(|| format!("{runs} of at most {max_runs} runs; faults in this trial: {faults}"));
-        }
-        Progress::Bisecting {
-            version,
-            runs,
-            max_runs,
-        } => {
-            line.draw(&format!("{version}: {runs} of {max_runs} runs are clean"));
-        }
-        Progress::EntryRunning { version, rate, .. } => {
-            line.print_permanent_line(&format!(
-                "{version}: problem in {} of {} runs so far",
-                rate.hits, rate.runs
-            ));
-        }
-        Progress::VersionTested { version, rate, skipped } => line.print_permanent_line(&match skipped {
-            Some(reason) => format!("{version} is skipped: {reason}"),
-            None => format!("{version}: anomaly in {} of {} runs", rate.hits, rate.runs),
-        }),
-        _ => {}
-    }
 }
 
 #[cfg(test)]

@@ -38,7 +38,18 @@ impl StatusLine {
 
     /// Redraws the status line at most every 200 ms. Without a terminal, prints a new line at most every 10 s.
     pub fn update(&mut self, line: impl FnOnce() -> String) {
-        if self.updated.elapsed() < Duration::from_millis(if self.terminal { 200 } else { 10_000 }) {
+        self.update_every(Duration::from_secs(10), line);
+    }
+
+    /// Like [`StatusLine::update`], with another time between two new lines.
+    pub fn update_every(&mut self, interval: Duration, line: impl FnOnce() -> String) {
+        if self.updated.elapsed()
+            < if self.terminal {
+                Duration::from_millis(200)
+            } else {
+                interval
+            }
+        {
             return;
         }
         self.updated = Instant::now();

@@ -22,7 +22,10 @@ Examples:
 /// Flags that the help shows. The other flags of `run` override keys of the plan. They stay defined, because the
 /// remedies of many errors name them.
 const SHOWN: [(&str, &[&str]); 3] = [
-    ("Scenarios", &["scenario", "failed", "scenarios", "rounds", "first"]),
+    (
+        "Scenarios",
+        &["scenario", "failed", "scenarios", "rounds", "first", "keep-going"],
+    ),
     ("Runs", &["time", "jobs", "speed", "seed", "fetch"]),
     (
         "Result",
@@ -56,6 +59,9 @@ pub struct TestArgs {
     /// Stop at the first anomaly that causes exit code 1
     #[arg(long)]
     first: bool,
+    /// Run all scenarios even if the system fails without a fault
+    #[arg(long)]
+    keep_going: bool,
     /// Start no more scenarios after this time [default: no limit]
     #[arg(long, value_name = "TIME")]
     time: Option<Nanos>,
@@ -64,9 +70,16 @@ pub struct TestArgs {
     jobs: Option<u32>,
     #[command(flatten)]
     ci: super::store::CiArgs,
-    /// Also print the table of all rows, and each cause in full
+    /// Also print each run with a finding, the table of all rows, and each cause in full
     #[arg(short, long)]
     verbose: bool,
+}
+
+impl TestArgs {
+    /// Who names scenarios wants their results in any case.
+    pub fn ends_if_void(&self) -> bool {
+        !self.keep_going && self.scenario.is_none() && !self.failed
+    }
 }
 
 impl From<TestArgs> for SearchArgs {

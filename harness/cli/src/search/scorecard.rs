@@ -2,7 +2,7 @@
 //!
 //! The progress has shown each row, so the result has only the causes and what is open. It fits on one screen.
 use crate::args::search::SearchArgs;
-use crate::exit::Failure;
+use crate::exit::{Failure, INTERRUPTED, PROMISE_VIOLATED, UNKNOWN_VERDICT};
 use crate::output::{format_terminal_table, terminal_width, wrap};
 use clap::{Args, Command};
 use splitbrain_experiment::plan_file::shell_quote;
@@ -19,9 +19,11 @@ use std::time::Duration;
 const LATEST: &str = "searches/latest";
 /// Number of mistakes that are printed with their remedy. Further causes get one line.
 const MAX_CAUSES: usize = 2;
+const MAX_ROW_WIDTH: usize = 120;
 
 /// Flags of `run` that a row replaces or does not need, and whether they take a value.
-const REPLACED: [(&str, bool); 5] = [
+const REPLACED: [(&str, bool); 6] = [
+    ("keep-going", false),
     ("seed", true),
     ("faults", true),
     ("targets", true),
@@ -96,21 +98,66 @@ pub fn format_comparison(earlier: &Scorecard, later: &Scorecard) -> String {
 
 /// Formats the line of progress for a row. Many rows are often unknown for one reason, which the result states once.
 pub fn progress_line(row: &Row) -> String {
-    let figures = row
-        .named_cells()
-        .into_iter()
-        .skip(3)
-        .filter(|(_, cell)| !cell.is_empty() && cell != "0.0 s");
+    let figures = row.named_cells().into_iter().skip(3);
+    let figures = figures.filter(|(_, cell)| !cell.is_empty() && cell != "0.0 s");
     let details = match row.seen() {
         RowResult::Unknown => String::new(),
         RowResult::Survived => {
             let remarks = (!row.summary.is_empty()).then(|| row.summary.clone());
             Vec::from_iter(figures.map(|(name, cell)| format!("{name} {cell}")).chain(remarks)).join(", ")
         }
-        _ => truncate_text(&row.summary, 200),
+        _ => row.summary.clone(),
     };
-    let colon = if details.is_empty() { "" } else { ": " };
-    format!("{}: {}{colon}{details}", row.scenario, row.verdict())
+    match row.unconfirmed {
+        Some(result) => aligned("unconfirmed", &row.scenario, &format!("{}: {details}", result.name())),
+        None => aligned(&row.verdict(), &row.scenario, &details),
+    }
+}
+
+/// Puts a result, its row and its details into the columns of one line.
+pub fn aligned(result: &str, scenario: &str, details: &str) -> String {
+    let text = format!("{result:>11}  {scenario:<29}  {details}");
+    truncate_text(text.trim_end(), terminal_width().min(MAX_ROW_WIDTH))
+}
+
+/// Formats the last line of `test`. It counts what the user should fix apart from what no lease can prevent.
+pub fn format_verdict(card: &Scorecard, exit_code: u8) -> String {
+    let of_kind = |kind| card.causes.iter().filter(|it| it.kind == kind).count();
+    let unknown = card
+        .rows
+        .iter()
+        .filter(|row| row.seen() == RowResult::Unknown && !row.is_masked);
+    let unconfirmed = card.rows.iter().filter(|row| row.unconfirmed.is_some()).count();
+    let counts = [
+        (of_kind(CauseKind::Mistake), "mistake to fix", "mistakes to fix"),
+        (
+            card.unexplained().len() + card.other_failures.len(),
+            "unexplained finding",
+            "unexplained findings",
+        ),
+        (
+            of_kind(CauseKind::Limit),
+            "limit that is no bug",
+            "limits that are no bugs",
+        ),
+        (
+            unconfirmed + card.other_unconfirmed.len(),
+            "unconfirmed finding",
+            "unconfirmed findings",
+        ),
+        (unknown.count(), "row without a verdict", "rows without a verdict"),
+    ];
+    let parts = counts.into_iter().filter(|(count, ..)| *count > 0);
+    let parts = Vec::from_iter(parts.map(|(count, one, many)| plural(count as u64, one, many)));
+    let (word, otherwise) = match exit_code {
+        0 => ("✓ passed", "nothing to fix"),
+        PROMISE_VIOLATED => ("✗ failed", "see above"),
+        UNKNOWN_VERDICT => ("? incomplete", "no finding so far"),
+        INTERRUPTED => ("? interrupted", "no finding so far"),
+        _ => ("✗ error", "a run has failed"),
+    };
+    let counts = Some(parts.join(", ")).filter(|it| !it.is_empty());
+    line(&format!("{word}: {}", counts.as_deref().unwrap_or(otherwise)))
 }
 
 /// Formats an estimate, with no more precision than it has.
@@ -141,7 +188,9 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
     text.extend(is_verbose.then(|| format_rows(card)));
     for (index, cause) in card.causes.iter().enumerate() {
         let is_main = index == 0 || (index < MAX_CAUSES && cause.kind == CauseKind::Mistake);
-        text += &format_cause(card, cause, is_verbose || is_main);
+        let mut cause = cause.clone();
+        (cause.sequence).take_if(|own| card.causes[..index].iter().any(|it| it.sequence.as_ref() == Some(own)));
+        text += &format_cause(card, &cause, is_verbose || is_main);
     }
     for (index, doubt) in card.doubts.iter().enumerate() {
         let count = plural(doubt.rows.len() as u64, "row", "rows");

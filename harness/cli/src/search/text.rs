@@ -42,6 +42,30 @@ pub fn format_search(search: &ScoredSearch, style: &Style) -> String {
         + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &in_rows)
 }
 
+/// Formats the result of `test` without its last line. Only `-v` adds the runs, and their kinds of anomaly.
+pub fn format_test(search: &ScoredSearch, card: &Scorecard, style: &Style) -> String {
+    if style.is_verbose {
+        return format_search(search, style);
+    }
+    let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
+    let others = card.other_failures.iter().chain(&card.other_unconfirmed);
+    let others = others.map(|it| format!("in a run of several rows: {}", show_hidden_chars(it)));
+    format_scorecard(card, failure, &style.store, false)
+        + &String::from_iter(others.map(|it| wrap(&it, terminal_width()) + "\n"))
+        + &format_failure(&search.outcome)
+}
+
+fn format_failure(outcome: &SearchOutcome) -> String {
+    let Some((why, run)) = &outcome.first_failure else {
+        return String::new();
+    };
+    let run = String::from_iter(run.iter().map(|run| format!("  run: {}\n", run.display())));
+    format!(
+        "\nfailed runs: {}; the first error: {why}\n{run}",
+        outcome.summary.failed_runs
+    )
+}
+
 /// Formats the result of `run --repeat`. `title` is what reports call the system.
 pub fn format_repeated(outcome: &SearchOutcome, title: &str, style: &Style) -> String {
     format_outcome(outcome, &[], title, style, &[])
@@ -121,13 +145,7 @@ fn format_outcome(
         };
         text.extend(run.iter().map(|run| format!("run: {}\n", run.display())));
     }
-    if let Some((why, run)) = &outcome.first_failure {
-        text += &format!(
-            "\nfailed runs: {}; the first error: {why}\n",
-            outcome.summary.failed_runs
-        );
-        text.extend(run.iter().map(|run| format!("  run: {}\n", run.display())));
-    }
+    text += &format_failure(outcome);
     format!("{text}\n{}\n", conclusion(outcome, unconfirmed, title))
 }
 

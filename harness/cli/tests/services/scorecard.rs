@@ -112,9 +112,14 @@ fn the_failed_rows_run_again_after_a_fix_and_their_cause_is_gone() {
     let crate::common::Ran { out: before, err, .. } = bench.run(search).exits(1);
     assert!(
         err.contains("\ncause works-after-loss: ")
-            && err.contains(" of 3 rows, about ")
+            && err.contains("\n  violation  leader-is-isolated             c")
             && !err.contains("kinds of anomaly"),
         "{err}"
+    );
+    assert!(err.lines().all(|line| line.chars().count() <= 120), "{err}");
+    assert!(
+        before.lines().last().unwrap().starts_with("✗ failed: 1 mistake to fix"),
+        "{before}"
     );
     assert!(before.trim_start().starts_with("cause works-after-loss: "), "{before}");
     assert!(

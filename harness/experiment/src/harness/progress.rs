@@ -238,6 +238,8 @@ pub enum Progress<'a> {
         done: usize,
         /// Number of rows that wait for a confirmation.
         unconfirmed: usize,
+        /// The rows whose runs are active.
+        active: &'a [&'a str],
         /// Number of rows that apply.
         rows: usize,
         /// Time since the start of the scorecard.

@@ -14,6 +14,7 @@ mod program;
 mod properties;
 mod run;
 mod server;
+mod stalls;
 mod truth;
 mod world;
 

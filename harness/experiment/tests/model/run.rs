@@ -43,6 +43,10 @@ impl Laboratory {
     }
 
     pub fn run(&mut self, case: &Case) -> Run {
+        self.run_with_stalls(case, Nanos::ZERO)
+    }
+
+    pub fn run_with_stalls(&mut self, case: &Case, stall: Nanos) -> Run {
         let (header, operations) = self.plans.entry((case.plan(), case.scenario)).or_insert_with(|| {
             let fail = |why: String| -> ! { panic!("{why}\n{}in {}", case.plan(), case.scenario) };
             let mut plan = plan_file::parse(&case.plan()).unwrap_or_else(|why| fail(why));
@@ -66,6 +70,7 @@ impl Laboratory {
             script.insert(position, ScheduledFault { at, lasting, ..fault });
         }
         let mut cluster = Cluster::new(*case, script.iter().find_map(|fault| fault.when.clone()));
+        cluster.stall = stall;
         let mut nemesis = Nemesis::of_model(&Model::of(&header.plan), case.seed, &header.hosts).unwrap();
         let mut events = Vec::new();
         let record = &mut |event| {

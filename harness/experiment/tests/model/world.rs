@@ -50,6 +50,8 @@ pub struct Cluster {
     sealed: Option<Truth>,
     /// Whether the phase of the faults has begun.
     has_left_setup: bool,
+    /// Time for which each program stands still, again and again. No fault records this.
+    pub stall: Nanos,
 }
 
 impl Host {
@@ -69,6 +71,7 @@ impl Cluster {
             truth: Truth::default(),
             sealed: None,
             has_left_setup: false,
+            stall: Nanos::ZERO,
         };
         [SERVER]
             .into_iter()
@@ -164,6 +167,11 @@ impl Cluster {
             return waiting.push(step);
         }
         (agenda.process, agenda.skew) = (process, host.skew);
+        let cycle = self.stall.0 * (2 + process.host as u64) + agenda.case.lease.0 / 3;
+        let stalls_for = self.stall.0.saturating_sub(agenda.now.0 % cycle);
+        if self.has_left_setup && stalls_for > 0 && matches!(step, Step::Program(_)) {
+            return agenda.add(Nanos(stalls_for), Task::Run(process, step));
+        }
         match step {
             Step::Boot => {
                 host.has_booted = true;
@@ -382,6 +390,6 @@ impl World for Cluster {
         if std::mem::replace(&mut self.has_left_setup, true) {
             self.sealed = Some(self.clone().with_epilogue());
         }
-        Some(Nanos::millis(2))
+        Some(self.stall.max(Nanos::millis(2)))
     }
 }

@@ -47,6 +47,10 @@ pub struct Scorecard {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<StepGrid>,
+    /// Why rows have not run, unless the time was over.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_early: Option<String>,
     /// Seconds from the start of the search to the end of the last run of a scenario.
     pub seconds: f64,
     /// Coverage of the product of who, fault, duration and load, if the search went on after the scenarios.
@@ -326,10 +330,13 @@ impl Scorecard {
                 Some("no scenario with a fault has run".into())
             }
             0 => None,
-            pending => Some(format!(
-                "the search has ended before {}: increase --time or --runs",
-                plural(pending, "scenario", "scenarios")
-            )),
+            pending => {
+                let pending = plural(pending, "scenario", "scenarios");
+                Some(match &self.ended_early {
+                    Some(why) => format!("{pending} did not run: {why}"),
+                    None => format!("the search has ended before {pending}: increase --time or --runs"),
+                })
+            }
         }
     }
 

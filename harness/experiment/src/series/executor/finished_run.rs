@@ -16,7 +16,7 @@ use splitbrain_core::model::TypedHeader;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
-use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS};
+use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS, proven_at_any_speed};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
 use splitbrain_search::{Finding, FindingKind, Observation};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +59,8 @@ pub struct FinishedRun {
     /// What a run on real hosts shows about causes.
     pub reading: Reading,
     pub speed: SpeedLog,
+    /// Kinds of finding that slowness cannot explain.
+    pub at_any_speed: Vec<FindingKind>,
     /// Findings that need a repetition, which has not ended. They were removed from `observation`.
     pub unconfirmed: Vec<Finding>,
     /// Whether a run on real hosts was aborted.
@@ -116,6 +118,7 @@ impl FinishedRun {
             validity_without_idle_kinds: None,
             reading: Reading::default(),
             speed: SpeedLog::default(),
+            at_any_speed: Vec::new(),
             unconfirmed: Vec::new(),
             was_cut_short: false,
             remarks: Vec::new(),
@@ -184,7 +187,14 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
             verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|it| it.to < fault.time)
         })
     };
+    let proven = judged.view(|header, events| proven_at_any_speed(header, events, verdicts));
+    let is_proven = |kind: &FindingKind| {
+        proven
+            .iter()
+            .any(|(name, it)| *name == kind.checker && it.severity == kind.severity)
+    };
     Ok(FinishedRun {
+        at_any_speed: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_proven)),
         before_faults: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_early)),
         lacks_leader: !has_begun(RunPhase::Faults)
             || (has_begun(RunPhase::Final) && verdicts.iter().any(doubts_leader)),

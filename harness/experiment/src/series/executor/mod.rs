@@ -261,10 +261,11 @@ impl<'a> RunExecutor<'a> {
             Some(viewer) => preview::with_previews(self.harness, &path, stop, viewer, in_child).unwrap_or(Ok(None))?,
             None => in_child(stop)?,
         };
-        if self.was_interrupted() {
+        // The viewer may have shown a finding, which the result must not lack.
+        if self.was_interrupted() && viewer.is_none() {
             return Ok(None);
         }
-        let was_stopped = stop.was_interrupted();
+        let was_stopped = stop.was_interrupted() || self.was_interrupted();
         let failure = match error.filter(|_| !was_stopped) {
             Some(error) if error.exit_code() == exit_code::USAGE_ERROR => return Err(error),
             error => error.map(|error| error.message().to_string()),

@@ -1,8 +1,9 @@
 //! Executes the runs of a search at speed, and knows which findings are proven at real speed.
 //!
 //! To the system, speed is a slow machine, on which a correct program can miss its own timers. A kind of finding
-//! therefore counts only after a fresh cluster has shown it at real speed. One such run proves the kind for the whole
-//! search, and other runs with this kind wait for it. The repetition ends as soon as its history has the proof.
+//! that slowness can explain therefore counts only after a fresh cluster has shown it at real speed. One such run
+//! proves the kind for the whole search, and other runs with this kind wait for it. The repetition ends as soon as its
+//! history has the proof.
 //!
 //! One repetition serves all kinds of its run, and runs with different causes are repeated at the same time.
 use super::confirmation::Confirmed;
@@ -51,7 +52,7 @@ pub struct Accelerator<'a> {
     pub pacing: Option<Pacing>,
     /// Whether brief overlaps fail the search.
     counts_brief: bool,
-    /// Whether each kind needs a proof, even a hazard in a row with a proven violation.
+    /// Whether each kind needs a proof, even a hazard in a search with a proven violation.
     pub proves_each_kind: bool,
     has_announced: AtomicBool,
     has_obstacle: AtomicBool,
@@ -64,10 +65,10 @@ fn has_times(finding: &Finding) -> bool {
     finding.kind.checker != Guarantee::Standbys.name()
 }
 
-/// Returns `true` if a run had real speed until the end of a finding.
+/// Returns `true` if a run had real speed until the end of a finding, or if its speed does not matter.
 fn is_real(run: &FinishedRun, finding: &Finding) -> bool {
-    run.speed
-        .was_real_until(if has_times(finding) { finding.to } else { Nanos::MAX })
+    let end = if has_times(finding) { finding.to } else { Nanos::MAX };
+    run.speed.was_real_until(end) || run.at_any_speed.contains(&finding.kind)
 }
 
 impl<'a> Accelerator<'a> {
@@ -149,6 +150,11 @@ impl<'a> Accelerator<'a> {
         self.kinds().proofs.clone()
     }
 
+    /// Returns `true` while a repetition tries to prove a violation.
+    pub fn awaits_violation(&self) -> bool {
+        (self.kinds().pending.iter()).any(|(kind, _)| kind.severity == Severity::Violation)
+    }
+
     fn counts(&self, run: &FinishedRun, finding: &Finding) -> bool {
         (!finding.kind.brief || self.counts_brief) && run.consequences.cause_of(&finding.kind).is_none()
     }
@@ -221,10 +227,9 @@ impl<'a> Accelerator<'a> {
             .iter()
             .filter(|it| self.counts(run, it))
             .cloned();
-        let (proven, mut open): (Vec<_>, Vec<_>) = own.partition(|it| known.contains(&it.kind));
-        let is_violation = |it: &Finding| it.kind.severity == Severity::Violation;
-        if !self.proves_each_kind && proven.iter().any(is_violation) {
-            open.retain(is_violation);
+        let mut open = Vec::from_iter(own.filter(|it| !known.contains(&it.kind)));
+        if !self.proves_each_kind && known.iter().any(|kind| kind.severity == Severity::Violation) {
+            open.retain(|it| it.kind.severity == Severity::Violation);
         }
         open
     }

@@ -104,6 +104,7 @@ pub fn run_on_hosts(
         on_run,
         remaining: budget.runs,
         next: None,
+        has_goal: false,
     };
     let most = schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
         let scenario = match purpose {
@@ -173,6 +174,8 @@ struct HostSearch<'a, 'h, 'c> {
     active_rows: usize,
     /// The run of the scorecard that `peek` has announced.
     next: Option<(usize, Plan)>,
+    /// Whether a group has shown what ends a scorecard. A row must show it too, because only a row has a cause.
+    has_goal: bool,
 }
 
 impl HostSearch<'_, '_, '_> {
@@ -200,6 +203,7 @@ impl HostSearch<'_, '_, '_> {
         self.runs.harness.report(Progress::Scored {
             done,
             unconfirmed,
+            active: &card.active_rows(),
             rows,
             elapsed,
             left,
@@ -260,9 +264,9 @@ impl HostSearch<'_, '_, '_> {
         };
         confirmed.ignore_idle_kinds(true);
         timetable.note_end(&confirmed.run);
-        Ok((self.budget)
-            .evaluate_run(self.search, self.runs, plan, confirmed, self.on_run)?
-            .0)
+        let (must_end, _) = (self.budget).evaluate_run(self.search, self.runs, plan, confirmed, self.on_run)?;
+        self.has_goal |= must_end && self.hosts.proposals.is_none();
+        Ok(must_end && !self.has_goal)
     }
 }
 
@@ -272,6 +276,10 @@ impl Queue for HostSearch<'_, '_, '_> {
 
     fn peek(&mut self) -> Option<Room> {
         let proofs = self.hosts.accelerator.proofs();
+        // Further rows would slow the proof down, and it may make them void.
+        if self.hosts.card.as_ref().is_some_and(Card::may_become_void) && self.hosts.accelerator.awaits_violation() {
+            return None;
+        }
         let OnHosts {
             proposals,
             card,
@@ -386,12 +394,14 @@ impl Queue for HostSearch<'_, '_, '_> {
         }
         let needs_folder = card.record(index, &plan, &confirmed.run, setting);
         confirmed.is_needed = needs_folder;
+        let mut kinds = confirmed.run.observation.findings.iter().map(|it| &it.kind);
+        let repeats_goal = self.has_goal && kinds.any(self.budget.stops_at);
         let (must_end, folder) = (self.budget).evaluate_run(self.search, self.runs, &plan, confirmed, self.on_run)?;
         if needs_folder {
             card.set_folder(index, folder);
         }
         report_news(card, self.runs);
-        Ok(must_end)
+        Ok(card.end_if_void() || must_end || repeats_goal)
     }
 
     fn idle(&mut self) -> bool {

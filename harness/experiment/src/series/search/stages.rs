@@ -99,7 +99,13 @@ pub fn search(
         .flat_map(|hosts| &hosts.card)
         .any(|card| card.has_open_failure(&plan, &unconfirmed));
     let scorecard = on_hosts.and_then(|hosts| {
-        let mut scorecard = hosts.card?.finish(&plan);
+        let mut card = hosts.card?;
+        if runs.was_interrupted() {
+            card.end_early("the test was interrupted");
+        } else if options.first.is_some() && outcome.findings.iter().any(|it| options.is_goal(&it.group.kind)) {
+            card.end_early("--first has ended the test");
+        }
+        let mut scorecard = card.finish(&plan);
         let proposals = hosts.proposals.iter().filter(|proposals| proposals.has_episodes());
         proposals.for_each(|proposals| proposals.exploration.add_coverage(&mut scorecard));
         let of_no_row = unconfirmed
@@ -201,7 +207,11 @@ pub(super) fn prepare_hosts<'a>(
     let (permission, shard) = (Permission::of(written), options.shard.unwrap_or(Shard::WHOLE));
     let (timeout, fails_from) = (setting.header.failure_timeout(), options.fail_on.min_severity());
     let mut accelerator = Accelerator::new(harness, written, plan, timeout, fails_from);
-    accelerator.proves_each_kind = !wanted.is_alone || options.first.is_some() || fails_from == Severity::Hazard;
+    // Only a scorecard that has failed can do without the proofs of its hazards. A baseline can excuse its violations.
+    accelerator.proves_each_kind = !wanted.is_alone
+        || !matches!(options.first, None | Some(SearchGoal::Failure))
+        || fails_from == Severity::Hazard
+        || !wanted.baseline.is_empty();
     let mut card = Card::new(
         &harness.registry,
         &setting,
@@ -211,6 +221,7 @@ pub(super) fn prepare_hosts<'a>(
         fails_from,
         accelerator.is_fast(),
     )?;
+    card.has_deadline = deadline.is_some() || options.runs.is_some();
     if matches!(plan.placement, Placement::Containers | Placement::ComposeProject) {
         card.share_clusters(runs.jobs);
     }

@@ -58,6 +58,9 @@ pub struct ScorecardOptions {
     pub rounds: u32,
     /// Whether the search ends after the scorecard.
     pub is_alone: bool,
+    /// Whether the search ends if the run without faults would hide the results of the other rows.
+    #[doc(hidden)]
+    pub ends_if_void: bool,
     /// Known anomalies and times.
     pub baseline: Baseline,
     /// Time for all shrinking. On real hosts, the default is half of the time of the search.
@@ -75,6 +78,7 @@ impl Default for ScorecardOptions {
             selected: None,
             rounds: 1,
             is_alone: false,
+            ends_if_void: false,
             baseline: Baseline::default(),
             shrink_time: None,
             command: "splitbrain run PLAN".into(),
@@ -133,12 +137,16 @@ pub struct Card<'a> {
     names: BTreeMap<u64, String>,
     /// Whether the runs have a higher speed. Their times are compared only with those of such runs.
     is_fast: bool,
+    /// Whether a time limit can end the scorecard.
+    pub has_deadline: bool,
     /// Number of rows that share a cluster.
     group_size: usize,
     /// Shortest real time that a cluster in `local` has needed before its faults.
     local_start: Option<Nanos>,
     /// Names of the causes that were reported.
     causes: BTreeSet<String>,
+    /// Why the scorecard has ended before its last row, unless its time was over.
+    ended_early: Option<&'static str>,
     began: Instant,
     seconds: f64,
 }
@@ -247,9 +255,11 @@ impl<'a> Card<'a> {
             news: BTreeSet::new(),
             names: BTreeMap::new(),
             is_fast,
+            has_deadline: false,
             group_size: 1,
             local_start: None,
             causes: BTreeSet::new(),
+            ended_early: None,
             began: Instant::now(),
             seconds: 0.0,
         };
@@ -305,6 +315,40 @@ impl<'a> Card<'a> {
             self.cases().count(),
         );
         (all - open.count(), all)
+    }
+
+    /// Returns the rows whose first run has started, and has no result yet.
+    pub fn active_rows(&self) -> Vec<&str> {
+        let is_active = |(index, it): &(usize, &Entry)| {
+            it.row.is_pending && it.row.runs == 0 && self.waiting.iter().all(|(other, _)| other != index)
+        };
+        let active = self.entries.iter().enumerate().filter(is_active);
+        active.map(|(_, entry)| entry.row.scenario.as_str()).collect()
+    }
+
+    /// Notes why the remaining rows do not run. The first reason counts.
+    pub fn end_early(&mut self, why: &'static str) {
+        self.ended_early.get_or_insert(why);
+        self.seconds = self.began.elapsed().as_secs_f64();
+    }
+
+    /// Returns `true` while the run without faults can still end the scorecard.
+    pub fn may_become_void(&self) -> bool {
+        let is_open = |it: &Entry| it.row.is_calm && it.case.is_some() && it.row.runs == 0;
+        self.options.ends_if_void && self.options.baseline.is_empty() && self.entries.iter().any(is_open)
+    }
+
+    /// Ends the scorecard if the system fails without a fault, because the other rows would then be unknown. Returns
+    /// whether it has ended.
+    pub fn end_if_void(&mut self) -> bool {
+        let calm = self.entries.iter().position(|it| it.row.is_calm && it.row.runs > 0);
+        let calm = calm.filter(|_| self.options.ends_if_void && self.options.baseline.is_empty());
+        match calm.and_then(|index| rows::decisive(&self.entries[index].attempts, self.charges(index))) {
+            Some((_, Standing::Violation)) => self.end_early("fix no-fault first, or add --keep-going"),
+            Some((_, Standing::Leaderless)) => self.end_early("no-fault has no verdict; --keep-going runs them"),
+            _ => return false,
+        }
+        true
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -534,6 +578,7 @@ impl<'a> Card<'a> {
             row.is_pending &= !entry.is_optional;
             card.rows.push(row);
         }
+        card.ended_early = self.ended_early.map(String::from);
         card.unchecked = splitbrain_report::typed::unchecked_work(plan);
         self.diagnose(&mut card);
         let mut entries = self.entries.iter();

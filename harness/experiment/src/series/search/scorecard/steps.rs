@@ -1,9 +1,9 @@
 //! Adds the trials of the steps to the scorecard.
 //!
-//! Three ordinary rows teach the steps. When they have ended, each trial becomes an entry like any other. Only one with
-//! a finding or without a verdict keeps a row; the row `steps` and the grid tell of the rest.
+//! Three ordinary rows teach the steps. Each trial then becomes an entry like any other. Only one with a finding or
+//! without a verdict keeps a row; the row `steps` and the grid tell of the rest.
 use super::sharing::Family;
-use super::{Card, Entry, Permission};
+use super::{Card, Entry, FIRST_ROWS, Permission};
 use crate::series::search::repeats::RowFact;
 use crate::series::search::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
@@ -23,8 +23,8 @@ pub(super) struct Steps {
     budget: usize,
     permission: Permission,
     pub learned: Learned,
-    /// The trials that do not run, each with the reason. `None` until the steps are learned.
-    skipped: Option<Vec<(Trial, String)>>,
+    /// The trials that do not run, each with the reason.
+    skipped: Vec<(Trial, String)>,
 }
 
 impl Steps {
@@ -35,7 +35,7 @@ impl Steps {
             budget: budget.unwrap_or(MAX_TRIALS),
             permission,
             learned: Learned::default(),
-            skipped: None,
+            skipped: Vec::new(),
         }
     }
 }
@@ -63,25 +63,27 @@ impl Card<'_> {
         self.steps.is_some() && TEACHERS.contains(&self.entries[index].row.scenario.as_str())
     }
 
-    /// Queues the trials as soon as each teacher has ended.
+    /// Queues the trials that the teachers have shown so far.
+    ///
+    /// A leader shows its routine in each run, so its trials do not wait for the run without faults, which is the
+    /// longest teacher. The trials come before the other rows, unless a time limit could then cost one of these.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
-        let is_open = |index: usize| self.entries[index].row.is_pending && self.entries[index].row.runs == 0;
-        if (0..self.entries.len()).any(|index| self.teaches(index) && is_open(index)) {
-            return;
-        }
-        let Some(steps) = self.steps.as_ref().filter(|it| it.skipped.is_none()) else {
+        let has_leaders = setting.header.plan.shape.has_leaders();
+        let is_awaited = |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_calm && has_leaders);
+        let awaits_teacher = (0..self.entries.len()).any(|it| self.teaches(it) && is_awaited(&self.entries[it]));
+        let Some(steps) = self.steps.as_ref().filter(|_| !awaits_teacher) else {
             return;
         };
-        let (mut entries, mut skipped) = (Vec::new(), Vec::new());
-        let all = trials(&steps.learned);
+        let (mut entries, mut skipped, all) = (Vec::new(), Vec::new(), trials(&steps.learned));
+        let queued = Vec::from_iter(self.entries.iter().filter_map(|it| it.trial.as_ref()));
         // These trials stand for the rows that crash, freeze and redeploy a worker.
         let budget = steps.budget + all.iter().filter(|it| it.fault.then.is_some()).count();
-        for trial in all {
+        for trial in all.into_iter().filter(|it| !queued.contains(&it)) {
             let control = self.entries.iter().position(|it| it.row.scenario == trial.control());
             let entry = match control.map(|index| self.row(index)) {
                 // Harm that needs no disturbance would be charged to each step.
                 Some(row) if row.seen() == RowResult::Violation => Err(format!("{} fails already", row.scenario)),
-                _ if entries.len() >= budget => Err(NO_TIME.to_string()),
+                _ if queued.len() + entries.len() >= budget => Err(NO_TIME.to_string()),
                 _ => Entry::of_trial(trial.clone(), setting, &steps.permission),
             };
             match entry {
@@ -91,10 +93,18 @@ impl Card<'_> {
         }
         self.steps
             .iter_mut()
-            .for_each(|steps| steps.skipped = Some(skipped.clone()));
+            .for_each(|steps| steps.skipped.clone_from(&skipped));
+        if entries.len() > FIRST_ROWS {
+            // A long hold that starts last would end long after all others.
+            entries[FIRST_ROWS..].sort_by_key(|entry| entry.trial.as_ref().is_some_and(|it| !it.fault.long));
+        }
         for entry in entries {
             self.entries.push(entry);
             self.queue_after(self.entries.len() - 1, RowFact::Round, setting);
+        }
+        if !self.has_deadline {
+            let entries = &self.entries;
+            (self.waiting.make_contiguous()).sort_by_key(|(index, _)| entries[*index].trial.is_none());
         }
     }
 
@@ -114,7 +124,7 @@ impl Card<'_> {
                 (total.runs, total.seconds) = (total.runs + row.runs, total.seconds + row.seconds);
             }
         }
-        let skipped = self.steps.iter().flat_map(|steps| steps.skipped.iter().flatten());
+        let skipped = self.steps.iter().flat_map(|steps| &steps.skipped);
         (grid.trials).extend(skipped.map(|(trial, why)| cell(trial, RowResult::NotRun, why)));
         grid.unread = Vec::from_iter(self.steps.iter().flat_map(|it| it.learned.unread.iter().cloned()));
         let has_findings = grid.trials.iter().any(|it| it.result > RowResult::Survived);

@@ -503,3 +503,37 @@ fn only_an_unconfirmed_finding_that_would_fail_keeps_a_search_from_succeeding() 
         }
     });
 }
+
+#[test]
+fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
+    let (harness, setting, plan, permission) = setting(PLAN);
+    for (ends_if_void, shows, advice) in [
+        (true, Shows::Violation("exactly-once"), "fix no-fault first"),
+        (true, Shows::Leaderless(false), "no-fault has no verdict"),
+        (true, Shows::Leaderless(true), "increase --time"),
+        (true, Shows::Unconfirmed, "increase --time"),
+        (true, CALM, "increase --time"),
+        (false, Shows::Violation("exactly-once"), "increase --time"),
+    ] {
+        let options = ScorecardOptions {
+            ends_if_void,
+            ..ScorecardOptions::default()
+        };
+        let (registry, fails_from) = (&harness.registry, Severity::Violation);
+        let mut card = Card::new(
+            registry,
+            &setting,
+            &permission,
+            &options,
+            Shard::WHOLE,
+            fails_from,
+            false,
+        )
+        .unwrap();
+        let (index, calm) = card.take(|_| true).unwrap();
+        assert_eq!(card.active_rows(), ["no-fault"]);
+        card.record(index, &calm, &run(&calm, shows), &setting);
+        assert_eq!(card.end_if_void(), advice.contains("no-fault"));
+        assert!(card.finish(&plan).gaps().unwrap().contains(advice));
+    }
+}

@@ -1,0 +1,122 @@
+//! Decides which findings slowness cannot explain.
+//!
+//! To a system, faster time is a slow machine, on which a correct program can miss its timers. A finding at speed
+//! therefore needs a repetition at real speed, unless one of the [`PROOFS`] holds for it.
+use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
+use splitbrain_analysis::grants::{Grant, GrantLog};
+use splitbrain_core::added::Disturbance;
+use splitbrain_core::model::{OwnGuarantee, TypedEvent, TypedHeader};
+use splitbrain_core::{Anomaly, Body, FaultKind, Guarantee, Nanos, Severity, Verdict};
+
+/// Number of failure timeouts for which two replicas must work.
+const LONG_OVERLAP: u64 = 3;
+
+type Proof = fn(OwnGuarantee, &Anomaly, &Run) -> bool;
+
+/// The findings that hold at any speed. The manual prints the texts.
+pub(crate) const PROOFS: [(&str, Proof); 3] = [
+    (
+        "A request is wrong in itself: it ends or renews the lock of another replica, or takes a lock without an \
+         expiry.",
+        |guarantee, _, _| matches!(guarantee, OwnGuarantee::LockOwner | OwnGuarantee::LockExpiry),
+    ),
+    (
+        "Two leaders violate `exclusive-work` for three failure timeouts after each fault that has slowed a host, and \
+         no stall of the machine was longer than a quarter of a timeout.",
+        |guarantee, anomaly, run| {
+            guarantee == Guarantee::ExclusiveWork.into()
+                && anomaly.severity == Severity::Violation
+                && run.header.plan.shape.has_leaders()
+                && run.has_only_short_stalls()
+                && run.time_at_full_pace(anomaly) >= run.header.failure_timeout() * LONG_OVERLAP
+        },
+    ),
+    (
+        "`recovery` is violated, and a lock without an expiry has outlived the process of its holder until the end.",
+        |guarantee, anomaly, run| {
+            guarantee == Guarantee::Recovery.into() && anomaly.severity == Severity::Violation && run.has_dead_lock()
+        },
+    ),
+];
+
+pub(crate) struct Run<'a> {
+    header: &'a TypedHeader,
+    events: &'a [TypedEvent<'a>],
+    verdicts: &'a [Verdict],
+    faults: FaultLog,
+}
+
+impl Run<'_> {
+    /// Only the end of a run records its longest stall.
+    fn has_only_short_stalls(&self) -> bool {
+        let stalls = self.events.iter().filter_map(|event| match event.body {
+            Body::SchedulingDelay { duration } => Some(duration),
+            Body::Stalled { .. } => Some(Nanos::MAX),
+            _ => None,
+        });
+        stalls.max().is_some_and(|it| it <= self.header.max_scheduling_delay())
+    }
+
+    fn time_at_full_pace(&self, anomaly: &Anomaly) -> Nanos {
+        let slows = |fault: &&LoggedFault| {
+            matches!(fault.kind, FaultKind::Pause | FaultKind::Cpu | FaultKind::Disk) && fault.from < anomaly.to
+        };
+        let ends = self.faults.faults().iter().filter(slows).map(|fault| fault.to);
+        anomaly.to - ends.fold(anomaly.from, Nanos::max).min(anomaly.to)
+    }
+
+    fn has_dead_lock(&self) -> bool {
+        let mut log = GrantLog::default();
+        self.events.iter().for_each(|event| log.apply_event(event));
+        let verdicts = (self.verdicts.iter()).filter(|it| it.checker == OwnGuarantee::LockExpiry.name());
+        let evidence = Vec::from_iter(verdicts.flat_map(|it| &it.anomalies).flat_map(|it| &it.evidence));
+        let is_accused = |grant: &&Grant| grant.events.iter().any(|(at, _)| evidence.contains(&&at.index));
+        let keys = Vec::from_iter(log.grants().iter().filter(is_accused).map(Grant::key));
+        let has_died = |grant: &Grant| {
+            self.faults.faults().iter().any(|fault| {
+                let hits_holder = grant.holder.is_some_and(|it| fault.action.hosts().contains(&it));
+                let ends = matches!(fault.kind, FaultKind::Kill | FaultKind::Terminate);
+                (ends
+                    || fault
+                        .action
+                        .step_fault()
+                        .is_some_and(|it| it.disturbance == Disturbance::Crash))
+                    && hits_holder
+                    && fault.to > grant.from().time
+            })
+        };
+        log.grants().iter().any(|grant| {
+            let is_permanent = grant.events.last().is_some_and(|(_, event)| event.permanent);
+            keys.contains(&grant.key()) && is_permanent && grant.end().is_none() && has_died(grant)
+        })
+    }
+}
+
+/// Returns the checker and the anomaly of each finding that needs no repetition at real speed.
+pub fn proven_at_any_speed<'a>(
+    header: &TypedHeader,
+    events: &[TypedEvent],
+    verdicts: &'a [Verdict],
+) -> Vec<(&'a str, &'a Anomaly)> {
+    let faults = FaultLog::from_events(events);
+    let run = Run {
+        header,
+        events,
+        verdicts,
+        faults,
+    };
+    let mut proven = Vec::new();
+    for verdict in verdicts {
+        if let Some(guarantee) = OwnGuarantee::all().find(|it| it.name() == verdict.checker) {
+            let holds = |anomaly: &&Anomaly| PROOFS.iter().any(|(_, holds)| holds(guarantee, anomaly, &run));
+            proven.extend(
+                verdict
+                    .anomalies
+                    .iter()
+                    .find(holds)
+                    .map(|it| (verdict.checker.as_str(), it)),
+            );
+        }
+    }
+    proven
+}
