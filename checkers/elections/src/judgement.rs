@@ -11,12 +11,12 @@ use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, FaultKind, Guarantee, Holds, Severity, promise};
+use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, Nanos, Severity, promise};
 
 type Doubt = fn(&Fact, &State) -> bool;
 
 /// The circumstances in which a fact proves too little for a violation.
-const DOUBTS: [(&str, Doubt); 6] = [
+const DOUBTS: [(&str, Doubt); 7] = [
     (
         "A wrong pattern can explain the fact: no replica has shown a step-down, or a line has contradicted a guessed \
          pattern. This doubt ends if work or effects prove two leaders.",
@@ -40,6 +40,11 @@ const DOUBTS: [(&str, Doubt); 6] = [
         |fact, state| fact.guarantee == Guarantee::Progress.into() && state.shape.has_only_writers(),
     ),
     (
+        "Jobs are missing after a clock was ahead, but more have run since then than the earlier rhythm asks for. They \
+         may have run early.",
+        |fact, state| matches!(fact.kind, Kind::Vacancy | Kind::QuietVacancy) && have_run_early(fact.to, state),
+    ),
+    (
         "The fault of a step has held a request inside the work for most of a lease, and the fact has ended at most N \
          after the hold.",
         crate::step_faults::follows_held_work,
@@ -57,6 +62,23 @@ const DOUBTS: [(&str, Doubt); 6] = [
         |fact, state| fact.kind == Kind::QuietVacancy && state.header.harness.is_none(),
     ),
 ];
+
+/// Returns `true` if a wrong clock has let the jobs run that were due until `end`.
+fn have_run_early(end: Nanos, state: &State) -> bool {
+    let starts = state.activity.jobs.as_ref().map_or(&[][..], |jobs| &jobs.starts);
+    state.fault_log.faults().iter().any(|fault| {
+        let is_ahead = matches!(&fault.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
+        let (before, since) = starts.split_at(starts.partition_point(|it| it.time < fault.from));
+        before
+            .first()
+            .filter(|_| is_ahead && fault.from < end)
+            .is_some_and(|first| {
+                let known = (fault.from - first.time).max(state.header.failure_timeout());
+                let due = before.len() as f64 * (end - fault.from).as_secs_f64() / known.as_secs_f64();
+                since.len() as f64 > due
+            })
+    })
+}
 
 impl Fact {
     /// Judges the fact as a whole, by its hosts and its times.
