@@ -5,6 +5,7 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Reign, SLACK};
 use super::grants;
+use super::sequence::has_race_before;
 use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity};
 
 /// Fewest work lines after a step-down that show more than the end of one unit of work.
@@ -170,7 +171,7 @@ fn intrusion(course: &Course, claim: &Reign, other: &Reign) -> Option<Clue> {
 }
 
 /// Returns a clue if two hosts that reached the servers took a free lock at once. A program that ignores its lock has
-/// no earlier reign without a rival.
+/// neither an earlier reign without a rival, nor requests that show the race.
 fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let (since, mut earlier) = (
         old.from - course.notice(),
@@ -188,8 +189,10 @@ fn race(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
     let is_race = course.is_at_once(old.from, new.from) && was_elected_fairly(old) && was_elected_fairly(new);
     let clue = Clue::new(Fact::ElectedAtOnce, old.host).beside(new.host, course.overlap(old, new));
     // The loser of a race steps down at its next renewal.
-    (is_race && has_kept_apart && course.overlap(old, new) <= course.notice())
-        .then(|| clue.lasting(new.from - old.from))
+    (is_race
+        && (has_kept_apart || has_race_before(course, new.from + SLACK))
+        && course.overlap(old, new) <= course.notice())
+    .then(|| clue.lasting(new.from - old.from))
 }
 
 /// Returns `true` if a standby got the lock one lease after the leader, and no fault had affected either. A leader that
