@@ -93,9 +93,8 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
     match progress {
         Progress::Found { .. } | Progress::Confirming { .. } | Progress::Searched { .. } if has_only_rows => {}
         Progress::Unconfirmed { scenario, finding, .. } if has_only_rows => {
-            if announced.insert(finding.kind.clone()) {
-                line.print_permanent_line(&scorecard::aligned("unconfirmed", scenario, &finding.title));
-            }
+            let is_new = announced.insert(finding.kind.clone());
+            is_new.then(|| line.print_permanent_line(&scorecard::aligned("unconfirmed", scenario, &finding.title)));
         }
         Progress::Starting(plan) => *system = plan.title(),
         Progress::SearchStarted {
