@@ -71,6 +71,7 @@ mod recovery;
 mod released;
 mod replicas;
 mod restart;
+mod revisions;
 mod signals;
 mod stability;
 mod standbys;
@@ -163,6 +164,8 @@ pub const CHECKERS: &[CheckerInfo] = &[
     linearizable::WRITES,
     applied::CHECKER,
     replicas::CHECKER,
+    revisions::REVISIONS,
+    revisions::WATCHES,
     lost_writes::CHECKER,
     clients::WRITTEN_VALUES,
     clients::OUTAGE,

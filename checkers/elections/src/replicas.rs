@@ -1,15 +1,18 @@
-//! Checks that all servers have the same state at the end of the run.
+//! Checks that all servers have the same state, after each episode and at the end of the run.
 //!
-//! Violation: two servers reported different hashes for the same revision. Only the first mismatch is reported, because
-//! all later hashes will differ too. The verdict is unknown if the servers reported no common revision.
+//! Violation: two servers reported different hashes for the same revision, or different revisions for the same position
+//! of the log. A server that lags has another position. Only the first mismatch is reported, because all later states
+//! will differ too. The verdict is unknown if the servers reported no common revision at the end.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::fact;
+use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
+use splitbrain_core::added::{AddedEvent, MemberRevision};
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::replicas::ReportedRevisions;
-use splitbrain_core::{Body, Guarantee, Name, Verdict, name};
+use splitbrain_core::{Body, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -24,8 +27,37 @@ struct ReplicaAgreement {
     revisions: ReportedRevisions,
     /// The first hash that was reported for each revision, as `(server, hash, event)`.
     first: BTreeMap<u64, (Name, u64, Position)>,
+    /// The same for the revision at each index of the log.
+    first_revisions: BTreeMap<u64, (Name, u64, Position)>,
+    /// The times of the first and of the last report of the option `writers`, and the writes between them.
+    background_writes: Option<(Nanos, Nanos, u64)>,
     last_error: Option<String>,
     findings: Findings,
+}
+
+impl ReplicaAgreement {
+    fn compare_positions(&mut self, server: Name, state: MemberRevision, at: Position) {
+        let Some(index) = state.index else { return };
+        let report = (server, state.revision, at);
+        let first @ (other, revision, before) = *self.first_revisions.entry(index).or_insert(report);
+        if revision != state.revision && self.findings.is_empty() {
+            let story = [first, report].map(|(server, revision, at)| {
+                format!(
+                    "{server} had applied the log up to there, and had the revision {revision} (#{}).",
+                    at.index
+                )
+            });
+            let title = format!("{other} and {server} have different revisions at index {index} of the log");
+            let (evidence, hosts) = ([before, at], [other, server]);
+            (self.findings).add(fact(
+                Guarantee::ReplicaAgreement,
+                title,
+                story.into(),
+                &evidence,
+                &hosts,
+            ));
+        }
+    }
 }
 
 impl Checker for ReplicaAgreement {
@@ -37,6 +69,16 @@ impl Checker for ReplicaAgreement {
         self.revisions.apply_event(event);
         if let (Body::Digest { .. }, Some(error)) = (&event.body, &event.error) {
             self.last_error = Some(error.clone());
+        }
+        match (event.added(), &mut self.background_writes) {
+            (Some((server, AddedEvent::Revision(state))), _) => {
+                self.compare_positions(server, *state, event.position());
+            }
+            (Some((_, AddedEvent::BackgroundWrites { count })), Some((_, last, writes))) => {
+                (*last, *writes) = (event.time, writes.saturating_add(*count));
+            }
+            (Some((_, AddedEvent::BackgroundWrites { .. })), none) => *none = Some((event.time, event.time, 0)),
+            _ => {}
         }
         let Body::Replica {
             server,
@@ -89,6 +131,11 @@ impl Checker for ReplicaAgreement {
                 count(servers.len() as u64, "server", "servers")
             ),
         };
-        self.findings.verdict(CHECKER.name, state, summary)
+        let mut verdict = self.findings.verdict(CHECKER.name, state, summary);
+        if let Some((first, last, writes)) = self.background_writes.filter(|(first, last, _)| first < last) {
+            let rate = writes as f64 / (last - first).as_secs_f64();
+            verdict.measurements.push(figure("background writes", rate, "1/s"));
+        }
+        verdict
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Two states can be compared only if they have the same revision. In the final phase, the workload requests the states
 //! repeatedly until all servers have reported one common revision.
+use crate::event::RunPhase;
 use crate::{Body, Event, HostSpec, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,8 @@ impl ReportedRevisions {
     pub fn apply_event(&mut self, event: &Event) {
         match event.body {
             Body::Replica { server, revision, .. } => drop(self.servers.entry(revision).or_default().insert(server)),
+            // An agreement between two episodes says nothing about the end.
+            Body::Phase { phase: RunPhase::Final } => self.servers.clear(),
             Body::Abandoned { host, .. } => drop(self.abandoned.insert(host)),
             Body::Started { host, .. } => drop(self.abandoned.remove(&host)),
             _ => {}

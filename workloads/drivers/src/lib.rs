@@ -14,6 +14,7 @@ mod client;
 mod clients;
 mod connection;
 mod final_read;
+mod grpc;
 mod http;
 mod http_client;
 #[cfg(feature = "openssl")]
@@ -38,6 +39,7 @@ mod witness;
 
 pub use clients::Clients;
 pub use connection::{Connection, Connector, Failure, Pending, Request};
+pub use grpc::{GrpcChannel, GrpcStream};
 pub use http_client::{HttpClient, Response};
 pub use page::PageRequest;
 #[cfg(not(feature = "databases"))]

@@ -44,6 +44,10 @@ pub trait LogSource: Sized + 'static {
         Vec::new()
     }
 
+    /// Sends requests of its own to the server, for as long as the observer runs.
+    #[doc(hidden)]
+    async fn run_in_background(&self, _writer: &ProtocolWriter) {}
+
     /// Executes an operation other than `observe`.
     async fn execute_op(&self, op: Op) -> Outcome {
         unsupported_op_failure(op)
@@ -95,7 +99,14 @@ impl<S: LogSource> LogObserver<S> {
 impl<S: LogSource> Observer for LogObserver<S> {
     async fn watch_server(&self) -> Result<()> {
         self.writer.write_event(UnsolicitedEvent::Ready);
-        self.log.follow(|event| self.read(event)).await
+        let background = async {
+            self.source.run_in_background(&self.writer).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = self.log.follow(|event| self.read(event)) => ended,
+            never = background => never,
+        }
     }
 
     async fn observe(&self) -> Result<Status, Outcome> {

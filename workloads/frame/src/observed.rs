@@ -32,6 +32,11 @@ pub trait ObservedSystem {
     fn observer(_plan: &Plan) -> Helper {
         Self::OBSERVER
     }
+    /// Returns the environment variables of the observer.
+    #[doc(hidden)]
+    fn observer_variables(_plan: &Plan) -> Vec<(String, String)> {
+        Vec::new()
+    }
     /// Checks the plan, as described at [`System::check_plan`].
     fn check_plan(plan: &Plan) -> Result<(), String>;
     /// Returns the guarantees of the system, as described at [`System::promises`].
@@ -80,7 +85,9 @@ impl<T: ObservedSystem> System for T {
                 addresses: addresses.clone(),
             };
             let mut processes = T::server_processes(plan, site, &servers, host);
-            processes.push(T::observer(plan).process_spec(site, host, "observer", &settings));
+            let mut observer = T::observer(plan).process_spec(site, host, "observer", &settings);
+            observer.env.extend(T::observer_variables(plan));
+            processes.push(observer);
             processes
         };
         servers.iter().flat_map(processes).collect()

@@ -192,6 +192,9 @@ impl Generator for Workload {
         if let Some(scan) = self.scans.as_mut().and_then(|scans| scans.next_in_run(now, view)) {
             return NextCommand::Execute(scan);
         }
+        if let Some(digest) = self.digests.as_mut().and_then(|digests| digests.next_in_run(view)) {
+            return NextCommand::Execute(digest);
+        }
         let attention = self.attention.as_mut().filter(|_| phase != RunPhase::End);
         let observation = match attention.map(|attention| attention.next(now, view)) {
             Some(NextCommand::Wait(due)) => due,
@@ -302,7 +305,7 @@ impl Generator for Workload {
             scans.notify(event);
         }
         if let Some(digests) = &mut self.digests {
-            digests.revisions.apply_event(event);
+            digests.notify(event);
         }
     }
 }

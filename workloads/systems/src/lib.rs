@@ -23,6 +23,7 @@
 #[macro_use]
 mod released;
 
+mod background;
 mod clients;
 pub mod consul;
 pub mod custom;

@@ -17,6 +17,8 @@ macro_rules! mostly {
     }};
 }
 
+const WRITERS: Options = &[("writers", "100")];
+
 const ETCD_CLIENTS: &[&str] = &[
     "etcd-election",
     "etcd-lock",
@@ -60,6 +62,16 @@ const VARIATIONS: &[(&[&str], Choices)] = &[
     (&["hazelcast-lock"], mostly!("session-ttl" = "3s")),
     (&["consul-lock-go"], mostly!("lock-delay" = "1s")),
     (&["etcd", "zookeeper"], &[&[], &[("snapshot-every", "50")]]),
+    (&["zookeeper"], &[&[], &[], &[], WRITERS]),
+    (
+        &["etcd"],
+        &[
+            &[],
+            WRITERS,
+            WRITERS,
+            &[("compact-every", "2s"), ("defragment-every", "1s")],
+        ],
+    ),
     (&["raft"], &[&[], &[("snapshot-every", "10")]]),
     (&["patroni"], &[&[], &[("synchronous-mode", "true")]]),
     (&["jgroups-raft"], &[&[], &[("pre-vote", "true")]]),

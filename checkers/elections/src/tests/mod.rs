@@ -21,6 +21,7 @@
 //! 20 n1 lists n1:5 n2:6         20 n1 lists n1 n2            20 n1 fatal text
 //! 20..30 fault 1 clock n1 -1h
 //! 20 n1 takes KEY 5/1           20 n1 drops KEY 1            20 n1 serves KEY     20 n1 lists-for KEY n1 n2
+//! 20 n1 revision 7 (at 9)       20 n1 acknowledges 7:+1      20 n1 watches 6 7:+1 8:-1
 //! 20 n1 starts JOB              20 n1 finishes JOB           20 n1 reaches n2 (or nobody)
 //! ```
 mod availability;
@@ -43,6 +44,7 @@ mod overlaps;
 mod promises;
 mod quiet_periods;
 mod registry;
+mod revisions;
 mod sound;
 mod storage;
 mod takeovers;
@@ -276,6 +278,7 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
                 reign,
             })
         }
+        word @ ("revision" | "acknowledges" | "watches") => note(revisions::parse(word, w).into_body(host)),
         "reaches" => note(machine_state::parse(host, w)),
         "deposed" => note(Body::Deposed {
             host,

@@ -71,3 +71,19 @@ fn election_recipe_has_one_token_per_reign() {
         "valid"
     );
 }
+
+/// Debian's etcd 3.4.23 has the bug etcd-io/etcd 18089, which only a compaction triggers.
+#[test]
+fn a_watch_from_a_compacted_deletion_omits_it() {
+    for (option, code, watches) in [("writers=6", 0, "valid"), ("compact-every=1s", 1, "invalid")] {
+        let bench = Bench::new();
+        let line = format!("run --system etcd --workload register --faults none --time-limit 5s -o {option}");
+        bench.run(&line).exits(code);
+        let verdicts = bench.verdicts("etcd");
+        assert_eq!(verdict(&verdicts, "watches")["validity"], watches);
+        assert_eq!(verdict(&verdicts, "revisions")["validity"], "valid");
+        let agreement = verdict(&verdicts, "replica-agreement");
+        assert_eq!(agreement["validity"], "valid");
+        assert_eq!(agreement.to_string().contains("background writes"), code == 0);
+    }
+}

@@ -1,6 +1,7 @@
 //! The added events.
 use super::calendar::{Skip, TickEvent};
 use super::client_events::{ClientsStarted, ContentsPart, OperationBatch};
+use super::revisions::{KeyChange, MemberRevision, WatchBatch};
 use super::steps::StepEvent;
 use super::turns::{InvariantCheck, TurnBegin};
 use super::witness::{LockDemand, LockEvent, WitnessReport};
@@ -149,6 +150,24 @@ pub enum AddedEvent {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         error: Option<String>,
     },
+    /// The member on this host has another revision or log position than before.
+    #[doc(hidden)]
+    Revision(MemberRevision),
+    /// The member on this host has acknowledged changes of watched keys.
+    #[doc(hidden)]
+    Changed {
+        /// The changes.
+        changes: Vec<KeyChange>,
+    },
+    /// A watch on the member of this host has delivered events.
+    #[doc(hidden)]
+    Watched(WatchBatch),
+    /// The server on this host has acknowledged writes of the option `writers`.
+    #[doc(hidden)]
+    BackgroundWrites {
+        /// Their number since the last such event.
+        count: u64,
+    },
 }
 
 /// Content of the event `speed`.
@@ -201,6 +220,10 @@ impl AddedEvent {
         "start-completed",
         "invariant",
         "load",
+        "revision",
+        "changed",
+        "watched",
+        "background-writes",
     ];
 
     /// Returns the key of an event about leadership, and the event as a run without keys has it.
@@ -269,7 +292,12 @@ impl AddedEvent {
             AddedEvent::Lock(event) => (Some(&mut event.key), Vec::new()),
             AddedEvent::LockWanted(demand) => (Some(&mut demand.key), Vec::new()),
             AddedEvent::Witness(report) => (None, vec![&mut report.note]),
-            AddedEvent::Tick(_) | AddedEvent::Skipped(_) => (None, Vec::new()),
+            AddedEvent::Tick(_)
+            | AddedEvent::Skipped(_)
+            | AddedEvent::Revision(_)
+            | AddedEvent::Changed { .. }
+            | AddedEvent::Watched(_)
+            | AddedEvent::BackgroundWrites { .. } => (None, Vec::new()),
             AddedEvent::Speed(report) => (None, report.obstacle.iter_mut().collect()),
             AddedEvent::Sampled(request) => (Some(&mut request.line), vec![&mut request.kind]),
             AddedEvent::Wrote(write) | AddedEvent::WriteHeld(write) => {

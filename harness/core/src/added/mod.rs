@@ -12,6 +12,7 @@ mod deploy;
 mod event;
 pub mod machines;
 mod plaintext;
+mod revisions;
 mod shapes;
 mod ssh;
 mod steps;
@@ -26,6 +27,8 @@ pub use client_events::{ClientsStarted, ContentsPart, OperationBatch, OperationG
 pub use compose::{ComposeOptions, Shared};
 pub use deploy::{DeployKeys, EffectsKeys, ObserveKeys, ProgramKeys};
 pub use event::{AddedEvent, SpeedReport};
+#[doc(hidden)]
+pub use revisions::{KeyChange, MemberRevision, WatchBatch};
 pub use shapes::{Column, KeyList, KeySelector};
 pub use ssh::SshKeys;
 #[doc(hidden)]

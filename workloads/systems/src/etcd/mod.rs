@@ -12,12 +12,16 @@
 //!
 //! If a new leader is paused before it logs its election, the harness learns of the election late. Raft allows two
 //! leaders at the same time if their terms differ.
+mod api;
 mod membership;
 mod register;
 pub(crate) mod server;
+mod traffic;
 
+use crate::background::{self, Background};
 use crate::etcd_json::{AccessMode, EtcdClient, outcome_from_error, parse_u64};
 use anyhow::Result;
+use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::json;
 use splitbrain_core::{
@@ -28,6 +32,7 @@ use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
 use splitbrain_frame::promises::{ElectionTimeLimits, estimated_recovery, promise, raft_promises};
+use splitbrain_frame::protocol_writer::ProtocolWriter;
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::{Helper, Manifest};
@@ -52,7 +57,14 @@ impl ObservedSystem for EtcdSystem {
         required_programs: server::NEEDS,
         ports: server::PORTS,
         operations: &["observe", "get", "set", "cas", "digest", "reconfigure"],
-        options: &[splitbrain_frame::options::SNAPSHOT_OPTION, server::BINARY_OPTION],
+        options: &[
+            splitbrain_frame::options::SNAPSHOT_OPTION,
+            background::WRITERS_OPTION,
+            background::COMPACTION_OPTION,
+            server::BATCH_OPTION,
+            background::DEFRAGMENTATION_OPTION,
+            server::BINARY_OPTION,
+        ],
         trigger_lines: &[server::VOTE_LINE],
         helpers: &[EtcdSystem::OBSERVER],
         ..Manifest::OBSERVED_SYSTEM_DEFAULTS
@@ -62,8 +74,14 @@ impl ObservedSystem for EtcdSystem {
         run: log_observer::run::<EtcdMember>,
     };
 
+    fn observer_variables(plan: &Plan) -> Vec<(String, String)> {
+        background::variables(plan)
+    }
+
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        background::Settings::of(plan)?;
+        server::compaction_batch(plan)?;
         server::check(plan)
     }
 
@@ -106,6 +124,7 @@ impl ObservedSystem for EtcdSystem {
 struct EtcdMember {
     settings: ObserverSettings,
     client: EtcdClient,
+    background: Background,
     /// Member id of the leader in the current term. `None` if the leader is unknown.
     leader: Cell<Option<u64>>,
     /// Maps the id of each member to its name. A server that replaces a removed member has the same name but a new id.
@@ -116,6 +135,7 @@ impl LogSource for EtcdMember {
     fn new(settings: ObserverSettings) -> Result<EtcdMember> {
         Ok(EtcdMember {
             client: EtcdClient::new(vec![server::client_url(settings.server_ip())])?,
+            background: Background::new(settings.addresses.len())?,
             settings,
             leader: Cell::default(),
             names: RefCell::default(),
@@ -157,6 +177,7 @@ impl LogSource for EtcdMember {
     }
 
     async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
+        self.background.note_observation();
         let status = self.client.call("/v3/maintenance/status", &json!({}), TIMEOUT).await;
         let status = status.map_err(|error| outcome_from_error(&error, AccessMode::Read))?;
         if self.leader.get().is_some() && self.logged_leader().is_none() {
@@ -173,7 +194,14 @@ impl LogSource for EtcdMember {
 
     async fn server_states(&self) -> ReplicaDigests {
         let servers = self.settings.addresses.iter();
-        server::read_states(servers.map(|(name, ip)| (*name, server::client_url(*ip)))).await
+        match self.background.settings.compaction {
+            Some(_) => join_all(servers.map(async |(name, ip)| (*name, api::hash_keys(*ip).await))).await,
+            None => server::read_states(servers.map(|(name, ip)| (*name, server::client_url(*ip)))).await,
+        }
+    }
+
+    async fn run_in_background(&self, writer: &ProtocolWriter) {
+        traffic::run(self.settings.server_ip(), &self.background, writer).await;
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {

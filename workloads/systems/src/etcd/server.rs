@@ -14,11 +14,16 @@ use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::service::CoordinationService;
 use splitbrain_frame::{InstallSource, Ports, RequiredProgram, VersionQuery};
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 pub(crate) const BINARY_OPTION: (&str, &str) = (
     "etcd-bin",
     "path of the etcd binary, 3.4 or later, on every host (default: the first 'etcd' on the PATH)",
+);
+pub(crate) const BATCH_OPTION: (&str, &str) = (
+    "compaction-batch",
+    "number of revisions that a compaction removes in one transaction, up to etcd 3.6 (default: that of the server)",
 );
 pub(crate) const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
@@ -70,6 +75,15 @@ pub(crate) const SERVICE: CoordinationService = CoordinationService {
 /// Returns an error if the etcd binary does not exist.
 pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     options::find_program(plan, &NEEDS[0]).map(drop)
+}
+
+/// Returns the value of [`BATCH_OPTION`], if the plan sets it.
+pub(crate) fn compaction_batch(plan: &Plan) -> Result<Option<NonZeroU32>, String> {
+    let name = BATCH_OPTION.0;
+    let parse = |text: &String| {
+        (text.parse()).map_err(|_| format!("invalid option {name} = '{text}': expected a number above 0"))
+    };
+    plan.options.get(name).map(parse).transpose()
 }
 
 pub(crate) fn client_url(ip: IpAddr) -> String {
@@ -124,7 +138,11 @@ pub(crate) fn observed_process(plan: &Plan, site: &ClusterLayout, servers: &[Nam
         let shell = ["/bin/sh", "-c", JOIN, &path_to_string(&data)].map(str::to_string);
         argv = wipe_data_if_replaced(&data, shell.into_iter().chain(argv).collect());
     }
-    installed_program_spec(name, "etcd", log_pipe::command_with_log_pipe(dir, argv))
+    let mut process = installed_program_spec(name, "etcd", log_pipe::command_with_log_pipe(dir, argv));
+    // A version without this setting ignores the variable, but would refuse the flag.
+    let batch = compaction_batch(plan).ok().flatten();
+    (process.env).extend(batch.map(|it| ("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT".into(), it.to_string())));
+    process
 }
 
 /// Shell script that starts a server. A server that replaces a removed member joins the existing cluster. A joining

@@ -34,6 +34,7 @@ mod sequential;
 pub(crate) mod server;
 mod status;
 
+use crate::background::{self, Background};
 use anyhow::Result;
 use register::Register;
 use splitbrain_core::{
@@ -45,6 +46,7 @@ use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};
 use splitbrain_frame::options;
 use splitbrain_frame::processes::host_count_or_default;
 use splitbrain_frame::promises::{ElectionTimeLimits, estimated_recovery, promise};
+use splitbrain_frame::protocol_writer::ProtocolWriter;
 use splitbrain_frame::reign_tracker::ReignTracker;
 use splitbrain_frame::replicas::ReplicaDigests;
 use splitbrain_frame::{Helper, Manifest};
@@ -74,6 +76,7 @@ impl ObservedSystem for ZookeeperSystem {
         options: &[
             server::TICK_OPTION,
             splitbrain_frame::options::SNAPSHOT_OPTION,
+            background::WRITERS_OPTION,
             server::JAVA_OPTION,
             server::CLASSPATH_OPTION,
         ],
@@ -85,8 +88,13 @@ impl ObservedSystem for ZookeeperSystem {
         run: log_observer::run::<ZabServer>,
     };
 
+    fn observer_variables(plan: &Plan) -> Vec<(String, String)> {
+        background::variables(plan)
+    }
+
     fn check_plan(plan: &Plan) -> Result<(), String> {
         options::validate_third_party_plan(plan, &Self::MANIFEST)?;
+        background::Settings::of(plan)?;
         if host_count_or_default(plan.nodes, Self::DEFAULT_SERVER_COUNT) < 2 {
             return Err("a single ZooKeeper server has no election: set --nodes to 2 or more".to_string());
         }
@@ -173,6 +181,7 @@ fn durability_promises() -> [Promise; 3] {
 struct ZabServer {
     settings: ObserverSettings,
     register: Register,
+    background: Background,
     /// Address of the leader to which this server is connected as a follower.
     connected: Cell<Option<IpAddr>>,
     /// Whether this server is synchronized with its leader.
@@ -183,6 +192,7 @@ impl LogSource for ZabServer {
     fn new(settings: ObserverSettings) -> Result<ZabServer> {
         Ok(ZabServer {
             register: Register::new(server::client_address(settings.server_ip())),
+            background: Background::new(settings.addresses.len())?,
             settings,
             connected: Cell::default(),
             synchronized: Cell::default(),
@@ -224,6 +234,7 @@ impl LogSource for ZabServer {
     }
 
     async fn reported_leader(&self) -> Result<Option<Name>, Outcome> {
+        self.background.note_observation();
         let server = server::client_address(self.settings.server_ip());
         match timeout(TIMEOUT, status::mode(server)).await {
             Ok(Ok(mode)) => Ok((mode.as_deref() == Some("leader")).then_some(self.settings.host)),
@@ -240,6 +251,13 @@ impl LogSource for ZabServer {
     async fn server_states(&self) -> ReplicaDigests {
         let servers = self.settings.addresses.iter();
         status::read_states(servers.map(|(name, ip)| (*name, server::client_address(*ip))).collect()).await
+    }
+
+    async fn run_in_background(&self, writer: &ProtocolWriter) {
+        // In the session of the register, its operations would wait behind these writes.
+        let session = Register::new(server::client_address(self.settings.server_ip()));
+        let write = async |key: u64, value: u64| session.write_other(key, value).await;
+        self.background.saturate(writer, write).await;
     }
 
     async fn execute_op(&self, op: Op) -> Outcome {

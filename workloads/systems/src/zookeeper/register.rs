@@ -109,6 +109,20 @@ impl Register {
         .await
     }
 
+    /// Writes to a znode beside the register. Returns whether the server has acknowledged the write.
+    pub(super) async fn write_other(&self, key: u64, value: u64) -> bool {
+        let (path, data) = (format!("/splitbrain-load-{key}"), value.to_string().into_bytes());
+        let write = async |client: &Client| {
+            let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+            match client.set_data(&path, &data, None).await {
+                Err(Error::NoNode) => _ = client.create(&path, &data, &options).await?,
+                result => _ = result?,
+            }
+            Ok(Outcome::Ok(Answer::Done))
+        };
+        matches!(self.with_client(write).await, Outcome::Ok(_))
+    }
+
     /// Adds or removes the server `id`, whose line in the configuration is `entry` (ZooKeeper Dynamic Reconfiguration).
     /// The request contains the current version of the configuration. If the request is delayed until after another
     /// change, ZooKeeper rejects it.
