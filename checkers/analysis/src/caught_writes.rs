@@ -24,6 +24,8 @@ pub struct Catch {
     pub kind: WriteFault,
     pub host: Name,
     pub injected: Nanos,
+    /// The longest time between two writes before the first such fault: of this host, or else of any hosts.
+    pub write_gap: Nanos,
     /// The first event that shows a held write or a lost answer.
     pub caught: Option<Position>,
     /// The request for the healing. No held write has arrived before it.
@@ -96,7 +98,25 @@ impl Catch {
 
 /// The faults of writes, by their ids.
 #[derive(Debug, Default)]
-pub struct CaughtWrites(pub BTreeMap<u32, Catch>);
+pub struct CaughtWrites(pub BTreeMap<u32, Catch>, Gaps);
+
+/// The last write and the longest gap of each host. The key `None` stands for all hosts.
+#[derive(Debug, Default)]
+struct Gaps(BTreeMap<Option<Name>, (Nanos, Nanos)>);
+
+impl Gaps {
+    fn add(&mut self, host: Name, time: Nanos) {
+        for key in [Some(host), None] {
+            let (last, longest) = self.0.entry(key).or_insert((time, Nanos::ZERO));
+            (*last, *longest) = (time, (time - *last).max(*longest));
+        }
+    }
+
+    fn longest(&self, host: Name) -> Nanos {
+        let known = [Some(host), None].into_iter().filter_map(|key| self.0.get(&key));
+        known.map(|(_, longest)| *longest).max().unwrap_or_default()
+    }
+}
 
 impl CaughtWrites {
     pub fn apply_event(&mut self, event: &TypedEvent, shape: LeaderShape) {
@@ -108,6 +128,9 @@ impl CaughtWrites {
                 }
             }
             (Some((host, AddedEvent::Wrote(write))), ..) => {
+                if self.0.is_empty() {
+                    self.1.add(host, at.time);
+                }
                 for (fault, catch) in &mut self.0 {
                     match write.fault == Some(*fault) {
                         true => catch.add_own(host, at, write),
@@ -121,6 +144,7 @@ impl CaughtWrites {
                         kind,
                         host,
                         injected: at.time,
+                        write_gap: self.1.longest(host),
                         caught: None,
                         released: None,
                         writes: Vec::new(),

@@ -1,7 +1,8 @@
 //! Keeps a run going until the checkers can judge it.
 //!
 //! **Setup.** A fault that comes before the second job hides whether the jobs have stopped. The faults therefore wait
-//! until the program has shown its rhythm: some jobs, some work, and a leader for each listed key.
+//! until the program has shown its rhythm: some jobs, some work, and a leader for each listed key. They also wait for
+//! a replica that starts more slowly than the others, because it could not take over.
 //!
 //! **Faults.** A removed leader returns only after a takeover ([`crate::takeovers`]). The other rules are for observed
 //! programs, whose faults can also end early ([`crate::clean_takeover`]).
@@ -164,6 +165,17 @@ impl OpenAnomalies {
         lacks_jobs || (expects_work && lacks_work) || (is_early && self.holders.declared_keys().any(lacks_leader))
     }
 
+    /// A standby can also be silent because it waits for a file, so it gets only twice the first start, and a timeout.
+    fn awaits_start(&self, now: Nanos) -> bool {
+        let requests = self
+            .state
+            .observed_hosts()
+            .map(|host| self.state.first_requests.get(&host));
+        let (known, silent): (Vec<_>, Vec<_>) = requests.partition(Option::is_some);
+        let is_early = |first: &Nanos| now < *first * 2 + self.state.header.failure_timeout();
+        !silent.is_empty() && !self.state.shape.is_once() && known.into_iter().flatten().min().is_some_and(is_early)
+    }
+
     fn has_open_double_work(&self, now: Nanos) -> bool {
         let answer_time = ANSWER_TIME * u64::from(self.state.header.plan.polling_factor());
         let time_of_proof = (self.line_delay + answer_time) * u64::from(PROOF_LINES);
@@ -264,7 +276,7 @@ impl Lookout for OpenAnomalies {
         }
         let Some(began) = self.state.phases.get(&RunPhase::Recovery).map(|began| began.time) else {
             let since = *self.first_asked.get_or_insert(now);
-            return self.lacks_rhythm(since, now);
+            return self.lacks_rhythm(since, now) || self.awaits_start(now);
         };
         let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
         let awaits_proof = now < began + limit + self.round() * PROOF_ROUNDS && self.has_open_double_work(now);

@@ -93,6 +93,8 @@ pub(crate) struct State {
     /// Maps each restarted host to the event in which it first reported its role after the restart. The value is `None`
     /// while the host is still starting.
     startups: SmallMap<Name, Option<Position>>,
+    /// Time of the first request that the tap has seen of each replica since its last start.
+    pub first_requests: SmallMap<Name, Nanos>,
     storage: Option<Name>,
     storage_starts: u32,
     storage_died: bool,
@@ -149,6 +151,7 @@ impl State {
             progress_bound: header.guarantee_time_bound(Guarantee::Progress),
             lease_bound: crate::estimates::lease_bound(header),
             startups: SmallMap::default(),
+            first_requests: SmallMap::default(),
             storage_starts: 0,
             storage_died: false,
             recovery_disturbance: None,
@@ -222,8 +225,10 @@ impl State {
         if event.added().is_some() {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan);
         }
-        if let Some((host, AddedEvent::Invariant(check))) = event.added() {
-            self.invariants.push((at, host, check.clone()));
+        match event.added() {
+            Some((host, AddedEvent::Invariant(check))) => self.invariants.push((at, host, check.clone())),
+            Some((host, AddedEvent::Step(_))) => _ = self.first_requests.get_or_insert(host, || at.time),
+            _ => {}
         }
         self.receiver.take_if(|host| self.grants.witnesses().contains_key(host));
         self.storage_died |= event
@@ -250,6 +255,7 @@ impl State {
             Body::Started { host, .. } if Some(*host) == self.storage => self.storage_starts += 1,
             Body::Started { host, incarnation } => {
                 self.abandoned.remove(host);
+                self.first_requests.remove(host);
                 if *incarnation > 1 {
                     self.startups.insert(*host, None);
                 }

@@ -197,7 +197,10 @@ impl Removal {
             return;
         };
         let started = state.last_finished_restart(state.observed_hosts().filter(|host| *host != self.victim));
-        let deadline = started.map_or(since, |(at, _)| at.time.max(since)) + bound(state);
+        // The observer of a program answers long before the program has got through its start.
+        let first_request = state.first_requests.get(&answer.host).copied();
+        let ready = started.map(|(at, _)| at.time).max(first_request);
+        let deadline = ready.map_or(since, |at| at.max(since)) + bound(state);
         if answer.invoked_at.is_some_and(|invoked| invoked.time > deadline) {
             self.proof.get_or_insert((answer.host, answer.recorded_at));
         }

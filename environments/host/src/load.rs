@@ -68,6 +68,23 @@ pub fn is_crowded() -> bool {
     load.is_some_and(|load| load >= (processors * PROCESSES_PER_PROCESSOR) as f64)
 }
 
+/// Returns how many threads run or wait for a processor at this moment, for each processor, without the caller.
+#[doc(hidden)]
+pub fn run_queue() -> f64 {
+    parse_run_queue(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
+}
+
+/// In a container, the file describes the whole machine, and so does its number of processors.
+fn parse_run_queue(stat: &str) -> f64 {
+    let processors = stat
+        .lines()
+        .filter(|it| it.starts_with("cpu") && !it.starts_with("cpu "));
+    let running = stat
+        .lines()
+        .find_map(|it| it.strip_prefix("procs_running ")?.parse::<u32>().ok());
+    f64::from(running.unwrap_or(0).saturating_sub(1)) / processors.count().max(1) as f64
+}
+
 /// Processor and memory usage of the machine, read from `/proc` (see proc(5)). A value that cannot be read is 0.
 #[derive(Clone, Copy, Debug)]
 pub struct MachineUsage {
@@ -109,6 +126,12 @@ impl MachineUsage {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_run_queue_is_shared_by_the_processors() {
+        assert_eq!(parse_run_queue("cpu  1\ncpu0 1\ncpu1 1\nprocs_running 6\n"), 2.5);
+        assert_eq!(parse_run_queue(""), 0.0);
+    }
 
     #[test]
     fn only_idle_time_and_low_priorities_count_as_idle() {

@@ -14,6 +14,8 @@ use tabled::settings::{Style, Width};
 
 /// Minimum width of the output in columns. Narrower tables would not be readable.
 const MIN_WIDTH: usize = 40;
+/// The unit tests always have this width.
+const DEFAULT_WIDTH: usize = 110;
 
 /// Prints text to standard output. Control characters other than newlines are replaced by visible characters.
 pub fn print(text: &str) -> Result<(), Failure> {
@@ -41,9 +43,12 @@ pub fn print_json(value: &impl Serialize) -> Result<(), Failure> {
 /// Returns the width of the terminal in columns, or 110 if the width is unknown. The environment variable `COLUMNS`
 /// overrides this value.
 pub fn terminal_width() -> usize {
+    if cfg!(test) {
+        return DEFAULT_WIDTH;
+    }
     let columns = std::env::var("COLUMNS").ok().and_then(|c| c.parse().ok());
     let of_terminal = || terminal_size::terminal_size().map(|(width, _)| width.0.into());
-    columns.or_else(of_terminal).unwrap_or(110).max(MIN_WIDTH)
+    columns.or_else(of_terminal).unwrap_or(DEFAULT_WIDTH).max(MIN_WIDTH)
 }
 
 /// Selects what the terminal shows of a run. A finding gets an account if it fails the run.

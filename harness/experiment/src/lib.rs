@@ -61,7 +61,7 @@ pub use series::search::{
     StoredFinding, TestedVersion, Varied, VersionChange, VersionResult, read_mutant_baseline, write_mutant_baseline,
 };
 #[doc(hidden)]
-pub use series::search::{Unconfirmed, read_search};
+pub use series::search::{Lead, Unconfirmed, read_search};
 pub use series::sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
 
 pub use splitbrain_core as types;

@@ -10,6 +10,9 @@ use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::model::AddedFault;
 use splitbrain_core::script::ScheduledFault;
 
+/// Number of the usual gaps for which a fault waits. In a pool, other workers get most of the jobs.
+const AWAITED_GAPS: u64 = 5;
+
 impl Fault for WriteFault {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
         vec![FaultScope {
@@ -40,8 +43,9 @@ impl Fault for WriteFault {
 /// Returns when the fault of a write ends, if nothing more happens. It waits for a write, `lasting` counts from this
 /// write, and a held write also waits for a successor.
 pub(crate) fn end_of_catch(catch: &Catch, lasting: Nanos, recovery_timeout: Nanos) -> Nanos {
+    let rhythm = (catch.write_gap * AWAITED_GAPS).min(recovery_timeout * 2);
     match catch.caught {
-        None => catch.injected + lasting.max(Nanos(recovery_timeout.0 / 2)),
+        None => catch.injected + lasting.max(Nanos(recovery_timeout.0 / 2)).max(rhythm),
         Some(held) if catch.kind == WriteFault::Late && !catch.has_rival() => held.time + lasting.max(recovery_timeout),
         Some(caught) => caught.time + lasting,
     }

@@ -1,7 +1,7 @@
 //! Learns the steps of a program from its runs. Nothing here knows what a lock is.
 use super::winner;
 use crate::writers::with_reigns;
-use splitbrain_core::added::{AddedEvent, StepEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, StepEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::{TypedEvent, TypedHeader};
@@ -72,6 +72,8 @@ pub struct Learned {
     pub steps: BTreeMap<(Situation, String), Seen>,
     /// The servers whose connections were not read, with the reasons.
     pub unread: BTreeSet<String>,
+    /// The protocols of the requests. [`Learned::merge`] leaves them out.
+    pub protocols: Vec<WriteProtocol>,
 }
 
 /// The moments of a run that decide the situation of a request.
@@ -172,6 +174,8 @@ impl Learned {
                     .insert(format!("{} ({})", traffic.peer, traffic.why).trim().into());
             }
         });
+        let is_used = |protocol: &WriteProtocol| moments.steps.values().flatten().any(|it| it.protocol == *protocol);
+        learned.protocols = WriteProtocol::ALL.into_iter().filter(is_used).collect();
         let near = near(header.failure_timeout());
         let work = moments.steps.values().flatten().filter(|it| it.is_work);
         let mut counts = BTreeMap::<String, usize>::new();

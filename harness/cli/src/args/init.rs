@@ -39,7 +39,7 @@ pub struct InitArgs {
     /// Environment variable of the program; the flag may be repeated
     #[arg(short = 'e', long = "variable", value_name = "NAME=VALUE")]
     pub variables: Vec<String>,
-    /// File to upload, besides those that the command names; the flag may be repeated
+    /// File or folder that the program needs, besides those that the command names; the flag may be repeated
     #[arg(long = "file", value_name = "FILE")]
     pub files: Vec<String>,
     /// Port that must accept connections before --setup runs, for replicas without servers; the flag may be repeated

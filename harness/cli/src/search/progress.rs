@@ -94,6 +94,11 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
         Progress::Found { .. } | Progress::Confirming { .. } | Progress::Searched { .. } if has_only_rows => {}
         Progress::Unconfirmed { scenario, finding, .. } if has_only_rows => {
             let is_new = announced.insert(finding.kind.clone());
+            let scenario = if scenario.is_empty() {
+                "(several rows)"
+            } else {
+                scenario
+            };
             is_new.then(|| line.print_permanent_line(&scorecard::aligned("unconfirmed", scenario, &finding.title)));
         }
         Progress::Starting(plan) => *system = plan.title(),
@@ -103,14 +108,17 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
             follows_load,
             schedules,
         } => {
-            let more = if follows_load { " or more" } else { "" };
+            let jobs = match follows_load {
+                true => "as many as the machine carries".to_string(),
+                false => jobs.to_string(),
+            };
             let continued = match schedules {
                 0 => String::new(),
                 n => format!(", continuing a corpus of {n} schedules"),
             };
             let (environment, seed) = (plan.environment, plan.seed.unwrap_or(0));
             line.print_permanent_line(&format!(
-                "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{more}{continued}"
+                "{system} in {environment}, seed {seed}, concurrent runs: {jobs}{continued}"
             ));
         }
         Progress::Timed {
@@ -194,6 +202,10 @@ fn show(reporter: &mut Reporter, progress: Progress<'_>) {
         Progress::Restoring { why, .. } => {
             line.print_permanent_line(&format!("restoring the cluster, which has not recovered: {why}"));
         }
+        Progress::Busy(processors) => line.print_permanent_line(&format!(
+            "other programs keep {} busy, so fewer runs execute at the same time",
+            plural(processors.round().max(1.0) as u64, "processor", "processors")
+        )),
         Progress::Throttled { jobs, .. } => line.print_permanent_line(&format!(
             "a run has failed on this busy machine: trying it again; concurrent runs: {jobs}"
         )),

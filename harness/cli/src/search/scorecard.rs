@@ -211,11 +211,12 @@ pub fn format_scorecard(card: &Scorecard, failure: Option<&str>, store: &Path, i
         format_undecided(card, failure, is_verbose),
         line(&card.summary())
     );
-    text.extend(
-        card.steps
-            .iter()
-            .map(|grid| line(&format!("steps: {}", grid.summary()))),
-    );
+    let has_trials = |grid: &&StepGrid| grid.trials.iter().any(|it| it.result != RowResult::NotRun);
+    let steps = card
+        .steps
+        .iter()
+        .filter(|it| card.ended_early.is_none() || has_trials(it));
+    text.extend(steps.map(|grid| line(&format!("steps: {}", grid.summary()))));
     text += &format_legend(card, is_verbose);
     text.extend(card.coverage().map(|coverage| line(&format!("covered {coverage}"))));
     let command = card
@@ -240,7 +241,7 @@ fn format_legend(card: &Scorecard, is_verbose: bool) -> String {
             .filter(move |row| row.result == result && !row.is_inapplicable)
     };
     let mut lines = Vec::new();
-    if !is_verbose && with(RowResult::NotRun).next().is_some() {
+    if !is_verbose && card.ended_early.is_none() && with(RowResult::NotRun).next().is_some() {
         lines.push(format!("not run: {}; -v says why", names(with(RowResult::NotRun), 2)));
     }
     if with(RowResult::Hazard).any(|row| !row.fails) {
@@ -261,7 +262,11 @@ fn format_cause(card: &Scorecard, cause: &Diagnosis, is_whole: bool) -> String {
         return format!("\n{}", line(&format!("{} ({count})", cause.headline())));
     }
     let worst = rows.iter().max_by_key(|row| (row.fails, row.seen()));
-    let verdict = worst.map(|row| row.verdict()).unwrap_or_default();
+    let with_promise = |row: &&Row| {
+        let promise = row.anomalies.iter().find_map(|it| it.strip_suffix(row.seen().name()));
+        format!("{}{}", promise.unwrap_or_default(), row.verdict())
+    };
+    let verdict = worst.map(with_promise).unwrap_or_default();
     let mut text = format!("\n{}", cause.to_text(terminal_width()));
     text += &labelled(
         "rows",

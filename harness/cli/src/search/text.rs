@@ -6,7 +6,7 @@ use splitbrain_core::Severity;
 use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::{
-    DistinctCrash, Doubt, FindingGroup, MinimalFault, ScoredSearch, SearchOutcome, ShrunkSchedule, StoredFinding,
+    DistinctCrash, Doubt, FindingGroup, Lead, MinimalFault, ScoredSearch, SearchOutcome, ShrunkSchedule, StoredFinding,
     Unconfirmed,
 };
 use splitbrain_report::scorecard::Scorecard;
@@ -33,13 +33,24 @@ impl Style {
 
 /// Formats the scorecard, and the findings that its rows do not show.
 pub fn format_search(search: &ScoredSearch, style: &Style) -> String {
+    let leads = String::from_iter(search.leads.iter().map(format_lead));
     let Some(card) = &search.scorecard else {
-        return format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &[]);
+        return leads + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &[]);
     };
     let in_rows = Vec::from_iter(card.rows.iter().filter_map(|row| row.run.as_ref()));
     let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
     format_scorecard(card, failure, &style.store, style.is_verbose)
+        + &leads
         + &format_outcome(&search.outcome, &search.unconfirmed, &search.title, style, &in_rows)
+}
+
+fn format_lead(Lead { text, runs, run, .. }: &Lead) -> String {
+    let report = run
+        .iter()
+        .map(|run| format!("report: {}\n", run.join("report.html").display()));
+    let text = wrap(&show_hidden_chars(text), terminal_width());
+    format!("\nlead: {runs} runs have this unknown verdict, which can hide a bug\n{text}\n")
+        + &String::from_iter(report)
 }
 
 /// Formats the result of `test` without its last line. Only `-v` adds the runs, and their kinds of anomaly.
@@ -294,4 +305,38 @@ fn replay_line(schedule: &ShrunkSchedule) -> String {
         "replay: splitbrain run {}\n",
         shell_quote(&schedule.file.display().to_string())
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::scorecard::{format_verdict, progress_line};
+    use super::*;
+
+    /// The plan, the estimate, and the progress of two minutes.
+    const OTHER_LINES: usize = 4;
+
+    /// `UPDATE=1` accepts a changed text.
+    #[test]
+    fn the_output_of_a_test_with_one_cause_fits_on_a_screen() {
+        let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/outputs/one-cause.json");
+        let search: ScoredSearch = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        let card = search.scorecard.as_ref().unwrap();
+        let [cause] = &card.causes[..] else {
+            panic!("{:?}", card.causes)
+        };
+        let style = Style {
+            fails_from: Severity::Violation,
+            is_verbose: false,
+            store: "store".into(),
+        };
+        let rows = card.rows.iter().filter(|row| row.runs > 0).map(progress_line);
+        let mut text = String::from_iter(rows.chain([cause.headline()]).map(|line| line + "\n"));
+        text += &format!("{}\n{}", format_test(&search, card, &style), format_verdict(card, 1));
+        assert!(text.lines().count() + OTHER_LINES <= 60, "{text}");
+        assert!(text.lines().all(|line| line.chars().count() <= 120), "{text}");
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(file.with_extension("txt"), &text).unwrap();
+        }
+        assert_eq!(text, std::fs::read_to_string(file.with_extension("txt")).unwrap());
+    }
 }

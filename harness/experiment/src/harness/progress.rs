@@ -231,6 +231,9 @@ pub enum Progress<'a> {
     /// A row of a scorecard is the first to show this cause.
     #[doc(hidden)]
     Diagnosed(&'a Diagnosis),
+    /// Before the first run, other programs keep this number of processors busy.
+    #[doc(hidden)]
+    Busy(f64),
     /// The state of a scorecard. This step is reported several times per second.
     #[doc(hidden)]
     Scored {

@@ -63,7 +63,10 @@ impl Program<'_> {
             program.observe.get_or_insert_default().probes = Some(std::fs::read_to_string(file).map_err(unreadable)?);
         }
         set_command(program, self.command);
-        program.files.extend(self.files.iter().cloned());
+        let is_in_folder = |file: &&String| has_folder && Path::new(file).is_relative() && Path::new(file).is_dir();
+        program
+            .files
+            .extend(self.files.iter().filter(|it| !is_in_folder(it)).cloned());
         program.files.sort();
         program.files.dedup();
         program.ports.extend(self.ports);
@@ -89,6 +92,12 @@ impl Program<'_> {
         let mut paths = words
             .map(|word| word.trim_end_matches('*'))
             .chain(PROJECT_FILES)
+            .chain(
+                self.files
+                    .iter()
+                    .map(String::as_str)
+                    .filter(|it| Path::new(it).is_dir()),
+            )
             .map(Path::new);
         let current = std::env::current_dir().ok();
         let is_project = current != std::env::home_dir() && current.is_some_and(|it| it.parent().is_some());

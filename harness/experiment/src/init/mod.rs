@@ -19,9 +19,11 @@ pub mod asking {
 
 use crate::error::Error;
 use crate::harness::Harness;
+use crate::harness::progress::Progress;
 use asking::{Hints, Judgement, Pick, Question};
 use inquiry::{Bug, Failover, Finding, Told, Way};
 use runs::Runs;
+use splitbrain_core::added::WorkShape;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::model::Model;
 use splitbrain_core::{Event, FaultKind, Name, Nanos, Plan, Validity};
@@ -216,14 +218,24 @@ impl Harness {
     #[doc(hidden)]
     pub fn discover_in(&self, draft: &Model, hints: Hints, show: &dyn Fn(Question)) -> Result<Vec<Discovery>, Error> {
         let told = Told {
-            hints,
+            hints: hints.clone(),
             draft: plan::drafted(draft),
             shape: plan::drafted_shape(draft),
         };
         told.check().map_err(Error::usage_error)?;
         let mut runs = Runs::new(self, draft)?;
         (runs.told, runs.show) = (told, show);
-        let mut findings = runs.survey()?;
+        let mut findings = match runs.survey() {
+            Err(_) if runs.has_finished_replica && plan::drafted_shape(draft).is_none() => {
+                runs.remove();
+                let step = "a replica has exited with 0: starting again, for a program that works once";
+                self.report(Progress::Discovering(step));
+                let mut once = draft.clone();
+                once.edit_deploy(|deploy| deploy.shape = Some(WorkShape::Once));
+                return self.discover_in(&once, hints, show);
+            }
+            findings => findings?,
+        };
         if findings.is_empty() {
             findings.push(Finding::default());
         }

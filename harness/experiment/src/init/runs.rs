@@ -50,6 +50,8 @@ pub(super) struct Runs<'a> {
     pub outside: BTreeSet<String>,
     /// The history of the last survey. It is empty if the programs ran before it began.
     pub recorded: Vec<Event>,
+    /// Whether the last survey has failed because a replica has finished its work.
+    pub has_finished_replica: bool,
     dirs: Vec<PathBuf>,
 }
 
@@ -147,6 +149,7 @@ impl<'a> Runs<'a> {
             patience,
             outside: BTreeSet::new(),
             recorded: Vec::new(),
+            has_finished_replica: false,
             dirs: Vec::new(),
         })
     }
@@ -282,6 +285,7 @@ impl<'a> Runs<'a> {
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // The plan does not depend on this file.
         let _ = write_private(&harness.store.join(EVIDENCE_FILE), inquiry.evidence());
+        self.has_finished_replica = run.has_finished_replica();
         check_ending(&run)?;
         if !self.surveyed.placement.is_attached() {
             self.recorded = run.history.events;

@@ -144,7 +144,7 @@ fn read(path: &str) -> Result<HostFile, String> {
     let path = Path::new(path);
     let meta = path.metadata().map_err(|e| e.to_string())?;
     if !meta.is_file() {
-        return Err("not a regular file; pack a folder into an archive and unpack it in the command".to_string());
+        return Err("not a regular file; the key folder gives the hosts a whole folder".to_string());
     }
     let name = path.file_name().and_then(|name| name.to_str());
     Ok(HostFile {

@@ -15,8 +15,8 @@ use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::history::{Build, History};
-use splitbrain_core::model::{DecodedHistory, TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Body, Environment, Event, Validity, Verdict, verdict};
+use splitbrain_core::model::{DecodedHistory, Subject, TypedEvent, TypedHeader};
+use splitbrain_core::{Anomaly, Body, Environment, Event, HostRole, Name, Validity, Verdict, verdict};
 use splitbrain_host::isolation::is_real_root_user;
 use splitbrain_nemesis::{Platform, lost_faults};
 use splitbrain_report::causes::{self, Explanation};
@@ -259,8 +259,28 @@ impl Run {
             && !events.iter().any(has_other_cause)
     }
 
+    /// Returns `true` if the run has failed because a replica has succeeded in its start, and has then exited.
+    pub(crate) fn has_finished_replica(&self) -> bool {
+        let has_replica = |header: &TypedHeader, name: Name| {
+            let is_replica = header
+                .hosts
+                .iter()
+                .any(|it| it.name == name && it.role == HostRole::Candidate);
+            is_replica && header.plan.subject == Subject::ObservedProgram && !header.plan.placement.is_supervised()
+        };
+        let mut events = self.history.events.iter();
+        let end = events.find(|it| matches!(it.body, Body::Exited { .. } | Body::Fault(_)));
+        matches!(end.map(|it| &it.body), Some(Body::Exited { host, how, .. })
+            if self.failure().is_some() && how.contains("exit status 0") && self.view(|it, _| has_replica(it, *host)))
+    }
+
     fn explain_failure(&self, why: &str) -> Vec<String> {
         let mut lines = vec![format!("the run failed: {why}")];
+        if self.has_finished_replica() {
+            lines.push(
+                "if the program is meant to end, as a migration tool is, set shape = \"once\" in [deploy]".into(),
+            );
+        }
         lines.extend((self.dir.iter()).map(|dir| format!("process logs: {}", dir.join("logs").display())));
         let plan = &self.history.header.plan;
         let platform = backend_for_environment(plan.environment).platform;

@@ -389,7 +389,9 @@ impl Scorecard {
                 plural(others, "further finding is", "further findings are")
             );
         }
-        summary + &self.gaps().map_or(String::new(), |gaps| format!("; {gaps}"))
+        // The counts already have the rows that an early end has left out.
+        let gaps = self.gaps().map(|gaps| self.ended_early.clone().unwrap_or(gaps));
+        summary + &gaps.map_or(String::new(), |gaps| format!("; {gaps}"))
     }
 
     /// States what the search has covered after the scenarios.

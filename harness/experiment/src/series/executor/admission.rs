@@ -2,23 +2,32 @@
 //! module is used only if `--jobs` is not set.
 //!
 //! Runs on real hosts mostly wait for timers, so many runs fit on one processor. On an overloaded machine, however,
-//! even a correct system can miss its promised recovery time. A run therefore starts only if the machine has idle
-//! processor time and free memory. Each run also has a limit for the CPU scheduling delay. A new run starts only if the
-//! measured delay is at most half of the lowest limit. After starting a run, this module waits briefly, so that the
-//! next load measurement includes that run.
+//! even a correct system can miss its promised recovery time. The *cost* of a cluster is the mean number of its threads
+//! that want a processor, with its starts and restarts. A run starts if the costs of all clusters fit beside the load
+//! of other programs, and no burst is under way.
+//!
+//! Beyond the usual number of runs, the machine also needs idle processor time and free memory, and its scheduling
+//! delay must be at most half of what the runs tolerate.
 //!
 //! Caveat: only this machine is measured, and not the nodes of a Kubernetes cluster.
 use crate::backends::backend_for_environment;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
 use splitbrain_core::model::Model;
-use splitbrain_host::load::{MachineUsage, SchedulingDelayMeter};
+use splitbrain_host::load::{MachineUsage, SchedulingDelayMeter, run_queue};
 use splitbrain_nemesis::Platform;
 use splitbrain_systems::System;
 use std::time::{Duration, Instant};
 
-/// Time for which a JVM compiles code after its start.
-const JAVA_START: Duration = Duration::from_secs(4);
+/// Number of threads that may want each processor, on average.
+const MAX_QUEUE: f64 = 2.5;
+/// Time after which a burst is mostly forgotten.
+const BURST: Duration = Duration::from_secs(1);
+/// One cluster would leave the machine idle while it waits for a timer.
+const MIN_CLUSTERS: usize = 2;
+/// Number of intervals after which the cost is known. Before that, the first clusters may only have started servers.
+const FIRST_INTERVALS: u32 = 6;
+const SPARE_MEGABYTES: u64 = 1000;
 /// Share of the processor time that must be idle. This leaves room for load spikes during elections and restarts.
 const MIN_IDLE: f64 = 0.3;
 const MAX_RUNS_PER_PROCESSOR: usize = 16;
@@ -62,36 +71,105 @@ pub fn available_cpu_count() -> u32 {
     std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX))
 }
 
+/// Returns how many threads of other programs want each processor. No run may be active.
+pub fn other_load() -> f64 {
+    let mut samples = [0; 9].map(|_| {
+        std::thread::sleep(Duration::from_millis(15));
+        run_queue()
+    });
+    samples.sort_by(f64::total_cmp);
+    // A program that has only just ended, or that runs for a moment, is no load.
+    samples[samples.len() / 3]
+}
+
+/// What a run asks of the machine.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Demand {
+    /// Number of clusters that need no idle processor time.
+    pub usual: usize,
+    /// Number of the active jobs that only wait, and do not count as clusters.
+    pub idle: usize,
+    /// The result of [`other_load`].
+    pub other_load: f64,
+    /// Longest scheduling delay that the run tolerates.
+    pub max_delay: Nanos,
+    /// Shortest time between two starts.
+    pub interval: Duration,
+}
+
+/// The threads of the clusters that want a processor, for each processor.
+#[derive(Debug, Default)]
+struct Cost {
+    recent: f64,
+    thread_seconds: f64,
+    cluster_seconds: f64,
+}
+
+impl Cost {
+    fn add(&mut self, threads: f64, clusters: usize, time: Duration) {
+        self.recent += (threads - self.recent) * time.div_duration_f64(BURST).min(1.0);
+        self.thread_seconds += threads * time.as_secs_f64();
+        self.cluster_seconds += clusters as f64 * time.as_secs_f64();
+    }
+
+    fn allows(&self, clusters: usize, other_load: f64) -> bool {
+        let room = MAX_QUEUE - other_load;
+        self.recent <= room && self.thread_seconds * clusters as f64 <= room * self.cluster_seconds
+    }
+}
+
 /// Load of the machine since the previous measurement.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     delay: Nanos,
     idle: f64,
     free_megabytes: u64,
+    megabytes_per_cluster: u64,
+}
+
+impl Load {
+    fn allows(self, max_delay: Nanos) -> bool {
+        let has_memory = self.free_megabytes >= SPARE_MEGABYTES + 2 * self.megabytes_per_cluster;
+        self.delay * 2 <= max_delay && self.idle >= MIN_IDLE && has_memory
+    }
 }
 
 pub struct LoadLimiter {
     meter: SchedulingDelayMeter,
     usage: MachineUsage,
-    interval: Duration,
-    next_measurement: Instant,
+    /// Free memory before the first run.
+    first_megabytes: u64,
+    cost: Cost,
+    began: Instant,
+    last_sample: Instant,
+    /// Time of the last start, or of the last measurement of the load.
+    last_decision: Instant,
 }
 
 impl LoadLimiter {
-    /// `interval` is the minimum time between two measurements.
-    pub fn start(interval: Duration) -> std::io::Result<LoadLimiter> {
+    pub fn start() -> std::io::Result<LoadLimiter> {
+        let usage = MachineUsage::read();
         Ok(LoadLimiter {
             meter: SchedulingDelayMeter::start()?,
-            usage: MachineUsage::read(),
-            interval,
-            next_measurement: Instant::now() + interval,
+            usage,
+            first_megabytes: usage.free_megabytes,
+            cost: Cost::default(),
+            began: Instant::now(),
+            last_sample: Instant::now(),
+            last_decision: Instant::now(),
         })
     }
 
-    /// Returns whether another run may start now. Always returns `true` if no run is `active`. `max_delay` is the
-    /// lowest limit for the scheduling delay among the new run and the active runs.
-    pub fn admit(&mut self, demand: CpuDemand, max_delay: Nanos, active: usize) -> bool {
-        if active > 0 && Instant::now() < self.next_measurement {
+    /// Returns whether another run may start beside the `active` jobs. The caller should ask several times per second.
+    pub fn admit(&mut self, demand: Demand, active: usize) -> bool {
+        let (clusters, now) = (active.saturating_sub(demand.idle), Instant::now());
+        let time = (now - std::mem::replace(&mut self.last_sample, now)).min(BURST / 4);
+        self.cost
+            .add((run_queue() - demand.other_load).max(0.0), clusters, time);
+        let is_needed = clusters < demand.usual.clamp(1, MIN_CLUSTERS);
+        let first_intervals = if demand.usual > 0 { FIRST_INTERVALS } else { 0 };
+        let due = (self.began + demand.interval * first_intervals).max(self.last_decision + demand.interval);
+        if !is_needed && (now < due || !self.cost.allows(clusters + 1, demand.other_load)) {
             return false;
         }
         let before = std::mem::replace(&mut self.usage, MachineUsage::read());
@@ -99,19 +177,12 @@ impl LoadLimiter {
             delay: self.meter.take_longest_delay(),
             idle: self.usage.idle_share_since(&before),
             free_megabytes: self.usage.free_megabytes,
+            megabytes_per_cluster: self.first_megabytes.saturating_sub(self.usage.free_megabytes)
+                / clusters.max(1) as u64,
         };
-        let has_room = active < MAX_RUNS_PER_PROCESSOR * available_cpu_count() as usize;
-        let is_admitted = active == 0 || (has_room && load.allows(demand, max_delay));
-        let is_slow_start = is_admitted && demand == CpuDemand::Java;
-        self.next_measurement = Instant::now() + if is_slow_start { JAVA_START } else { self.interval };
-        is_admitted
-    }
-}
-
-impl Load {
-    fn allows(self, demand: CpuDemand, max_delay: Nanos) -> bool {
-        let megabytes = if demand == CpuDemand::Java { 4000 } else { 1000 };
-        self.delay * 2 <= max_delay && self.idle >= MIN_IDLE && self.free_megabytes >= megabytes
+        self.last_decision = now;
+        let has_room = clusters < MAX_RUNS_PER_PROCESSOR * available_cpu_count() as usize;
+        is_needed || clusters < demand.usual || (has_room && load.allows(demand.max_delay))
     }
 }
 
@@ -122,19 +193,35 @@ mod tests {
     #[test]
     fn each_kind_of_load_prevents_a_start() {
         for (delay, idle, free_megabytes, expected) in [
-            (50, 0.3, 4000, [true, true]),
-            (51, 0.3, 4000, [false, false]),
-            (50, 0.29, 4000, [false, false]),
-            (50, 0.3, 3999, [true, false]),
+            (50, 0.3, 4000, true),
+            (51, 0.3, 4000, false),
+            (50, 0.29, 4000, false),
+            (50, 0.3, 3999, false),
         ] {
-            let delay = Nanos::millis(delay);
             let load = Load {
-                delay,
+                delay: Nanos::millis(delay),
                 idle,
                 free_megabytes,
+                megabytes_per_cluster: 1500,
             };
-            let allows = |demand| load.allows(demand, Nanos::millis(100));
-            assert_eq!([CpuDemand::Real, CpuDemand::Java].map(allows), expected, "{load:?}");
+            assert_eq!(load.allows(Nanos::millis(100)), expected, "{load:?}");
         }
+    }
+
+    #[test]
+    fn a_costly_start_and_other_programs_lower_the_number_of_clusters() {
+        let most = |seconds: &[f64], other_load| {
+            let mut cost = Cost::default();
+            (seconds.iter()).for_each(|threads| cost.add(*threads, 2, Duration::from_secs(1)));
+            (1..100).take_while(|n| cost.allows(*n, other_load)).count()
+        };
+        assert_eq!(most(&[0.5, 0.5, 0.5, 0.5], 0.0), 10);
+        assert_eq!(most(&[0.5, 0.5, 0.5, 0.5], 1.0), 6);
+        assert_eq!(
+            most(&[6.5, 0.5, 0.5, 0.5], 0.0),
+            2,
+            "the start counts, although it is over"
+        );
+        assert_eq!(most(&[0.0, 0.0, 0.0, 3.0], 0.0), 0, "a burst is under way");
     }
 }

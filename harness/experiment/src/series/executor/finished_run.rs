@@ -23,6 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+const COVERAGE: &str = "coverage";
+
 /// Result of one run.
 pub struct FinishedRun {
     pub observation: Observation,
@@ -44,6 +46,8 @@ pub struct FinishedRun {
     pub figures: BTreeMap<String, f64>,
     /// Summary of the first checker without a verdict.
     pub why_unknown: String,
+    /// The same, unless it only says that a fault had no effect.
+    pub lead: Option<String>,
     /// Whether the only reason for an unknown verdict is that the fault has tested nothing.
     pub is_untested: bool,
     /// Whether a line has matched the pattern `deposed`.
@@ -110,6 +114,7 @@ impl FinishedRun {
             effective_faults: BTreeSet::new(),
             figures: BTreeMap::new(),
             why_unknown: String::new(),
+            lead: None,
             is_untested: false,
             has_step_down_line: false,
             doubts_signals: false,
@@ -193,7 +198,10 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
             .iter()
             .any(|(name, it)| *name == kind.checker && it.severity == kind.severity)
     };
+    let is_lead = |it: &&Verdict| it.validity == Validity::Unknown && it.checker != COVERAGE && !is_untested(it);
+    let lead = verdicts.iter().find(is_lead).filter(|_| has_begun(RunPhase::End));
     Ok(FinishedRun {
+        lead: lead.map(|it| format!("{}: {}", it.checker, it.summary)),
         at_any_speed: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_proven)),
         before_faults: Vec::from_iter(observation.findings.iter().map(|it| it.kind.clone()).filter(is_early)),
         lacks_leader: !has_begun(RunPhase::Faults)

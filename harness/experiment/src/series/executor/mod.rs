@@ -62,7 +62,6 @@ pub struct RunExecutor<'a> {
     pub jobs: usize,
     /// Whether a search may start more than `jobs` runs if the machine has room for them.
     pub follows_load: bool,
-    pub cpu_demand: CpuDemand,
     /// Time after which no run is started.
     pub deadline: Option<Instant>,
     /// Whether the active runs of a batch are stopped at the deadline.
@@ -120,7 +119,6 @@ impl<'a> RunExecutor<'a> {
             follows_load,
             is_attached: plan.placement.is_attached(),
             restore: plan.deploy.restore.clone(),
-            cpu_demand,
             harness,
             deadline: None,
             stops_at_deadline: false,

@@ -2,10 +2,9 @@
 //!
 //! The calling thread takes jobs from a [`Queue`] while the machine has room, and gives the results back. The queue
 //! therefore needs no lock, and can choose each job from all results so far.
-use super::admission::{CpuDemand, LoadLimiter};
+use super::admission::{Demand, LoadLimiter};
 use crate::error::Error;
 use crate::harness::cancellation::Cancellation;
-use splitbrain_core::Nanos;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Mutex;
 use std::sync::mpsc::channel;
@@ -21,15 +20,8 @@ pub enum Room {
     Among(usize),
     /// The job is taken at once, and waits for one of this many threads. They stay busy while the queue works.
     OnThreads(usize),
-    /// Like `Among`, but the job also starts if the machine has capacity left.
-    ByLoad {
-        among: usize,
-        cpu: CpuDemand,
-        /// Longest scheduling delay that the job tolerates.
-        max_delay: Nanos,
-        /// Time over which the load is measured before one more job starts.
-        interval: Duration,
-    },
+    /// The job starts if the machine has capacity left.
+    ByLoad(Demand),
     /// No other job may be active.
     Alone,
 }
@@ -134,22 +126,17 @@ impl ActiveJobs {
             _ if self.rooms.contains(&Room::Alone) => false,
             Room::Alone => active == 0,
             Room::Among(jobs) => active < jobs.max(1),
-            Room::ByLoad {
-                among,
-                cpu,
-                max_delay,
-                interval,
-            } => {
+            Room::ByLoad(demand) => {
                 let failed = |e| Error::harness_error(format!("failed to start a thread: {e}"));
                 let limiter = match &mut self.limiter {
                     Some(limiter) => limiter,
-                    none => none.insert(LoadLimiter::start(interval).map_err(failed)?),
+                    none => none.insert(LoadLimiter::start().map_err(failed)?),
                 };
-                let lowest = self.rooms.iter().fold(max_delay, |lowest, room| match room {
-                    Room::ByLoad { max_delay, .. } => lowest.min(*max_delay),
+                let max_delay = self.rooms.iter().fold(demand.max_delay, |lowest, room| match room {
+                    Room::ByLoad(other) => lowest.min(other.max_delay),
                     _ => lowest,
                 });
-                active < among || limiter.admit(cpu, lowest, active)
+                limiter.admit(Demand { max_delay, ..demand }, active)
             }
         })
     }

@@ -8,7 +8,7 @@ use crate::exit_code::FailOn;
 use crate::harness::Harness;
 use crate::harness::cancellation::Cancellation;
 use crate::harness::progress::Progress;
-use crate::series::executor::admission::{CpuDemand, available_cpu_count};
+use crate::series::executor::admission::{CpuDemand, Demand, available_cpu_count};
 use crate::series::executor::child::ChildRun;
 use crate::series::executor::execute_in_thread;
 use crate::series::executor::scheduler::{Queue, Room, schedule};
@@ -133,12 +133,13 @@ impl<'a> Queue for Pending<'a> {
             (_, CpuDemand::AllProcessors) => Room::Alone,
             (Some(jobs), _) => Room::Among(jobs as usize),
             (None, CpuDemand::Simulated) => Room::Among(available_cpu_count() as usize),
-            (None, cpu) => Room::ByLoad {
-                among: 0,
-                cpu,
+            (None, _) => Room::ByLoad(Demand {
+                usual: 0,
+                idle: 0,
+                other_load: 0.0,
                 max_delay: Nanos::millis(next.max_delay_ms),
                 interval: LOAD_SAMPLE_INTERVAL,
-            },
+            }),
         })
     }
 

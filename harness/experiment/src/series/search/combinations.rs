@@ -1,8 +1,8 @@
 //! Crosses each shape of system with each command and each environment, as far as this needs no hosts.
-use super::scorecard::save_latest;
-use super::stages::{prepare, prepare_hosts};
-use super::{Scenarios, ScorecardOptions, ScoredSearch, SearchOptions, SearchOutcome, SearchStrategy, session};
-use crate::series::executor::RunExecutor;
+use super::conclusion::Conclusion;
+use super::exploring::Exploring;
+use super::preparation::Series;
+use super::{Scenarios, ScorecardOptions, SearchOptions, SearchOutcome};
 use crate::{FailOn, Harness, RunOptions, TerminalOptions, plan_file};
 use splitbrain_core::{Header, History, Plan};
 
@@ -42,18 +42,17 @@ fn search(harness: &Harness, written: &Plan, is_alone: bool, scenario: &str) -> 
         is_alone,
         ..ScorecardOptions::default()
     };
-    let (written, plan) = prepare(harness, written, &options, &wanted)?;
-    let runs = RunExecutor::new(harness, &plan, None, &options.fail_on)?;
-    let mut hosts = prepare_hosts(&runs, &written, &plan, &options, &wanted, None)?;
-    let mut search = session::start_search(&harness.registry, &plan, SearchStrategy::Guided)?;
+    let mut series = Series::prepare(harness, written, &options, &wanted)?;
+    let hosts = series.hosts(true)?;
+    let mut exploring = Exploring::new(&series, &hosts, &wanted)?;
     for _ in 0..5 {
-        if let Some(proposals) = &mut hosts.proposals {
-            harness
-                .registry
-                .resolve(&proposals.next(&mut search, &hosts.timetable)?.0)?;
-        }
+        let (proposed, _) = exploring.proposals.next(&mut series.search, &hosts.timetable)?;
+        harness.registry.resolve(&proposed)?;
     }
-    let card = hosts.card.expect("the search has a scorecard").finish(&plan);
+    let (outcome, card) = (SearchOutcome::new(&series.plan), exploring.scoring.map(|it| it.card));
+    let result = Conclusion::new(&series, &wanted, outcome, card, Vec::new()).finish(&series);
+    assert_eq!(result.outcome.save_error, None);
+    let card = result.scorecard.expect("the search has a scorecard");
     let (applying, others): (Vec<_>, Vec<_>) = card
         .rows
         .iter()
@@ -66,13 +65,6 @@ fn search(harness: &Harness, written: &Plan, is_alone: bool, scenario: &str) -> 
             .all(|row| row.is_inapplicable && row.summary.starts_with("needs ")),
         "{others:#?}"
     );
-    let result = ScoredSearch {
-        outcome: SearchOutcome::new(&plan),
-        scorecard: Some(card),
-        unconfirmed: Vec::new(),
-        title: plan.title(),
-    };
-    save_latest(&harness.store, &result)?;
     let latest = harness.store.join("searches/latest");
     harness
         .add_to_baseline(&harness.store.join("baseline.toml"), &[latest])

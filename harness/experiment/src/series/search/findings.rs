@@ -1,7 +1,7 @@
 //! Collects the findings of a search, and stores their runs.
 use super::confirmation::Confirmed;
 use super::session::Recorded;
-use super::summary::{DistinctCrash, Doubt, SearchOutcome, StoredFinding};
+use super::summary::{DistinctCrash, Doubt, Lead, SearchOutcome, StoredFinding};
 use crate::error::Error;
 use crate::harness::progress::Progress;
 use crate::series::executor::consequences::Causes;
@@ -15,6 +15,16 @@ use std::time::Instant;
 
 /// Maximum number of distinct crashes that a search stores. The last lines of a log can be different each time.
 const MAX_CRASHES: usize = 8;
+/// Number of runs with one unknown verdict that make it a lead.
+const LEAD_RUNS: u64 = 2;
+
+/// What the runs of a series have shown.
+pub struct Explored {
+    pub outcome: SearchOutcome,
+    /// The simplest run for each finding.
+    pub cases: Vec<Case>,
+    pub leads: Vec<Lead>,
+}
 
 /// A run that shows an anomaly. Shrinking starts from the fault schedule of this run.
 pub struct Case {
@@ -38,6 +48,8 @@ pub struct Findings {
     confirmations: BTreeMap<FindingKind, ReproductionRate>,
     causes: Causes,
     crash_signatures: BTreeSet<String>,
+    /// The unknown verdicts, by their words without numbers.
+    leads: BTreeMap<String, Lead>,
 }
 
 impl Findings {
@@ -49,6 +61,7 @@ impl Findings {
             confirmations: BTreeMap::new(),
             causes: Causes::default(),
             crash_signatures: BTreeSet::new(),
+            leads: BTreeMap::new(),
         }
     }
 
@@ -77,7 +90,16 @@ impl Findings {
             None => None,
         };
         let is_needed = is_needed || (!doubts.is_empty() && doubted.is_none());
-        let folder = self.keep(search.summary.runs, runs, plan, run, &new, is_needed)?;
+        let lead = run
+            .lead
+            .clone()
+            .and_then(|text| self.count_unknown(&text).then_some(text));
+        let folder = self.keep(search.summary.runs, runs, plan, run, &new, is_needed || lead.is_some())?;
+        if let Some(text) = lead {
+            let (runs, run) = (LEAD_RUNS, folder.clone());
+            self.leads
+                .insert(fatal_lines::signature(&text), Lead { text, runs, run });
+        }
         self.outcome.doubts.extend(doubts.into_iter().map(|finding| Doubt {
             kind: finding.kind,
             title: finding.title,
@@ -95,6 +117,17 @@ impl Findings {
             new.extend(more);
         }
         Ok(Recorded { new, folder })
+    }
+
+    /// Counts a run with an unknown verdict. Returns `true` if it makes this verdict a lead.
+    fn count_unknown(&mut self, text: &str) -> bool {
+        let lead = self.leads.entry(fatal_lines::signature(text)).or_insert(Lead {
+            text: String::new(),
+            runs: 0,
+            run: None,
+        });
+        lead.runs += 1;
+        lead.runs == LEAD_RUNS
     }
 
     /// Stores a run if it is needed, or if it has a `new` kind of anomaly, a new crash, the first failure, or a simpler
@@ -160,8 +193,7 @@ impl Findings {
         self.began.elapsed()
     }
 
-    /// Returns the result of the search, and the simplest run for each of its findings.
-    pub fn finish(mut self, search: &Search) -> (SearchOutcome, Vec<Case>) {
+    pub fn finish(mut self, search: &Search) -> Explored {
         let mut cases = Vec::new();
         let is_found = |kind: &FindingKind| search.summary.findings.iter().any(|group| group.kind == *kind);
         for group in &search.summary.findings {
@@ -181,7 +213,11 @@ impl Findings {
         self.outcome.summary = search.summary.clone();
         self.outcome.seconds = self.began.elapsed().as_secs_f64();
         self.outcome.total_seconds = self.outcome.seconds;
-        (self.outcome, cases)
+        Explored {
+            outcome: self.outcome,
+            cases,
+            leads: self.leads.into_values().filter(|it| it.runs >= LEAD_RUNS).collect(),
+        }
     }
 }
 
@@ -190,6 +226,31 @@ mod tests {
     use super::*;
     use crate::Harness;
     use crate::series::executor::simulate;
+
+    #[test]
+    fn an_unknown_verdict_that_recurs_is_a_lead() {
+        let store = tempfile::tempdir().unwrap();
+        let harness = Harness::new(store.path());
+        let text = "system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'\nfaults.kinds = ['kill']";
+        let plan = crate::plan_file::plan_from_text(text);
+        let plan = splitbrain_core::model::Model::of(&plan.unwrap());
+        let runs = RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap();
+        let mut search = super::super::session::start_search(&harness.registry, &plan, Default::default()).unwrap();
+        let mut findings = Findings::new(&plan);
+        for text in [
+            "n3 lacks revision 7",
+            "no leader",
+            "n1 lacks revision 9",
+            "n2 lacks revision 4",
+        ] {
+            let mut run = simulate(&harness, &plan).unwrap().unwrap();
+            run.lead = Some(text.into());
+            findings.add(&mut search, &runs, &plan, run.into()).unwrap();
+        }
+        let leads = findings.finish(&search).leads;
+        let leads = Vec::from_iter(leads.iter().map(|it| (it.text.as_str(), it.runs, it.run.is_some())));
+        assert_eq!(leads, [("n1 lacks revision 9", 3, true)]);
+    }
 
     #[test]
     fn the_first_run_with_each_message_of_a_crash_is_stored() {

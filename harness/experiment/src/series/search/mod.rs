@@ -8,8 +8,10 @@ mod baseline;
 mod bisect;
 #[cfg(test)]
 mod combinations;
+mod conclusion;
 mod confirmation;
 mod exploration;
+mod exploring;
 mod files;
 mod findings;
 mod follow_up;
@@ -17,15 +19,18 @@ mod forecast;
 pub mod known_bugs;
 mod mutants;
 mod pool;
+mod preparation;
 mod proposals;
 mod repeats;
 mod scenarios;
 mod scorecard;
+mod scoring;
 mod session;
 mod shrink;
 mod space;
 mod stages;
 mod summary;
+mod test;
 mod timetable;
 
 pub use baseline::{MutantBaselineEntry, MutantSearchResults, read_mutant_baseline, write_mutant_baseline};
@@ -36,7 +41,7 @@ pub use scorecard::ScorecardOptions;
 pub use session::SearchStrategy;
 pub use shrink::{DEFAULT_MIN_REPRODUCTION_PERCENT, MinimalFault, ShrinkOptions, ShrunkSchedule};
 pub use space::Varied;
-pub use summary::{DistinctCrash, Doubt, ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
+pub use summary::{DistinctCrash, Doubt, Lead, ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
 
 pub(crate) use files::save_json;
 pub use scorecard::read_search;
@@ -50,8 +55,8 @@ use crate::harness::shard::Shard;
 use crate::runs::run;
 use crate::series::executor::RunExecutor;
 use files::CorpusFiles;
-use findings::{Case, Findings};
-use pool::OnHosts;
+use findings::{Explored, Findings};
+use pool::{Hosts, Supplier};
 use session::{Budget, RunFinishedCallback};
 use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Nanos, Plan, Severity};
@@ -175,7 +180,10 @@ impl Harness {
         options: &SearchOptions,
         card: &ScorecardOptions,
     ) -> Result<ScoredSearch, Error> {
-        stages::search(self, plan, options, card, None)
+        match card.is_alone {
+            true => test::test(self, plan, options, card),
+            false => stages::search(self, plan, options, card, None),
+        }
     }
 
     /// Executes a plan `count` times, and stores one run for each kind of anomaly. Each run gets a new seed. On real
@@ -200,8 +208,7 @@ impl Harness {
             stops_at: &|kind| options.until_failure && kind.severity >= options.fail_on.min_severity(),
         };
         let mut runs = RunExecutor::new(self, &plan, options.jobs, &options.fail_on)?;
-        let (mut outcome, _) = explore(&plan, &mut search, &budget, &mut runs, None, None)?;
-        outcome.note_broken_cluster(&runs);
+        let mut outcome = explore(&plan, &mut search, &budget, &mut runs, None, None)?.outcome;
         outcome.compute_failure_rate_bound(options.fail_on.min_severity());
         let severities = Vec::from_iter(outcome.findings.iter().map(|it| it.group.kind.severity));
         outcome.exit_code = exit_code_of_runs(&outcome, severities, &runs, search.summary.unknown_runs > 0);
@@ -217,8 +224,8 @@ fn explore(
     budget: &Budget,
     runs: &mut RunExecutor,
     corpus: Option<&CorpusFiles>,
-    on_hosts: Option<&mut OnHosts>,
-) -> Result<(SearchOutcome, Vec<Case>), Error> {
+    on_hosts: Option<(&mut Hosts, &mut dyn Supplier)>,
+) -> Result<Explored, Error> {
     let (mut findings, mut saved) = (Findings::new(plan), Instant::now());
     runs.harness.report(Progress::Starting(plan));
     runs.harness.report(Progress::SearchStarted {
@@ -242,8 +249,10 @@ fn explore(
         None => budget.run_until_exhausted(search, runs, on_run).map(|()| runs.jobs)?,
     };
     corpus.map_or(Ok(()), |files| files.save_and_merge_shards(&mut search.corpus))?;
-    let (outcome, cases) = findings.finish(search);
-    Ok((SearchOutcome { jobs, ..outcome }, cases))
+    let mut explored = findings.finish(search);
+    explored.outcome.jobs = jobs;
+    explored.outcome.note_broken_cluster(runs);
+    Ok(explored)
 }
 
 impl SearchOutcome {

@@ -66,6 +66,18 @@ impl std::fmt::Display for Unconfirmed {
     }
 }
 
+/// An unknown verdict that several runs of a search have had. It can hide a bug.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Lead {
+    /// The checker, and its reason in the stored run.
+    pub text: String,
+    /// Number of the runs.
+    pub runs: u64,
+    /// Folder of one of them.
+    pub run: Option<PathBuf>,
+}
+
 /// The first crash of a tested process with a certain message.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct DistinctCrash {
@@ -142,6 +154,10 @@ pub struct ScoredSearch {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<Unconfirmed>,
+    /// The unknown verdicts that have recurred.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leads: Vec<Lead>,
 }
 
 impl SearchOutcome {

@@ -56,8 +56,8 @@ enum Course {
     /// The trial chooses the faults.
     Trial,
     Kill(Episode),
-    /// The replicas take turns, so there is no failover to measure.
-    Turns,
+    /// The replicas take turns or have finished, so there is no failover to measure.
+    NoFault,
 }
 
 pub(super) struct Asking {
@@ -90,13 +90,13 @@ impl Asking {
     }
 
     pub fn has_begun(&self) -> bool {
-        matches!(self.course, Course::Kill(_) | Course::Turns)
+        matches!(self.course, Course::Kill(_) | Course::NoFault)
     }
 
     /// Says what the service waits for.
     pub fn awaited(&self, trial: &Trial) -> &'static str {
         match self.course {
-            Course::Watching | Course::Turns => "a leader, or work that repeats",
+            Course::Watching | Course::NoFault => "a leader, or work that repeats",
             Course::Trial => trial.awaited(),
             Course::Kill(_) => "another replica to take over",
         }
@@ -133,7 +133,7 @@ impl Asking {
             Course::Trial if self.holds_trial && trial.episodes().first().is_some_and(is_healed) => return None,
             Course::Trial => trial.advance(recording, setting, steps)?,
             Course::Kill(episode) if is_healed(episode) => trial.abandon(view, setting),
-            Course::Turns => trial.abandon(view, setting),
+            Course::NoFault => trial.abandon(view, setting),
             _ => return None,
         };
         Some(self.conclude(tried, trial, view, setting))
@@ -173,6 +173,9 @@ impl Asking {
 
     /// Decides on the first fault, once an activity has shown its rhythm or none is to be expected.
     fn watch(&mut self, trial: &mut Trial, view: View, setting: &Setting, steps: &mut Vec<Step>) {
+        if ways::have_all_finished(view) {
+            return self.course = Course::NoFault;
+        }
         let (waited, tracks) = (view.now() - self.since, &self.tracks);
         let scene = Scene {
             view,
@@ -211,7 +214,7 @@ impl Asking {
         let may_be_turns = turn.is_some() || (!setting.told.names_election() && ways::may_recur(&all, scene));
         if may_be_turns && !shows_leader(trial, turn, view, setting) {
             if turn.is_some_and(|it| waited > LONG_WATCH && ways::is_settled(it, scene)) {
-                return self.course = Course::Turns;
+                return self.course = Course::NoFault;
             } else if waited < setting.patience * 3 + LONG_WATCH {
                 return;
             }

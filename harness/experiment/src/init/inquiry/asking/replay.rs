@@ -28,7 +28,7 @@ impl Asking {
             let has_activity =
                 best_work(&all).is_some() || trial.signals().is_empty() || !recording.requests.is_empty();
             self.course = match turn_of_work(&all).is_some() && *step == Step::Finish {
-                true => Course::Turns,
+                true => Course::NoFault,
                 false => Course::Trial,
             };
             if let (&Step::Inject(kind, host), false, true) = (step, is_tried, has_activity) {
@@ -41,7 +41,7 @@ impl Asking {
                 episode.healed = view.now();
                 return None;
             }
-            Course::Kill(_) | Course::Turns => trial.abandon(view, setting),
+            Course::Kill(_) | Course::NoFault => trial.abandon(view, setting),
             _ => {
                 trial.work = self.lines_of_work(trial, view);
                 trial.follow(step, recording, setting)?

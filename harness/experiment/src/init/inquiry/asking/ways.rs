@@ -5,11 +5,12 @@ use super::scene::Scene;
 use super::tracks::Sample;
 use super::values::Meaning;
 use crate::init::inquiry::correlation::contains_word;
+use crate::init::inquiry::recording::View;
 use crate::init::inquiry::signal::Way;
 use crate::init::inquiry::trial::MAX_LEASE;
 use regex::escape;
-use splitbrain_core::Nanos;
 use splitbrain_core::added::{DONE_LINE, StepEvent, WorkShape};
+use splitbrain_core::{Name, Nanos};
 
 /// Failure timeout of a lock whose server states no lease.
 const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
@@ -184,6 +185,14 @@ pub(super) fn of_turns(own: &Activity, all: &[Activity], scene: Scene) -> (Way, 
         timeout: lease.unwrap_or(unstated),
     };
     (way, counter.filter(|_| period.is_some()).map(|it| it.0.clone()))
+}
+
+/// Returns `true` if each replica has exited with 0, and its last requests have had the time to be reported.
+pub(super) fn have_all_finished(view: View) -> bool {
+    let has_finished = |host: &Name| {
+        (view.lines()).any(|(time, own, line)| own == *host && line == DONE_LINE && view.now() > time + RARE)
+    };
+    view.hosts.iter().all(has_finished)
 }
 
 /// Returns `true` if `own` adds some jobs at the start, in a program that has a lock.

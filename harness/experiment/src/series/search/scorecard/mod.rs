@@ -10,6 +10,7 @@
 //! repeated after a *prologue*: another scenario in which the pattern has matched.
 mod files;
 mod permission;
+mod protocols;
 mod rows;
 mod sharing;
 mod steps;
@@ -298,9 +299,9 @@ impl<'a> Card<'a> {
         setting.plan_of(&cases, seed).ok()
     }
 
-    /// Returns the name of each row.
-    pub fn scenarios(&self) -> Vec<String> {
-        self.entries.iter().map(|entry| entry.row.scenario.clone()).collect()
+    /// Returns the name of a row.
+    pub fn scenario(&self, index: usize) -> &str {
+        &self.entries[index].row.scenario
     }
 
     /// Returns the rows that run first.
@@ -412,6 +413,9 @@ impl<'a> Card<'a> {
         };
         if plan.environment == Environment::Local && run.has_left_setup {
             self.local_start = Some(run.speed.real_setup.min(self.local_start.unwrap_or(Nanos::MAX)));
+        }
+        if self.entries[index].row.is_calm {
+            self.drop_unused_protocols(&run.steps);
         }
         if self.teaches(index) {
             self.steps.iter_mut().for_each(|steps| steps.learned.merge(&run.steps));

@@ -112,6 +112,10 @@ impl Attempt {
             // The violation has hidden what else the run could not judge.
             self.doubt = (self.doubt.take()).or((!run.why_unknown.is_empty()).then(|| run.why_unknown.clone()));
             self.reading = Reading::default();
+            if run.was_cut_short {
+                // It has also ended the run, so the row is masked, and not spoiled.
+                self.findings.push(early.findings[0].clone());
+            }
         }
         Some(early)
     }

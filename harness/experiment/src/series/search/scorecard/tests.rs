@@ -23,6 +23,8 @@ enum Shows {
     Violation(&'static str),
     /// A violation that ends before the first fault.
     Early,
+    /// The same, in a run that the end of the scorecard has stopped.
+    EarlyAndStopped,
     Unknown,
     /// No leader, and whether the machine was overloaded.
     Leaderless(bool),
@@ -52,6 +54,10 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
         Shows::Early => {
             run = self::run(plan, Shows::Violation("exactly-once"));
             run.before_faults = vec![run.observation.findings[0].kind.clone()];
+        }
+        Shows::EarlyAndStopped => {
+            run = self::run(plan, Shows::Early);
+            (run.was_cut_short, run.why_unknown) = (true, "the run was aborted".into());
         }
         Shows::Unknown => run.observation.validity = Validity::Unknown,
         Shows::Leaderless(was_overloaded) => {
@@ -142,6 +148,13 @@ fn a_finding_before_the_fault_belongs_to_the_first_row() {
         let is_borrowed = card.rows[0].command.as_ref().unwrap().contains("leader-crashes");
         assert_eq!(is_borrowed, matches!(calm, Shows::Failover(_)));
     }
+}
+
+#[test]
+fn a_row_that_an_early_violation_has_stopped_is_no_gap() {
+    let card = scorecard("", &[Shows::EarlyAndStopped], CALM);
+    assert!(card.rows[1].is_masked, "{:?}", card.rows[1]);
+    assert_eq!(card.gaps(), None);
 }
 
 #[test]
@@ -433,9 +446,9 @@ fn with_whole_card(test: impl FnOnce(Card, &Setting, &Model)) {
 #[test]
 fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
     with_whole_card(|mut card, setting, model| {
-        let (names, mut order) = (card.scenarios(), Vec::new());
+        let mut order = Vec::new();
         while let Some((index, plan)) = card.take(|_| true) {
-            order.push(names[index].as_str());
+            order.push(card.scenario(index).to_string());
             if !card.entries[index].is_optional {
                 card.record(index, &plan, &run(&plan, CALM), setting);
             }
@@ -449,7 +462,7 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
                 "leader-is-redeployed"
             ]
         );
-        assert_eq!(order.last(), Some(&"main-server-fails-after-very-long-reign"));
+        assert_eq!(order.last().unwrap(), "main-server-fails-after-very-long-reign");
         assert_eq!(card.count_rows(), (order.len() - 7, order.len()));
         // The row of the steps has no trial, because these histories have no request.
         let summary = card.finish(model).summary();
@@ -458,6 +471,30 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
             "{summary}"
         );
     });
+}
+
+#[test]
+fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
+    use splitbrain_core::added::WriteProtocol::{Http, Postgres};
+    let (errors, read_only) = ("lock-server-returns-errors", "lock-server-is-read-only");
+    for (protocols, has_unread, dropped) in [
+        (vec![Postgres], false, vec![errors]),
+        (vec![Http], false, vec![read_only]),
+        (vec![Http], true, vec![]),
+        (vec![], false, vec![]),
+    ] {
+        with_whole_card(|mut card, setting, model| {
+            let (index, plan) = card.take(|_| true).unwrap();
+            let (mut calm, waiting) = (run(&plan, CALM), card.waiting_plans().len());
+            calm.steps.protocols = protocols;
+            calm.steps.unread.extend(has_unread.then(|| "s1 (TLS)".to_string()));
+            card.record(index, &plan, &calm, setting);
+            assert_eq!(card.waiting_plans().len(), waiting - dropped.len());
+            let mut rows = card.finish(model).rows;
+            rows.retain(|row| row.is_inapplicable && row.summary.starts_with("needs a program that uses"));
+            assert_eq!(Vec::from_iter(rows.iter().map(|row| row.scenario.as_str())), dropped);
+        });
+    }
 }
 
 #[test]

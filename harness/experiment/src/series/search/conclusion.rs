@@ -1,0 +1,107 @@
+//! Turns the runs of `test` or `search` into their result: the scorecard, the stored files and the exit code.
+use super::exit_code_of_runs;
+use super::files::save_json;
+use super::preparation::Series;
+use super::scorecard::{Card, ScorecardOptions, save_latest};
+use super::summary::{ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
+use crate::error::Error;
+use splitbrain_core::{Plan, Severity};
+use splitbrain_runner::run_store::SEARCHES_FOLDER;
+
+pub struct Conclusion {
+    pub result: ScoredSearch,
+    /// The severities of the findings that no baseline excuses.
+    counted: Vec<Severity>,
+    /// Whether a result that the user has asked for is missing.
+    is_incomplete: bool,
+}
+
+impl Conclusion {
+    pub fn new(
+        series: &Series,
+        wanted: &ScorecardOptions,
+        outcome: SearchOutcome,
+        card: Option<Card>,
+        mut unconfirmed: Vec<Unconfirmed>,
+    ) -> Conclusion {
+        let Series { plan, options, .. } = series;
+        unconfirmed.retain(|it| outcome.findings.iter().all(|found| found.group.kind != it.kind));
+        let has_open_failure = card.iter().any(|card| card.has_open_failure(plan, &unconfirmed));
+        let scorecard = card.map(|mut card| {
+            if series.runs.was_interrupted() {
+                card.end_early("the test was interrupted");
+            } else if outcome.findings.iter().any(|it| options.is_goal(&it.group.kind)) {
+                card.end_early("--first has ended the test");
+            }
+            let mut scorecard = card.finish(plan);
+            let is_of_no_row = |it: &&Unconfirmed| scorecard.rows.iter().all(|row| !row.summary.starts_with(&it.title));
+            let others = unconfirmed
+                .iter()
+                .filter(is_of_no_row)
+                .map(ToString::to_string)
+                .collect();
+            scorecard.other_unconfirmed = others;
+            scorecard
+        });
+        let mut result = ScoredSearch {
+            outcome,
+            scorecard,
+            title: plan.title(),
+            unconfirmed,
+            leads: Vec::new(),
+        };
+        let counted = compare_with_baseline(&mut result, plan, wanted, options.fail_on.min_severity());
+        // Who asks for scenarios must not get a success without their results.
+        let is_asked = wanted.is_alone || wanted.selected.is_some();
+        let has_gaps = is_asked && result.scorecard.as_ref().is_some_and(|card| card.gaps().is_some());
+        Conclusion {
+            result,
+            counted,
+            is_incomplete: has_gaps || has_open_failure,
+        }
+    }
+
+    pub fn save(&mut self, series: &Series) {
+        let (store, name) = (&series.runs.harness.store, &series.timestamp);
+        let file = (store.join(SEARCHES_FOLDER)).join(format!("{name}-{}.json", self.result.outcome.seed));
+        let saved: Result<(), Error> = save_json(&file, &self.result).and_then(|()| save_latest(store, &self.result));
+        self.result.outcome.save_error = saved.err();
+    }
+
+    /// Saves the result, and returns it with its exit code.
+    pub fn finish(mut self, series: &Series) -> ScoredSearch {
+        self.save(series);
+        let outcome = &mut self.result.outcome;
+        // Most schedules of a search contain faults that miss their target, so single unknown verdicts are expected.
+        let is_unknown = (series.options.fail_on).lacks_verdicts(outcome.judged_runs(), outcome.summary.runs);
+        outcome.exit_code = exit_code_of_runs(outcome, self.counted, &series.runs, is_unknown || self.is_incomplete);
+        self.result
+    }
+}
+
+/// Returns the severities that decide the exit code. Adds the failing findings that no row has to the scorecard.
+fn compare_with_baseline(
+    result: &mut ScoredSearch,
+    plan: &Plan,
+    options: &ScorecardOptions,
+    fails_from: Severity,
+) -> Vec<Severity> {
+    let is_new = |found: &&StoredFinding| {
+        let kinds = [Some(&found.group.kind), found.follows.as_ref()];
+        !kinds
+            .into_iter()
+            .flatten()
+            .any(|kind| options.baseline.knows_in_search(plan, kind))
+    };
+    let new = Vec::from_iter(result.outcome.findings.iter().filter(is_new));
+    let mut counted = Vec::from_iter(new.iter().map(|found| found.group.kind.severity));
+    if let Some(card) = &mut result.scorecard {
+        let failing = Vec::from_iter(card.rows.iter().filter(|row| row.fails));
+        counted.extend((!failing.is_empty()).then_some(Severity::Violation));
+        let others = new.iter().filter(|it| it.follows.is_none()).map(|it| &it.group);
+        let others = others.filter(|it| it.kind.severity >= fails_from);
+        let others = others.filter(|it| failing.iter().all(|row| !row.anomalies.contains(&it.kind.to_string())));
+        card.other_failures = others.map(|group| format!("{}: {}", group.kind, group.title)).collect();
+    }
+    counted
+}

@@ -1,0 +1,147 @@
+//! What `test` and `search` prepare before their first run.
+use super::acceleration::Accelerator;
+use super::files::CorpusFiles;
+use super::findings::Explored;
+use super::pool::{Hosts, Supplier};
+use super::scenarios::Setting;
+use super::scorecard::ScorecardOptions;
+use super::session::{Budget, SearchStrategy, Sought, start_search};
+use super::timetable::Timetable;
+use super::{SearchGoal, SearchOptions, explore};
+use crate::error::Error;
+use crate::harness::Harness;
+use crate::harness::progress::Progress;
+use crate::harness::shard::Shard;
+use crate::runs::run;
+use crate::series::executor::RunExecutor;
+use splitbrain_core::model::{Model, Speed};
+use splitbrain_core::{Environment, Nanos, Plan, seed};
+use splitbrain_runner::run_store;
+use splitbrain_search::Search;
+use std::time::{Instant, SystemTime};
+
+pub struct Series<'a> {
+    /// The plan with the faults, the check of the standbys and the speed that the user has written.
+    pub written: Model,
+    /// The plan with those of the series, and with its seed.
+    pub plan: Model,
+    pub options: &'a SearchOptions,
+    pub runs: RunExecutor<'a>,
+    pub search: Search,
+    /// Time for the runs. The preparation counts, because it can include the start of a compose project.
+    pub time: Option<Nanos>,
+    /// The start, as the name of the stored result has it.
+    pub timestamp: String,
+    began: Instant,
+    corpus: Option<CorpusFiles>,
+}
+
+impl<'a> Series<'a> {
+    pub fn prepare(
+        harness: &'a Harness,
+        written: &Plan,
+        options: &'a SearchOptions,
+        card: &ScorecardOptions,
+    ) -> Result<Series<'a>, Error> {
+        let (began, timestamp) = (Instant::now(), run_store::format_timestamp(SystemTime::now()));
+        let (written, plan) = complete(harness, written, options, card)?;
+        let mut search = start_search(&harness.registry, &plan, options.strategy)?;
+        let folder = (options.corpus.clone()).filter(|_| options.strategy == SearchStrategy::Guided);
+        let corpus = folder.map(|folder| CorpusFiles::new(folder, &plan, options.shard));
+        (corpus.iter()).try_for_each(|files| files.read_into(&mut search.corpus))?;
+        Ok(Series {
+            runs: RunExecutor::new(harness, &plan, options.jobs, &options.fail_on)?,
+            time: options.time,
+            written,
+            plan,
+            options,
+            search,
+            timestamp,
+            began,
+            corpus,
+        })
+    }
+
+    /// Without `proves_each_kind`, hazards need no proof at real speed once a violation has one.
+    pub fn hosts(&self, proves_each_kind: bool) -> Result<Hosts<'a>, Error> {
+        let (harness, plan) = (self.runs.harness, &self.plan);
+        let setting = Setting::new(plan, harness.registry.system_of(plan)?.as_ref());
+        let (timeout, fails_from) = (setting.header.failure_timeout(), self.options.fail_on.min_severity());
+        let mut accelerator = Accelerator::new(harness, &self.written, plan, timeout, fails_from);
+        accelerator.proves_each_kind = proves_each_kind;
+        let deadline = self.time.and_then(|time| self.began.checked_add(time.into()));
+        Ok(Hosts {
+            timetable: Timetable::new(deadline, plan, &setting.stage, self.runs.jobs).at_speed(accelerator.pacing),
+            accelerator: accelerator.into(),
+            setting,
+            unconfirmed: Vec::new(),
+        })
+    }
+
+    /// Reports when the runs end, and how long the shrinking takes after them.
+    pub fn announce_end(&self, hosts: &Hosts, shrinking: Option<Nanos>) {
+        self.runs.harness.report(Progress::Timed {
+            time: self.time,
+            episode: hosts.timetable.episode,
+            shrinking,
+        });
+    }
+
+    /// Executes the runs. Without `on_hosts`, they start in batches.
+    pub fn execute(
+        &mut self,
+        on_hosts: Option<(&mut Hosts, &mut dyn Supplier)>,
+        sought: Option<Sought>,
+    ) -> Result<Explored, Error> {
+        let options = self.options;
+        let budget = Budget {
+            runs: (options.shard.unwrap_or(Shard::WHOLE)).assigned_run_count(options.runs.unwrap_or(u64::MAX)),
+            time: self.time,
+            stops_at: &|kind| options.is_goal(kind),
+            sought,
+        };
+        explore(
+            &self.plan,
+            &mut self.search,
+            &budget,
+            &mut self.runs,
+            self.corpus.as_ref(),
+            on_hosts,
+        )
+    }
+}
+
+/// Checks the settings, and returns [`Series::written`] and [`Series::plan`].
+fn complete(
+    harness: &Harness,
+    written: &Plan,
+    options: &SearchOptions,
+    card: &ScorecardOptions,
+) -> Result<(Model, Model), Error> {
+    let asks_for_scenarios = card.is_alone || card.selected.is_some();
+    let shard = options.shard.unwrap_or(Shard::WHOLE);
+    let problem = if written.has_episodes() {
+        "a search cannot add faults to a script with episodes: remove the script, or use `run --repeat`".to_string()
+    } else if asks_for_scenarios && written.environment == Environment::Sim {
+        "a scorecard needs real hosts: add --env local".to_string()
+    } else if asks_for_scenarios && (written.upgrade_to.is_some() || card.rounds == 0) {
+        "a search with --upgrade-to or --rounds 0 has no scorecard: remove this flag".to_string()
+    } else if options.runs.is_some_and(|runs| runs < shard.count) {
+        format!("--shard {shard} needs at least --runs {}", shard.count)
+    } else {
+        if let Some(SearchGoal::Checker(name)) = &options.first {
+            harness.registry.validate_checker_name(name)?;
+        }
+        let mut plan = harness.prepare_series(written, options.adds_faults)?;
+        let written = plan.with(|it| (it.faults, it.check_standbys) = (written.faults.clone(), written.check_standbys));
+        if plan.speed.is_some() {
+            // Only the accelerator gives a run a speed, so that shrinking and stored schedules have the real one.
+            plan.set_speed(Speed::REAL);
+        }
+        let seed = plan.seed.unwrap_or_else(run::random_seed);
+        let seed = (options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
+        plan.edit(|plan| plan.seed = Some(seed));
+        return Ok((written, plan));
+    };
+    Err(Error::usage_error(problem))
+}

@@ -1,0 +1,35 @@
+//! Drops the rows that forge answers of a protocol which the program does not use.
+use super::Card;
+use splitbrain_analysis::steps::Learned;
+use splitbrain_core::Plan;
+use splitbrain_core::added::WriteProtocol;
+
+/// Returns the protocols of which the first fault of `plan` needs one, and their names.
+fn needed_protocols(plan: &Plan) -> Option<(&'static [WriteProtocol], &'static str)> {
+    let requests = plan.script.first()?.connection?.failing_requests()?;
+    Some(match requests.answer.http_status() {
+        Some(_) => (&[WriteProtocol::Http], "HTTP/1"),
+        None => (&[WriteProtocol::Redis, WriteProtocol::Postgres], "Redis or PostgreSQL"),
+    })
+}
+
+impl Card<'_> {
+    /// `calm` has the requests of the run without faults. A row that the user has named runs in any case.
+    pub(super) fn drop_unused_protocols(&mut self, calm: &Learned) {
+        let has_names = (self.options.selected.as_ref()).is_some_and(|names| names.iter().all(|it| it != "all"));
+        if has_names || calm.protocols.is_empty() || !calm.unread.is_empty() {
+            return;
+        }
+        self.waiting.retain(|(index, plan)| {
+            let entry = &mut self.entries[*index];
+            let is_unused =
+                |(needed, _): &(&[WriteProtocol], &str)| needed.iter().all(|it| !calm.protocols.contains(it));
+            let Some((_, names)) = needed_protocols(plan).filter(is_unused).filter(|_| entry.row.runs == 0) else {
+                return true;
+            };
+            (entry.case, entry.row.is_pending, entry.row.is_inapplicable) = (None, false, true);
+            entry.row.summary = format!("needs a program that uses {names}");
+            false
+        });
+    }
+}
