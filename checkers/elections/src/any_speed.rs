@@ -4,7 +4,7 @@
 //! therefore needs a repetition at real speed, unless one of the [`PROOFS`] holds for it.
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::grants::{Grant, GrantLog};
-use splitbrain_core::added::Disturbance;
+use splitbrain_core::added::{AddedEvent, Disturbance};
 use splitbrain_core::model::{OwnGuarantee, TypedEvent, TypedHeader};
 use splitbrain_core::{Anomaly, Body, FaultKind, Guarantee, Nanos, Severity, Verdict};
 
@@ -14,7 +14,7 @@ const LONG_OVERLAP: u64 = 3;
 type Proof = fn(OwnGuarantee, &Anomaly, &Run) -> bool;
 
 /// The findings that hold at any speed. The manual prints the texts.
-pub(crate) const PROOFS: [(&str, Proof); 3] = [
+pub(crate) const PROOFS: [(&str, Proof); 4] = [
     (
         "A request is wrong in itself: it ends or renews the lock of another replica, or takes a lock without an \
          expiry.",
@@ -36,6 +36,10 @@ pub(crate) const PROOFS: [(&str, Proof); 3] = [
         |guarantee, anomaly, run| {
             guarantee == Guarantee::Recovery.into() && anomaly.severity == Severity::Violation && run.has_dead_lock()
         },
+    ),
+    (
+        "A turn comes too early, and the previous one was not late: its replica has had real speed since its start.",
+        |guarantee, anomaly, run| guarantee == OwnGuarantee::Period && run.was_real_since_start(anomaly),
     ),
 ];
 
@@ -63,6 +67,23 @@ impl Run<'_> {
         };
         let ends = self.faults.faults().iter().filter(slows).map(|fault| fault.to);
         anomaly.to - ends.fold(anomaly.from, Nanos::max).min(anomaly.to)
+    }
+
+    /// Returns `true` if the host of the first event of `anomaly` had real speed from its last start to this event.
+    fn was_real_since_start(&self, anomaly: &Anomaly) -> bool {
+        let events = &self.events[..self
+            .events
+            .partition_point(|it| Some(&it.index) <= anomaly.evidence.first())];
+        let own = events.last().and_then(|it| it.body.host());
+        let speed = |event: &TypedEvent| match event.added()? {
+            (_, AddedEvent::Speed(report)) => Some(report.factor),
+            _ => None,
+        };
+        let is_start = |it: &TypedEvent| matches!(it.body, Body::Started { host, .. } if Some(host) == own);
+        events.iter().rposition(is_start).is_some_and(|start| {
+            let (before, since) = events.split_at(start);
+            before.iter().rev().find_map(speed) == Some(1) && since.iter().filter_map(speed).all(|it| it == 1)
+        })
     }
 
     fn has_dead_lock(&self) -> bool {

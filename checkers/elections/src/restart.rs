@@ -17,7 +17,7 @@ use crate::state::State;
 use crate::table::Kind;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
+use splitbrain_core::model::{Subject, TypedEvent};
 use splitbrain_core::{Action, Anomaly, Body, FaultKind, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,7 +126,16 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         title = format!("{host} crashed and failed to restart");
         kind = Kind::FailedRestart;
     }
-    title += &format!(": {:.160}", last_error(last_log));
+    let is_calm = state
+        .fault_log
+        .faults()
+        .iter()
+        .all(|fault| fault.id.is_none() || fault.from > first.time);
+    let is_program = state.header.plan.subject == Subject::ObservedProgram;
+    match is_program && is_calm && first_log.contains("exit status 0") {
+        true => title = format!("{host} exited with 0: if the program is meant to end, set shape = \"once\""),
+        false => title += &format!(": {:.160}", last_error(last_log)),
+    }
     if last_log != first_log {
         story.push(format!("The last crash was different (#{}): {last_log}", last.index));
     }

@@ -38,7 +38,7 @@ table! {
     LongTurn: Hazard, None, [ExclusiveWork];
     /// a turn comes after less than half of its period
     EarlyTurn: Violation, None, [Period];
-    /// a fault has delayed the previous turn, or has broken it off
+    /// the previous turn was late, or a fault has broken it off
     DisturbedTurn: Hazard, None, [Period];
     /// an invariant is broken
     BrokenInvariant: Violation, None, [Invariants];

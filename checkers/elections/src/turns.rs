@@ -6,7 +6,8 @@
 //! No lease protects a turn that a fault has delayed for most of this lease. Such an overlap is a limit.
 //!
 //! **Period.** A turn is early if less than half of the period has certainly passed since the previous one. If a fault
-//! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry.
+//! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry. After a late
+//! turn, it may catch up with a fixed rate.
 
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::{is_of_network, notice_time, touches};
@@ -187,9 +188,14 @@ fn period(state: &State) -> Verdict {
     let (mut findings, mut gaps, mut of_one_host) = (Findings::default(), 0, 0);
     for (key, mut turns, _) in turns_of(state) {
         turns.retain(|turn| turn.is_beat);
+        let mut lateness = Nanos::ZERO;
         for (first, next) in turns.iter().zip(turns.iter().skip(1)) {
             gaps += 1;
             let gap = next.end.latest.max(first.end.latest) - first.end.earliest;
+            let catches_up = (gap + lateness) * 2 >= period;
+            // The usual jitter must not add up.
+            let carried = if gap < period { lateness } else { Nanos::ZERO };
+            lateness = (gap + carried).max(period) - period;
             if gap * 2 >= period {
                 continue;
             }
@@ -204,7 +210,7 @@ fn period(state: &State) -> Verdict {
                 &[host, other],
             );
             of_one_host += u64::from(host == other);
-            findings.add(match is_disturbed(first, next, period, state) {
+            findings.add(match catches_up || is_disturbed(first, next, period, state) {
                 true => found.of_kind(Kind::DisturbedTurn),
                 false => found,
             });

@@ -83,6 +83,28 @@ fn a_wrong_plan_is_refused_with_a_remedy() {
 }
 
 #[test]
+fn init_starts_again_for_a_tool_that_exits_and_a_run_names_its_shape() {
+    let bench = Bench::new();
+    let steps = "SELECT pg_advisory_lock(1);\nCREATE TABLE IF NOT EXISTS credits (id int);\n\
+                 SELECT count(*) = 0 AS missing FROM credits \\gset\n\\if :missing\nINSERT INTO credits VALUES (1);\n\
+                 INSERT INTO credits VALUES (2);\nINSERT INTO credits VALUES (3);\n\\endif\n";
+    std::fs::write(bench.dir.path().join("migrate.sql"), steps).unwrap();
+    let command = "psql -h postgres -U postgres -q -f migrate.sql";
+    bench.run(&format!("init --servers postgres -- {command}")).exits(0);
+    let plan = std::fs::read_to_string(bench.dir.path().join("splitbrain.toml")).unwrap();
+    assert!(
+        plan.contains("shape = \"once\"") && plan.contains("INSERT INTO credits"),
+        "{plan}"
+    );
+    std::fs::write(bench.dir.path().join("plan.toml"), plan.replace("shape = \"once\"", "")).unwrap();
+    // The replicas exit during the setup of the run, or directly after it.
+    let ran = bench.run("run plan.toml --faults none --time-limit 2s -o recovery=2s");
+    assert!(matches!(ran.code, Some(3 | 4)), "{}{}", ran.out, ran.err);
+    let words = Vec::from_iter(ran.out.split_whitespace().chain(ran.err.split_whitespace())).join(" ");
+    assert!(words.contains("set shape = \"once\""), "{words}");
+}
+
+#[test]
 fn a_tool_that_exits_is_done_and_one_without_a_lock_migrates_twice() {
     let steps = "SELECT count(*) = 0 AS missing FROM credits \\gset\nSELECT pg_sleep(2);\n\
                  \\if :missing\nINSERT INTO credits VALUES (1);\n\\endif\n";

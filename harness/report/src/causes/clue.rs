@@ -113,8 +113,16 @@ pub(crate) enum Fact {
     JobLockLost,
     /// A job ran again after a fault, which may have come after its end.
     JobRepeatedAfterFault,
+    /// A replica wrote for the job of another one, after it had waited for its server for more than a lease.
+    JobWrittenAfterStall,
     /// Without a fault, several replicas ran a job of their start.
     JobRanAtEachStart,
+    /// A turn came too early, directly after the first request of a replica that had just started.
+    TurnFollowedStart,
+    /// A turn came too early, after one that was late by more than half of the period.
+    TurnFollowedLateOne,
+    /// Two turns overlapped while the network or a server was slow.
+    TurnSlowedDown,
     /// Two short turns overlapped without a fault.
     TurnsOverlappedInCalm,
     /// Without a fault, a turn that another one overlapped took about a lease, or more.

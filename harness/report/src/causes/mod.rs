@@ -146,6 +146,9 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     }
     let mut clues = match anomaly.guarantee {
         ExclusiveWork if course.plan.shape.is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
+        ExactlyOnce if course.plan.deploy.period.is_some() && !course.plan.shape.has_jobs() => {
+            Vec::from_iter(turns::of_early_turn(course, anomaly))
+        }
         // A broken invariant has the cause of the overlap that explains it.
         NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
         Recovery if course.plan.shape.is_once() => Vec::new(),

@@ -35,7 +35,24 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     Vec::from_iter(runs.windows(2).filter_map(|pair| clue(course, pair[0], pair[1])))
 }
 
+/// Returns for how long the worker of `job` has waited for a server, if this has lasted until the job. After a long
+/// cut, TCP repeats a request so rarely that the wait outlasts the fault.
+fn stall_before(course: &Course, job: &Job, other: &Job) -> Option<Nanos> {
+    let hits = course.hits(job.host, course.start_of(job.host, job.from), job.from);
+    let (_, cut) = hits.into_iter().rfind(|(effect, _)| *effect == Effect::Silence)?;
+    let wait = cut.from + SLACK..job.from - course.share(20);
+    let has_asked = |job: &Job| (course.steps.get(&job.host)).map(|own| own.iter().any(|it| wait.contains(&it.sent)));
+    let is_stalled = cut.duration() >= course.lease && !has_asked(job)? && has_asked(other)?;
+    is_stalled.then(|| job.from - cut.from)
+}
+
 fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
+    for (job, other) in [(first, second), (second, first)] {
+        if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape.starting_write().is_some()) {
+            let clue = Clue::new(Fact::JobWrittenAfterStall, job.host).beside(other.host, Nanos::ZERO);
+            return Some(clue.lasting(time).about(&job.key));
+        }
+    }
     let (gap, hits) = (
         second.from - first.from,
         course.hits(first.host, first.from, second.from),

@@ -19,10 +19,13 @@ pub(super) fn predecessor<'a>(course: &'a Course, host: Name, request: &StepEven
     check.or_else(|| recent.next())
 }
 
+fn middle(anomaly: &Anomaly) -> Nanos {
+    anomaly.from + Nanos((anomaly.to - anomaly.from).0 / 2)
+}
+
 /// Returns the latest change of `host` up to `request` on an object for which the others still asked at the end.
 fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &Anomaly) -> Option<&'a StepEvent> {
-    let late = anomaly.from + Nanos((anomaly.to - anomaly.from).0 / 2);
-    let asked = course.steps.values().flatten().filter(|it| it.sent >= late);
+    let asked = course.steps.values().flatten().filter(|it| it.sent >= middle(anomaly));
     let asked = BTreeSet::from_iter(asked.map(StepEvent::object));
     let own = course.steps.get(&host)?.iter().filter(|it| it.sent <= request.sent);
     let mut changes = own.filter(|it| !it.reads && !it.is_work && !it.is_commit() && it.outcome == WriteOutcome::Ok);
@@ -59,7 +62,11 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         _ => false,
     };
     let is_ended = catch.fault.stop().is_some_and(|kind| kind != FaultKind::Pause);
-    let is_in_lock = is_ended && (catch.fault.then.is_some() || course.plan.shape.is_once());
+    // Such a lock stays, whatever its holder assumes.
+    let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
+    let before = predecessor(course, *host, request);
+    let lacks_release = has_lasting_lock && before.is_none_or(|it| it.object() != request.object());
+    let is_in_lock = is_ended && (catch.fault.then.is_some() || course.plan.shape.is_once() || lacks_release);
     let second = missing_change(course, request).filter(|_| is_vacancy && is_ended && course.plan.shape.has_leaders());
     if let Some(second) = second.filter(|_| catch.fault.then.is_some()) {
         return Some(Clue {
@@ -69,15 +76,15 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         });
     }
     let lock = kept_lock(course, *host, request, anomaly).filter(|_| is_vacancy && is_in_lock);
-    let earlier = lock.or(predecessor(course, *host, request));
+    let earlier = lock.or(before);
     let is_refused = request.outcome == WriteOutcome::Fail;
-    // Such a lock stays, whatever its holder assumes.
-    let has_lasting_lock = (course.locks.iter().flat_map(|lock| &lock.holds)).any(|it| it.grant.events[0].1.permanent);
     // A replica that works without leading has not taken the answer for a lease.
     let mut reigns = course.reigns.iter().filter(|it| it.host == *host);
     let claims = !course.plan.shape.has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
+    // Replicas that fail at each start do not wait for a lock. They refuse what the crash has left.
+    let keep_failing = course.starts.iter().any(|(_, start)| *start >= middle(anomaly));
     let fact = match catch.fault.disturbance {
-        _ if lock.is_some() && !super::grants::all_expire(course) => Fact::CrashedInLock,
+        _ if lock.is_some() && !keep_failing && !super::grants::all_expire(course) => Fact::CrashedInLock,
         _ if catch.fault.then.is_some() => return None,
         Disturbance::Crash if is_vacancy && earlier?.may_change() => Fact::CrashedBetweenSteps,
         Disturbance::NoAnswer if (is_vacancy && !has_lasting_lock) || (follows && is_own) => Fact::HarmedByLostAnswer,

@@ -1,8 +1,8 @@
-//! Finds the clues in two turns that overlap.
+//! Finds the clues in two turns that overlap, or that are too close together.
 
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault};
-use splitbrain_core::{Anomaly, Name, Nanos, Severity};
+use splitbrain_core::{Action, Anomaly, Name, Nanos, Severity};
 
 /// Returns the fault that has held up `host` for most of a lease, during the anomaly or shortly before it.
 fn long_delay<'a>(course: &'a Course, host: Name, anomaly: &Anomaly) -> Option<(Nanos, &'a Fault)> {
@@ -15,6 +15,25 @@ fn long_delay<'a>(course: &'a Course, host: Name, anomaly: &Anomaly) -> Option<(
         };
         (time >= course.share(60)).then_some((time, fault))
     })
+}
+
+pub(super) fn of_early_turn(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
+    let period = course.plan.deploy.period?;
+    if anomaly.severity == Severity::Hazard {
+        let turns = (course.jobs.iter().map(|job| &job.from)).chain(course.work.values().flatten());
+        let before = turns.filter(|at| **at + Nanos(period.0 / 2) < anomaly.from).max()?;
+        let pause = Some(anomaly.from - *before).filter(|it| *it * 2 > period * 3)?;
+        return Some(Clue::new(Fact::TurnFollowedLateOne, *anomaly.hosts.first()?).lasting(pause));
+    }
+    let begins_now = |(host, start): &&(Name, Nanos)| {
+        let first = course
+            .steps
+            .get(host)
+            .and_then(|own| own.iter().find(|it| it.sent >= *start));
+        first.is_some_and(|it| (anomaly.from - Nanos(period.0 / 4)..anomaly.to).contains(&it.sent))
+    };
+    let (host, _) = course.starts.iter().rfind(begins_now)?;
+    Some(Clue::new(Fact::TurnFollowedStart, *host).lasting(anomaly.to - anomaly.from))
 }
 
 pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
@@ -40,5 +59,16 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     });
     let hits = course.hits(a, anomaly.from - course.notice(), anomaly.to);
     let loss = hits.into_iter().find(|(effect, _)| *effect == Effect::LosesLock);
-    delayed.or(loss.map(|(_, fault)| clue(Fact::TurnLockLost, a, b).about(&fault.description)))
+    let slows = |fault: &&Fault| {
+        let is_recent = fault.from <= anomaly.to && anomaly.from <= fault.to + course.notice();
+        let delays = matches!(fault.action, Action::Shape { .. } | Action::Pause { .. });
+        is_recent && delays && fault.duration() >= course.share(60)
+    };
+    let lost = loss.map(|(_, fault)| (Fact::TurnLockLost, fault));
+    let other = lost.or(course
+        .faults
+        .iter()
+        .find(slows)
+        .map(|fault| (Fact::TurnSlowedDown, fault)));
+    delayed.or(other.map(|(fact, fault)| clue(fact, a, b).about(&fault.description)))
 }

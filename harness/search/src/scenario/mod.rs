@@ -58,6 +58,7 @@ pub const BUILT_IN: &[(&str, &str)] = embedded![
     "standby-crashes",
     "standby-is-redeployed",
     "all-start-at-once",
+    "two-start-in-one-period",
     "one-starts-late",
     "all-start-again",
     "worker-crashes-in-job",
@@ -161,6 +162,8 @@ enum Shape {
     Schedules,
     /// The replicas work only at their starts.
     Starts,
+    /// The plan states the time between two turns.
+    Periods,
 }
 
 impl Scenario {

@@ -9,6 +9,7 @@ use splitbrain_core::model::{Model, Placement, Subject, TypedHeader};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{FaultKind, Guarantee, HostRole, HostSpec, Name, Nanos};
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use toml::{Table, Value};
 
@@ -58,6 +59,8 @@ pub struct Stage {
     /// Whether the runs skip the time in which they wait.
     #[doc(hidden)]
     pub skips_waits: bool,
+    /// The time P between two turns.
+    period: Option<Nanos>,
     hosts: Vec<HostSpec>,
     shapes: Vec<Shape>,
     /// Pattern of the line at the start of a job.
@@ -83,6 +86,12 @@ pub struct Stage {
 }
 
 impl Stage {
+    /// Returns the durations that the times of a scenario can name.
+    fn units(&self) -> BTreeMap<&'static str, Nanos> {
+        let period = self.period.map(|period| ("P", period));
+        BTreeMap::from_iter([("T", self.timeout), ("N", self.notice)].into_iter().chain(period))
+    }
+
     /// Describes the cluster of a run. `role_of` names the role of a server.
     pub fn new(header: &TypedHeader, role_of: impl Fn(Name) -> String) -> Stage {
         let has_clients = header.hosts.iter().any(|host| host.role == HostRole::Candidate);
@@ -108,6 +117,7 @@ impl Stage {
         let shapes = [
             (Shape::Jobs, shape.has_jobs() && shape.has_job_lines()),
             (Shape::Starts, shape.is_once()),
+            (Shape::Periods, deploy.period.is_some()),
             (Shape::Schedules, shape.has_schedule()),
             (Shape::Keys, shape.has_leaders() && !shape.is_single()),
             (Shape::Clients, deploy.has_clients()),
@@ -140,6 +150,7 @@ impl Stage {
             knows_main_server: false,
             processes: Vec::new(),
             skips_waits: shape.skips_waits(),
+            period: deploy.period,
             hosts: header.hosts.clone(),
         }
     }
@@ -163,6 +174,7 @@ impl Stage {
             knows_main_server: false,
             processes: vec!["agent".into(), "db".into()],
             skips_waits: false,
+            period: Some(Nanos::secs(20)),
             hosts: hosts("c").into_iter().map(spec).collect(),
             shapes: vec![
                 Shape::Jobs,
@@ -171,6 +183,7 @@ impl Stage {
                 Shape::Writes,
                 Shape::Schedules,
                 Shape::Starts,
+                Shape::Periods,
             ],
             job_line: Some("job".into()),
             started_line: None,
@@ -293,6 +306,7 @@ impl Scenario {
                 Shape::Jobs => "the key job in the table observe",
                 Shape::Schedules => "the key schedule in [deploy]",
                 Shape::Starts => "shape = \"once\" in [deploy]",
+                Shape::Periods => "the key period in [deploy]",
                 Shape::Keys => "keys or several holders",
                 Shape::Clients => "the table [deploy.client]",
                 Shape::Writes => "the key writes in the table observe",
@@ -392,14 +406,14 @@ impl Case {
     /// # Errors
     /// Returns an error if the file is invalid, or if `stage` lacks a role of this case.
     pub fn usual_script(&self, stage: &Stage, rng: &mut Rng) -> Result<Vec<ScheduledFault>, ScenarioError> {
-        let times = Times::new(stage.timeout, stage.notice, &self.scenario.times, None)?;
+        let times = Times::new(stage.units(), &self.scenario.times, None)?;
         self.script(stage, &times, rng)
     }
 
     /// Returns the duration of a scenario without a script.
     #[doc(hidden)]
     pub fn time_without_faults(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
-        let times = Times::new(stage.timeout, stage.notice, &self.scenario.times, None)?;
+        let times = Times::new(stage.units(), &self.scenario.times, None)?;
         self.scenario
             .lasting
             .as_ref()
@@ -410,7 +424,7 @@ impl Case {
     /// Returns the time from the first fault to the tick, if the scenario states it.
     #[doc(hidden)]
     pub fn time_to_tick(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
-        let times = Times::new(stage.timeout, stage.notice, &self.scenario.times, None)?;
+        let times = Times::new(stage.units(), &self.scenario.times, None)?;
         self.scenario.tick.as_ref().map(|time| times.evaluate(time)).transpose()
     }
 
@@ -419,7 +433,7 @@ impl Case {
     /// # Errors
     /// Returns the errors of [`Case::usual_script`].
     pub fn varied_script(&self, stage: &Stage, rng: &mut Rng) -> Result<Vec<ScheduledFault>, ScenarioError> {
-        let times = Times::new(stage.timeout, stage.notice, &self.scenario.times, Some(rng))?;
+        let times = Times::new(stage.units(), &self.scenario.times, Some(rng))?;
         self.script(stage, &times, rng)
     }
 

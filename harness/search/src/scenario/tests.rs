@@ -78,7 +78,7 @@ fn a_wrong_file_is_refused_with_a_remedy() {
     let valid = "incident = 'x'\ntimes.a.usual = '2 * T'\nscript = [{ fault = 'kill', lasting = '1.5a + 1s' }]";
     Scenario::parse("mine", valid).unwrap();
     for (from, to, expected) in [
-        ("1.5a", "1.5b", "multiples of N, T, a"),
+        ("1.5a", "1.5b", "multiples of N, P, T, a"),
         ("2 * T", "2 * a", "invalid time '2 * a'"),
         ("2 * T", "99999999999T", "invalid time"),
         ("'kill'", "'kil'", "script entry 1: unknown fault"),

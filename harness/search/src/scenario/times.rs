@@ -40,12 +40,11 @@ pub struct Times<'a>(BTreeMap<&'a str, Nanos>);
 impl<'a> Times<'a> {
     /// Gives each range its usual value, or a value that `rng` draws.
     pub fn new(
-        timeout: Nanos,
-        notice: Nanos,
+        units: BTreeMap<&'a str, Nanos>,
         ranges: &'a BTreeMap<String, Range>,
         mut rng: Option<&mut Rng>,
     ) -> Result<Times<'a>, ScenarioError> {
-        let system = Times(BTreeMap::from([("T", timeout), ("N", notice)]));
+        let system = Times(units);
         let mut times = system.0.clone();
         for (name, Range { usual, least, most }) in ranges {
             let end = |end: &Option<String>| system.evaluate(end.as_ref().unwrap_or(usual));
