@@ -101,8 +101,9 @@ impl Past {
     pub fn add(&mut self, line: TimeLine) {
         let monotonic = real_now();
         let [boot, wall] = [libc::CLOCK_BOOTTIME, libc::CLOCK_REALTIME].map(|clock| monotonic + offset_of(clock));
-        // Files get their stamps from a coarse clock, and a skip wakes their writers at once.
-        let is_skip = self.0.last().is_some_and(|it| it.line.at == line.at);
+        // Files get their stamps from a coarse clock, and a skip wakes their writers at once. The first line is a skip
+        // from the real time.
+        let is_skip = self.0.last().is_none_or(|it| it.line.at == line.at);
         let first_stamp = if is_skip {
             skew_params::read(libc::CLOCK_REALTIME_COARSE)
         } else {
