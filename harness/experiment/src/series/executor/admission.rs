@@ -2,9 +2,9 @@
 //! module is used only if `--jobs` is not set.
 //!
 //! Runs on real hosts mostly wait for timers, so many runs fit on one processor. On an overloaded machine, however,
-//! even a correct system can miss its promised recovery time. The *cost* of a cluster is the mean number of its threads
-//! that want a processor, with its starts and restarts. A run starts if the costs of all clusters fit beside the load
-//! of other programs, and no burst is under way.
+//! even a correct system can miss its promised recovery time. The *cost* of a cluster is its mean share of the
+//! processor time, with its starts and restarts. A run starts if the costs of all clusters fit into the machine, and no
+//! *burst* is under way, in which many threads wait for a processor. The load of other programs counts as cost too.
 //!
 //! Beyond the usual number of runs, the machine also needs idle processor time and free memory, and its scheduling
 //! delay must be at most half of what the runs tolerate.
@@ -19,12 +19,16 @@ use splitbrain_nemesis::Platform;
 use splitbrain_systems::System;
 use std::time::{Duration, Instant};
 
-/// Number of threads that may want each processor, on average.
+/// Share of the processor time that all clusters may cost.
+const MAX_COST: f64 = 0.95;
+/// Number of threads that may want each processor outside of a burst.
 const MAX_QUEUE: f64 = 2.5;
 /// Time after which a burst is mostly forgotten.
 const BURST: Duration = Duration::from_secs(1);
 /// One cluster would leave the machine idle while it waits for a timer.
 const MIN_CLUSTERS: usize = 2;
+/// Longest time for which one of these clusters waits for the end of a burst.
+const PATIENCE: Duration = Duration::from_secs(5);
 /// Number of intervals after which the cost is known. Before that, the first clusters may only have started servers.
 const FIRST_INTERVALS: u32 = 6;
 const SPARE_MEGABYTES: u64 = 1000;
@@ -97,24 +101,28 @@ pub struct Demand {
     pub interval: Duration,
 }
 
-/// The threads of the clusters that want a processor, for each processor.
 #[derive(Debug, Default)]
 struct Cost {
-    recent: f64,
-    thread_seconds: f64,
+    /// The threads of the clusters that have recently wanted each processor.
+    threads: f64,
+    busy_seconds: f64,
     cluster_seconds: f64,
 }
 
 impl Cost {
-    fn add(&mut self, threads: f64, clusters: usize, time: Duration) {
-        self.recent += (threads - self.recent) * time.div_duration_f64(BURST).min(1.0);
-        self.thread_seconds += threads * time.as_secs_f64();
+    /// `busy` is the share of `time` in which the processors were in use.
+    fn add(&mut self, threads: f64, busy: f64, clusters: usize, time: Duration) {
+        self.threads += (threads - self.threads) * time.div_duration_f64(BURST).min(1.0);
+        self.busy_seconds += busy * time.as_secs_f64();
         self.cluster_seconds += clusters as f64 * time.as_secs_f64();
     }
 
-    fn allows(&self, clusters: usize, other_load: f64) -> bool {
-        let room = MAX_QUEUE - other_load;
-        self.recent <= room && self.thread_seconds * clusters as f64 <= room * self.cluster_seconds
+    fn has_burst(&self) -> bool {
+        self.threads > MAX_QUEUE
+    }
+
+    fn allows(&self, clusters: usize) -> bool {
+        !self.has_burst() && self.busy_seconds * clusters as f64 <= MAX_COST * self.cluster_seconds
     }
 }
 
@@ -141,7 +149,7 @@ pub struct LoadLimiter {
     first_megabytes: u64,
     cost: Cost,
     began: Instant,
-    last_sample: Instant,
+    last_sample: (Instant, MachineUsage),
     /// Time of the last start, or of the last measurement of the load.
     last_decision: Instant,
 }
@@ -155,7 +163,7 @@ impl LoadLimiter {
             first_megabytes: usage.free_megabytes,
             cost: Cost::default(),
             began: Instant::now(),
-            last_sample: Instant::now(),
+            last_sample: (Instant::now(), usage),
             last_decision: Instant::now(),
         })
     }
@@ -163,16 +171,19 @@ impl LoadLimiter {
     /// Returns whether another run may start beside the `active` jobs. The caller should ask several times per second.
     pub fn admit(&mut self, demand: Demand, active: usize) -> bool {
         let (clusters, now) = (active.saturating_sub(demand.idle), Instant::now());
-        let time = (now - std::mem::replace(&mut self.last_sample, now)).min(BURST / 4);
-        self.cost
-            .add((run_queue() - demand.other_load).max(0.0), clusters, time);
-        let is_needed = clusters < demand.usual.clamp(1, MIN_CLUSTERS);
+        let usage = MachineUsage::read();
+        let (sampled, earlier) = std::mem::replace(&mut self.last_sample, (now, usage));
+        let threads = (run_queue() - demand.other_load).max(0.0);
+        let busy = 1.0 - usage.idle_share_since(&earlier);
+        self.cost.add(threads, busy, clusters, (now - sampled).min(BURST / 4));
+        let can_wait = active > 0 && self.cost.has_burst() && now < self.last_decision + PATIENCE;
+        let is_needed = clusters < demand.usual.clamp(1, MIN_CLUSTERS) && !can_wait;
         let first_intervals = if demand.usual > 0 { FIRST_INTERVALS } else { 0 };
         let due = (self.began + demand.interval * first_intervals).max(self.last_decision + demand.interval);
-        if !is_needed && (now < due || !self.cost.allows(clusters + 1, demand.other_load)) {
+        if !is_needed && (now < due || !self.cost.allows(clusters + 1)) {
             return false;
         }
-        let before = std::mem::replace(&mut self.usage, MachineUsage::read());
+        let before = std::mem::replace(&mut self.usage, usage);
         let load = Load {
             delay: self.meter.take_longest_delay(),
             idle: self.usage.idle_share_since(&before),
@@ -210,18 +221,18 @@ mod tests {
 
     #[test]
     fn a_costly_start_and_other_programs_lower_the_number_of_clusters() {
-        let most = |seconds: &[f64], other_load| {
+        let most = |shares: &[f64], threads| {
             let mut cost = Cost::default();
-            (seconds.iter()).for_each(|threads| cost.add(*threads, 2, Duration::from_secs(1)));
-            (1..100).take_while(|n| cost.allows(*n, other_load)).count()
+            (shares.iter()).for_each(|busy| cost.add(threads, *busy, 2, Duration::from_secs(1)));
+            (1..100).take_while(|n| cost.allows(*n)).count()
         };
-        assert_eq!(most(&[0.5, 0.5, 0.5, 0.5], 0.0), 10);
-        assert_eq!(most(&[0.5, 0.5, 0.5, 0.5], 1.0), 6);
+        assert_eq!(most(&[0.2; 4], 1.0), 9);
+        assert_eq!(most(&[0.7; 4], 1.0), 2, "another program uses half of the machine");
         assert_eq!(
-            most(&[6.5, 0.5, 0.5, 0.5], 0.0),
-            2,
+            most(&[1.0, 0.2, 0.2, 0.2], 1.0),
+            4,
             "the start counts, although it is over"
         );
-        assert_eq!(most(&[0.0, 0.0, 0.0, 3.0], 0.0), 0, "a burst is under way");
+        assert_eq!(most(&[0.2; 4], 3.0), 0, "a burst is under way");
     }
 }

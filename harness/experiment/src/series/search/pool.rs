@@ -26,6 +26,8 @@ use std::time::{Duration, Instant};
 
 /// Time over which the load is measured before one more run starts. The load of a run comes in bursts.
 pub const LOAD_INTERVAL: Duration = Duration::from_millis(1500);
+/// Time for which a confirmation costs as much as another cluster, because its programs start.
+const START: Duration = Duration::from_secs(15);
 /// Load of other programs, for each processor, that the user is told about.
 const NOTABLE_LOAD: f64 = 0.5;
 
@@ -147,11 +149,12 @@ impl Queue for Supply<'_, '_, '_, '_> {
             return None;
         }
         let ((max_delay, interval), proofs) = (self.supplier.peek(&self.pool)?, hosts.accelerator.proofs());
+        let calm = proofs.active.iter().filter(|(start, _)| start.elapsed() > START);
         Some(match runs.max_jobs() {
             Some(jobs) => Room::Among(jobs + proofs.waiting),
             None => Room::ByLoad(Demand {
                 usual: runs.jobs,
-                idle: proofs.waiting + proofs.active.len().min(runs.jobs),
+                idle: proofs.waiting + calm.count().min(runs.jobs),
                 other_load: self.other_load,
                 max_delay: max_delay.min(hosts.setting.header.max_scheduling_delay()),
                 interval,
