@@ -101,7 +101,6 @@ pub fn progress_line(row: &Row) -> String {
     let figures = row.named_cells().into_iter().skip(3);
     let figures = figures.filter(|(_, cell)| !cell.is_empty() && cell != "0.0 s");
     let details = match row.seen() {
-        RowResult::Unknown => String::new(),
         RowResult::Survived => {
             let remarks = (!row.summary.is_empty()).then(|| row.summary.clone());
             Vec::from_iter(figures.map(|(name, cell)| format!("{name} {cell}")).chain(remarks)).join(", ")

@@ -378,9 +378,9 @@ impl<'a> Card<'a> {
         if state.next(RowFact::Futile) == Some(RowAction::GiveUp) {
             (row.summary, row.is_pending) = (why.to_string(), false);
             self.waiting.retain(|(other, _)| *other != index);
-            self.news.insert(index);
             self.queue_trials(setting);
         }
+        self.news.insert(index);
     }
 
     fn charges(&self, index: usize) -> Charges<'_> {
@@ -450,7 +450,6 @@ impl<'a> Card<'a> {
             }
         }
         entry.attempts.push(attempt);
-        self.news.insert(index);
         let entry = &self.entries[index];
         let (decisive, standing) = rows::decisive(&entry.attempts, self.charges(index)).expect("the row has a run");
         let limit = self.options.baseline.time_limit(&self.name, &entry.row);
@@ -462,7 +461,10 @@ impl<'a> Card<'a> {
             slow_times: if is_slow { times.len() } else { 0 },
         };
         let needs_folder = decisive + 1 == entry.attempts.len() && !is_survived;
+        let waiting = self.waiting.len();
         self.queue_after(index, fact, setting);
+        // A row that is repeated has not finished.
+        self.news.extend((self.waiting.len() == waiting).then_some(index));
         self.queue_trials(setting);
         needs_folder || has_early_news
     }

@@ -142,7 +142,10 @@ impl Attempt {
                 (Standing::Violation, first.title.clone())
             }
             (_, Some(why), _) if self.is_doubt_lasting => (Standing::Leaderless, why.clone()),
-            (Some(first), ..) if self.is_untested => (Standing::Hazard, first.title.clone()),
+            // A further hazard that waits for its confirmation is no reason to doubt the proven one.
+            (Some(first), ..) if self.is_untested || !self.unconfirmed.is_empty() => {
+                (Standing::Hazard, first.title.clone())
+            }
             (_, Some(why), None) => (Standing::Spoiled, why.clone()),
             (Some(first), ..) => (Standing::Hazard, first.title.clone()),
             (None, _, Some(found)) => (

@@ -30,6 +30,8 @@ enum Shows {
     Leaderless(bool),
     NoEffect,
     Unconfirmed,
+    /// A proven hazard, and an unconfirmed one.
+    TwoHazards,
 }
 
 fn run(plan: &Plan, shows: Shows) -> FinishedRun {
@@ -67,6 +69,12 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
         Shows::Unconfirmed => {
             run.observation.validity = Validity::Unknown;
             run.unconfirmed = self::run(plan, Shows::Violation("exclusion")).observation.findings;
+        }
+        Shows::TwoHazards => {
+            run = self::run(plan, Shows::Unconfirmed);
+            run.observation.findings = self::run(plan, Shows::Violation("restart")).observation.findings;
+            let all = run.unconfirmed.iter_mut().chain(&mut run.observation.findings);
+            all.for_each(|it| it.kind.severity = Severity::Hazard);
         }
     }
     run
@@ -137,6 +145,24 @@ fn what_needs_no_fault_is_charged_only_to_the_first_row() {
     );
     let older = "[[scenario]]\nname = 'mine'\nscenario = 'leader-crashes'\nanomalies = ['exactly-once violation']";
     assert_eq!(verdicts(older, "exactly-once")[0], row("violation, known", false));
+}
+
+#[test]
+fn an_unconfirmed_hazard_beside_a_proven_one_costs_no_further_run() {
+    assert_eq!(score("", &[Shows::TwoHazards]), ("hazard".into(), 1, false));
+}
+
+#[test]
+fn a_row_that_is_repeated_is_reported_once() {
+    with_whole_card(|mut card, setting, _| {
+        let mut reported = Vec::new();
+        for shows in [CALM, Shows::Unknown, CALM] {
+            let (index, plan) = card.take(|_| true).unwrap();
+            card.record(index, &plan, &run(&plan, shows), setting);
+            reported.push(Vec::from_iter(card.take_news().iter().map(|row| row.runs)));
+        }
+        assert_eq!(reported, [vec![1], vec![], vec![2]]);
+    });
 }
 
 #[test]
