@@ -6,7 +6,7 @@
 use crate::generator::{Generator, OUTAGES, Pattern};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
-use splitbrain_core::FaultKind::{Clock, Connection, Kill, Partition, Pause, Point};
+use splitbrain_core::FaultKind::{Clock, Connection, Kill, Partition, Pause, Point, Terminate};
 use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_core::impairment::{ConnectionMode, WhichConnection};
 use splitbrain_core::point::{Call, CallError};
@@ -19,6 +19,8 @@ const MAX_ISOLATION: Nanos = Nanos::secs(60);
 const MAX_ABSENCE: Nanos = Nanos::secs(20);
 /// Time that TCP can need to repeat a packet after a short partition.
 const RECONNECTION: Nanos = Nanos::secs(2);
+/// Time that clients need after an election to connect, and to fill their queues.
+const RAMP: Nanos = Nanos::secs(1);
 
 pub(crate) const EPISODE_PATTERNS: &[Pattern] = &[
     Generator::single_outage,
@@ -170,6 +172,14 @@ impl Generator {
         }
         self.script.push(cut);
         self.power_cut(at + Nanos::millis(200))
+    }
+
+    /// All servers crash when their clients have reached their full rate again.
+    pub(crate) fn crash_under_load(&mut self, at: Nanos) -> Nanos {
+        self.kinds.retain(|kind| *kind != Terminate);
+        let lasting = self.short();
+        self.add(&[Kill], &[Target::All], at + RAMP, lasting);
+        at + RAMP + lasting
     }
 
     /// One server is down for longer than the promised failover time, and the leader fails meanwhile.

@@ -41,6 +41,16 @@ pub struct Cluster<'a> {
     pub duration: Nanos,
 }
 
+/// The option with the number of further clients.
+#[doc(hidden)]
+pub const WRITERS: &str = "writers";
+
+/// Returns `true` if further clients keep the servers of a plan as busy as they can.
+#[doc(hidden)]
+pub fn is_saturated(plan: &Plan) -> bool {
+    plan.options.get(WRITERS).is_some_and(|number| number != "0")
+}
+
 /// What the planning of episodes keeps from run to run.
 #[derive(Default)]
 pub(crate) struct Planner {
@@ -54,13 +64,19 @@ impl Planner {
     pub(crate) fn plan(&mut self, cluster: Cluster, plan: &Model, corpus: &mut Corpus) -> Result<Plan, String> {
         let mut generator = Generator::new(cluster.header, plan, cluster.triggers, cluster.server_timeout, &[])?;
         let rare = Vec::from_iter(RARE_KINDS.into_iter().filter(|kind| cluster.added_kinds.contains(kind)));
-        self.select_kinds(&mut generator, &rare, cluster.has_costly_restarts);
+        // Load matters most to a crash, which then meets changes that are half done. Such a cluster is also costly.
+        let has_kills = |kinds: &Vec<FaultKind>| kinds.contains(&FaultKind::Kill);
+        let wants_crashes = is_saturated(plan) && rare.is_empty() && generator.kind_sets.iter().any(has_kills);
+        if wants_crashes {
+            generator.kind_sets.retain(has_kills);
+        }
+        self.select_kinds(&mut generator, &rare, cluster.has_costly_restarts && !wants_crashes);
         let (mut script, mut number, mut total, mut empty) = (Vec::new(), NonZeroU32::MIN, Nanos::ZERO, 0);
         while (script.is_empty() || total < cluster.duration) && empty < MAX_EMPTY_PATTERNS {
             // Each pattern has its turn before an episode is repeated.
             let is_repeated = generator.rng.random_ratio(1, 8) && self.new_episodes >= EPISODE_PATTERNS.len();
             let mutated = is_repeated.then(|| mutated(&mut generator, corpus)).flatten();
-            let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator, &rare));
+            let faults = mutated.unwrap_or_else(|| self.new_episode(&mut generator, &rare, wants_crashes));
             let mut faults = generator.sanitize(faults);
             remove_orphans(&mut faults);
             let Some(end) = faults.iter().map(|fault| fault.at + fault.delay + fault.lasting).max() else {
@@ -107,7 +123,12 @@ impl Planner {
         generator.kinds = kinds;
     }
 
-    fn new_episode(&mut self, generator: &mut Generator, rare: &[FaultKind]) -> Vec<ScheduledFault> {
+    fn new_episode(
+        &mut self,
+        generator: &mut Generator,
+        rare: &[FaultKind],
+        wants_crashes: bool,
+    ) -> Vec<ScheduledFault> {
         // The leader needs time to write.
         let at = generator.between(0.1, 0.5).min(Nanos::secs(2));
         // Many points are never reached, so a cluster that pays for their filter gets several of them.
@@ -115,6 +136,8 @@ impl Planner {
             Generator::crash_at_point
         } else if rare.contains(&FaultKind::Clock) && generator.rng.random_ratio(1, 3) {
             Generator::skewed_leader
+        } else if wants_crashes && generator.rng.random_ratio(3, 4) {
+            Generator::crash_under_load
         } else {
             self.new_episodes += 1;
             next_of_round(&mut self.unused_patterns, EPISODE_PATTERNS, &mut generator.rng)

@@ -42,7 +42,7 @@ pub mod statistics;
 mod timers;
 
 pub use corpus::Corpus;
-pub use episodes::{Cluster, plan_of_episode};
+pub use episodes::{Cluster, WRITERS, is_saturated, plan_of_episode};
 pub use grid::{CoverageGrid, ElectionPhase};
 pub use observation::{Finding, FindingKind, Margin, Observation, Observer};
 pub use search::{FindingGroup, Search, Strategy, Summary};

@@ -90,6 +90,7 @@ impl Supplier for Exploring<'_> {
             let scoring = self.scoring.as_mut().expect("a row belongs to a scorecard");
             return Ok(scoring.receive(pool, job, output)? || scoring.has_goal());
         };
+        self.proposals.note_end(plan);
         let confirmed = output.or_else(|refusal| {
             let is_avoided = self.proposals.avoid(plan, &refusal);
             pool.refuse(refusal, is_avoided)

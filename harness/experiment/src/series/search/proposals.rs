@@ -10,7 +10,7 @@ use crate::runs::event_loop::create_history_header;
 use crate::series::executor::admission::{CpuDemand, cpu_demand};
 use splitbrain_core::model::Model;
 use splitbrain_core::{FaultKind, Header, Nanos, Plan};
-use splitbrain_search::{Cluster, Search};
+use splitbrain_search::{Cluster, Search, WRITERS, is_saturated};
 use splitbrain_systems::System;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,10 @@ const SOURCES: [Source; 7] = {
 pub struct Proposals<'a> {
     pub exploration: Exploration,
     turn: usize,
+    /// Whether the search chooses the number of writers.
+    varies_writers: bool,
+    /// The seed of the active run whose writers the search has added.
+    saturated: Option<u64>,
     /// Shortest faults phase for which a run is worth its start.
     pub shortest_faults_phase: Nanos,
     harness: &'a Harness,
@@ -74,6 +78,8 @@ impl<'a> Proposals<'a> {
         Ok(Proposals {
             exploration,
             turn: 0,
+            varies_writers: !plan.options.contains_key(WRITERS) && plan.deploy.variations.is_empty(),
+            saturated: None,
             shortest_faults_phase: if has_episodes {
                 header.failure_timeout() * 4
             } else {
@@ -101,6 +107,10 @@ impl<'a> Proposals<'a> {
         };
         let (system, seed) = (self.system.as_ref(), search.next_seed());
         let mut plan = space.draw(seed, &self.harness.registry, system);
+        // One such cluster fills the machine.
+        if self.varies_writers && is_saturated(&plan) && *self.saturated.get_or_insert(seed) != seed {
+            plan.edit(|plan| drop(plan.options.remove(WRITERS)));
+        }
         let mut header = Header::clone(&create_history_header(&plan, seed, system));
         let mut duration = plan.time_limit;
         if self.chooses_time_limit {
@@ -116,8 +126,13 @@ impl<'a> Proposals<'a> {
             duration,
             timetable,
         };
-        let source = SOURCES[self.turn % SOURCES.len()];
-        self.turn += 1;
+        // Only the patterns make use of a saturated cluster.
+        let source = if is_saturated(&plan) {
+            Source::Patterns
+        } else {
+            self.turn += 1;
+            SOURCES[(self.turn - 1) % SOURCES.len()]
+        };
         let proposed = match source {
             Source::Product => self.exploration.product_run(slot),
             Source::Scenarios => self.exploration.scenario_run(slot),
@@ -142,6 +157,10 @@ impl<'a> Proposals<'a> {
                 .map_err(Error::usage_error)?,
             Vec::new(),
         ))
+    }
+
+    pub fn note_end(&mut self, plan: &Plan) {
+        self.saturated.take_if(|seed| plan.seed == Some(*seed));
     }
 
     /// Stops to vary what may have prevented the start of a run. Returns `false` if the plan was not varied.
@@ -256,6 +275,34 @@ mod tests {
         for kind in [FaultKind::Clock, FaultKind::Disk] {
             let runs = plans.iter().filter(|plan| plan.fault_kinds().contains(&kind)).count();
             assert!(runs >= 20, "{kind:?}: {runs}");
+        }
+    }
+
+    #[test]
+    fn most_episodes_of_a_saturated_cluster_crash_all_servers() {
+        let share = |writers: &str| {
+            let mut plan = Plan::new("etcd", Environment::Local);
+            plan.options.insert("writers".into(), writers.into());
+            let scripts = Vec::from_iter(plans(&plan, &[], None).into_iter().map(|plan| plan.script));
+            let episodes = scripts.iter().flat_map(|it| it.chunk_by(|a, b| a.episode == b.episode));
+            let crashes = (episodes.clone()).filter(|it| it[0].fault == FaultKind::Kill && it.len() == 1);
+            crashes.count() as f64 / episodes.count() as f64
+        };
+        assert!(share("0") < 0.3 && share("100") > 0.5, "{:?}", ["0", "100"].map(share));
+    }
+
+    #[test]
+    fn only_one_saturated_cluster_is_active() {
+        let harness = Harness::new("unused");
+        let mut plan = prepare_plan(&harness.registry, &Plan::new("etcd", Environment::Local), true).unwrap();
+        plan.edit(|plan| plan.seed = Some(1));
+        let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
+        let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
+        for _ in 0..2 {
+            let mut plans = Vec::from_iter((0..20).map(|_| proposals.next(&mut search, &timetable).unwrap().0));
+            plans.retain(is_saturated);
+            assert_eq!(plans.len(), 1);
+            proposals.note_end(&plans[0]);
         }
     }
 
