@@ -142,7 +142,8 @@ impl Sketch {
 
     /// Draws the run with the names of the hosts, a time axis and a legend.
     pub(crate) fn large(&self) -> Markup {
-        const LANE: usize = 34;
+        const LANE: usize = 24;
+        const MAX_NAME: usize = 16;
         let height = LANE * self.lanes.len() + 12;
         let step = [1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0]
             .into_iter()
@@ -152,19 +153,25 @@ impl Sketch {
             .map(|n| f64::from(n) * step)
             .filter(|tick| *tick < 0.92 * self.seconds);
         let has = |pick: fn(&Lane) -> &Vec<Span>| self.lanes.iter().any(|lane| !pick(lane).is_empty());
+        let longest = self.lanes.iter().map(|lane| lane.host.chars().count()).max();
+        let margin = 2 + 2 * longest.unwrap_or(0).min(MAX_NAME);
         html! {
             svg.sketch height=(height + 18) role="img" aria-label="Leaders, work and faults over time" {
-                (self.bars("faulty", self.fault_spans(), 0, height))
                 @for (n, lane) in self.lanes.iter().enumerate() {
-                    text x="3" y=(LANE * n + 13) { (truncate_text(&lane.host, 40)) }
-                    (self.bars("leads", &lane.leads, LANE * n + 17, 16))
-                    (self.bars("works", &lane.works, LANE * n + 22, 6))
+                    text y=(LANE * n + 16) { (truncate_text(&lane.host, MAX_NAME)) }
                 }
-                (self.bars("harm", &self.anomalies, height - 6, 6))
-                @for tick in ticks {
-                    @let x = format!("{:.1}%", 100.0 * tick / self.seconds);
-                    line x1=(x) x2=(x) y1=(height) y2=(height + 16) {}
-                    text x=(x) dx="3" y=(height + 14) { (tick) " s" }
+                svg x=(format!("{margin}%")) width=(format!("{}%", 100 - margin)) {
+                    (self.bars("faulty", self.fault_spans(), 0, height))
+                    @for (n, lane) in self.lanes.iter().enumerate() {
+                        (self.bars("leads", &lane.leads, LANE * n + 4, 16))
+                        (self.bars("works", &lane.works, LANE * n + 9, 6))
+                    }
+                    (self.bars("harm", &self.anomalies, height - 6, 6))
+                    @for tick in ticks {
+                        @let x = format!("{:.1}%", 100.0 * tick / self.seconds);
+                        line x1=(x) x2=(x) y1=(height) y2=(height + 16) {}
+                        text x=(x) dx="3" y=(height + 14) { (tick) " s" }
+                    }
                 }
             }
             figcaption.quiet {

@@ -1,5 +1,5 @@
 //! Creates the section about availability and latency, with SVG charts.
-use super::svg::{coord, tick_label, time_axis_ticks};
+use super::svg::{coord, fitted, tick_label, time_axis_ticks};
 use crate::TypedRun;
 use crate::failovers::FailoverTable;
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars};
@@ -14,7 +14,7 @@ use splitbrain_core::model::LeaderShape;
 
 const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
-const RIGHT: f64 = 948.0;
+pub(super) const RIGHT: f64 = 948.0;
 
 /// Creates the section about availability and latency. `with_failovers` adds the table of failover times.
 pub fn charts_section(run: &TypedRun, timeline: &Timeline, with_failovers: bool) -> Markup {
@@ -122,21 +122,27 @@ pub(super) fn x(timeline: &Timeline, t: Nanos) -> f64 {
 
 /// Creates a chart with a title, a time axis, and a coloured background during each fault.
 pub(super) fn frame(timeline: &Timeline, title: &str, note: Markup, height: f64, inner: Markup) -> Markup {
-    let bottom = height - 20.0;
+    let faults = timeline.detail.downsample(&timeline.faults).into_iter();
+    let mut faults = Vec::from_iter(faults.filter_map(|fault| {
+        let (from, to) = fault.interval(timeline.end)?;
+        Some((fault, (x(timeline, from), x(timeline, to))))
+    }));
+    faults.sort_by(|(_, a), (_, b)| a.0.total_cmp(&b.0));
+    // The labels of the faults have a strip above the chart.
+    let (top, bottom) = (if faults.is_empty() { 0.0 } else { -16.0 }, height - 20.0);
     html! {
         figure {
             figcaption { b { (title) } " " span.quiet { (note) } }
             div.scroll tabindex="0" role="group" aria-label=(title) {
-                svg.scene.chart viewBox=(format!("0 0 {WIDTH} {height}")) role="img" aria-label=(title) {
-                    @for fault in timeline.detail.downsample(&timeline.faults) {
-                        @if let Some((from, to)) = fault.interval(timeline.end) {
-                            rect class=(format!("band {}", fault.kind.map_or("none", |k| k.name())))
-                                x=(coord(x(timeline, from))) y="4"
-                                width=(coord((x(timeline, to) - x(timeline, from)).max(1.0)))
-                                    height=(coord(bottom - 4.0)) {
-                                title { "fault " (show_hidden_chars(&fault.label())) }
-                            }
+                svg.scene.chart viewBox=(format!("0 {top} {WIDTH} {}", height - top)) role="img" aria-label=(title) {
+                    @for (n, (fault, (from, to))) in faults.iter().enumerate() {
+                        rect class=(format!("band {}", fault.kind.map_or("none", |k| k.name())))
+                            x=(coord(*from)) y=(top + 2.0) width=(coord((to - from).max(1.0)))
+                            height=(coord(bottom - top - 2.0)) {
+                            title { "fault " (show_hidden_chars(&fault.label())) }
                         }
+                        @let next = faults.get(n + 1).map_or(RIGHT, |(_, (from, _))| *from);
+                        (fitted(&fault.description, *from, next, top + 14.0, "fault-text"))
                     }
                     @for t in time_axis_ticks(Nanos::ZERO, timeline.end, 9) {
                         line.grid x1=(coord(x(timeline, t))) x2=(coord(x(timeline, t))) y1="4" y2=(coord(bottom)) {}

@@ -117,7 +117,7 @@ pub fn jobs_section(run: &TypedRun, timeline: &Timeline) -> Markup {
             path.repeated d=(path(repeated, y + 14.0)) {}
         }
     };
-    let note = html! { "one line for each start; a " span.fail-text { "lower line" } " repeats a job" };
+    let note = html! { "one line for each start; a " span.refused-text { "lower line" } " repeats a job" };
     let (height, gaps) = (TOP + 2.0 * ROW * columns.len() as f64 + AXIS, jobs::gaps(run));
     html! {
         @if let Some(summary) = jobs::summary(run) {

@@ -116,8 +116,8 @@ pub fn section(run: &TypedRun, timeline: &Timeline) -> Markup {
         y += ROW;
     }
     let note = html! {
-        "a line below a bar is a renewal, or a " span.fail-text { "request of another host" } "; a thin dark bar is a "
-        "time without contact"
+        "a line below a bar is a renewal, or a " span.refused-text { "request of another host" } "; a thin dark bar "
+        "is a time without contact"
     };
     html! {
         @if !log.witnesses().is_empty() {

@@ -470,7 +470,7 @@ fn text_capacity(x0: f64, x1: f64) -> usize {
 
 /// Draws text between two x coordinates. If the text is too long, it is shortened. If fewer than four characters fit,
 /// nothing is drawn.
-fn fitted(text: &str, x0: f64, x1: f64, y: f64, class: &str) -> Markup {
+pub(super) fn fitted(text: &str, x0: f64, x1: f64, y: f64, class: &str) -> Markup {
     let capacity = text_capacity(x0, x1);
     html! {
         @if capacity >= 4 { text class=(class) x=(coord(x0 + 4.0)) y=(coord(y)) { (truncate_text(text, capacity)) } }

@@ -1,5 +1,5 @@
 //! Creates the section with the writes that the tap has read: for each kind, one lane for each replica.
-use super::charts::{LEFT, frame, x};
+use super::charts::{LEFT, RIGHT, frame, x};
 use super::lanes::{AXIS, LABEL, ROW, TOP};
 use super::svg::coord;
 use crate::TypedRun;
@@ -15,6 +15,8 @@ const MAX_KINDS: usize = 6;
 const MAX_NOTES: usize = 6;
 /// Height of the strip with the writes that were not accepted.
 const STRIP: f64 = 12.0;
+/// Space between two lanes.
+const GAP: f64 = 4.0;
 /// Each outcome with its word and its CSS class.
 const OUTCOMES: [(WriteOutcome, &str, &str); 3] = [
     (WriteOutcome::Ok, "accepted", "work"),
@@ -77,16 +79,17 @@ pub fn section(run: &TypedRun, timeline: &Timeline) -> Markup {
         y += LABEL + 4.0;
         for host in &replicas {
             lanes.push(html! {
-                text.name x="6" y=(coord(y + 12.0)) { (truncate_text(host.name.as_str(), 8)) }
+                rect.lane x="0" y=(coord(y)) width=(RIGHT) height=(ROW + STRIP - 2.0) {}
+                text.name x="6" y=(coord(y + 17.0)) { (truncate_text(host.name.as_str(), 8)) }
                 @for (outcome, _, class) in OUTCOMES {
                     @if let Some(marks) = own.path(host.name, outcome, y) { path class=(class) d=(marks) {} }
                 }
             });
-            y += ROW + STRIP;
+            y += ROW + STRIP + GAP;
         }
     }
     let note = html! {
-        "a tall line is an accepted write; a lower one was " span.fail-text { "refused" } " or, if dotted, not "
+        "a tall line is an accepted write; a lower one was " span.refused-text { "refused" } " or, if dotted, not "
         "answered; a horizontal line is the time from the request to its answer"
     };
     html! {
