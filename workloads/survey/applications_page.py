@@ -12,7 +12,7 @@ does not count the flags of `init`, or the configuration of the application.
 """
 
 METHOD = """\
-- `init` got at most one hint. For Slurm, Zabbix and ShedLock, it was also told the timeout. The hint must name \
+- `init` got up to two hints: one at the work and, for Slurm, Zabbix and ShedLock, the timeout. The first must name \
 frequent work: for Dagu and kube-controller-manager, a hint at rare work did not suffice.
 - `splitbrain test --seed 1` ran each scenario once, on 2 cores and with the profile `fast-build`. The machine was not \
 always idle, so the times are upper bounds.

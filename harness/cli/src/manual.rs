@@ -55,6 +55,8 @@ pub fn topics() -> Vec<&'static str> {
 
 /// Returns the page of `topic` as text for the terminal.
 pub fn page(topic: &str) -> Option<String> {
+    // This topic is a section of another one.
+    let topic = if topic == "late-writes" { "writes" } else { topic };
     let page = PAGES.iter().find(|(name, _)| *name == topic);
     let markdown = page
         .map(|(_, markdown)| markdown.to_string())
