@@ -6,7 +6,7 @@ use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
 use splitbrain_core::added::AddedEvent;
-use splitbrain_core::{Action, Anomaly, Nanos};
+use splitbrain_core::{Action, Anomaly, FaultKind, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of runs of one job that are read.
@@ -46,7 +46,21 @@ fn stall_before(course: &Course, job: &Job, other: &Job) -> Option<Nanos> {
     is_stalled.then(|| job.from - cut.from)
 }
 
+/// Returns the time at which a trial has paused the worker of `job` inside its lock, before the first line of the job.
+fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
+    let pauses = (course.caught_steps.0.values()).filter(|catch| catch.fault.then == Some(FaultKind::Pause));
+    let mut caught = pauses.filter_map(|catch| catch.caught.as_ref());
+    let (_, at, _) = caught.find(|(host, at, _)| *host == job.host && at.time < job.from)?;
+    let is_next = !(course.jobs.iter()).any(|it| it.host == job.host && (at.time..job.from).contains(&it.from));
+    is_next.then_some(at.time)
+}
+
 fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
+    if let Some(frozen) = frozen_in_lock(course, second).filter(|at| *at + course.share(50) <= first.from) {
+        let late = second.finished.unwrap_or(second.from) - first.from;
+        let clue = Clue::new(Fact::JobOutlivedLock, second.host).beside(first.host, late);
+        return Some(clue.lasting(first.from - frozen).about(&first.key));
+    }
     for (job, other) in [(first, second), (second, first)] {
         if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape.starting_write().is_some()) {
             let clue = Clue::new(Fact::JobWrittenAfterStall, job.host).beside(other.host, Nanos::ZERO);
