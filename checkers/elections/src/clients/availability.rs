@@ -92,7 +92,10 @@ fn judge_outage(state: &State) -> Verdict {
     let mut verdict = match anomalies.is_empty() && !faults.is_empty() {
         true => Verdict::unknown(
             OUTAGE.name,
-            format!("{summary}, but no client tried to write in a part of it: add clients, or increase the rate"),
+            format!(
+                "{summary}, but no client tried to write in a part of it: add clients, or increase the rate; \
+                the key hosts in [deploy.client] keeps them away from the faults of the servers"
+            ),
         ),
         false => Verdict::new(OUTAGE.name, summary, anomalies),
     };
