@@ -7,6 +7,7 @@ mod calendar;
 mod candidate;
 mod clients;
 mod conform;
+mod controls;
 mod corpus;
 mod databases;
 mod definitions;
