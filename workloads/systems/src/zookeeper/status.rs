@@ -2,7 +2,11 @@
 //!
 //! ZooKeeper 3.6 and later store a hash of the data tree after every 128th transaction. To get a current hash, the
 //! client first commits up to 128 transactions that change no data.
-use anyhow::{Context, Result};
+//!
+//! A follower that has received a snapshot applies older transactions to it again, and stores hashes meanwhile. These
+//! describe no state that a client can see, and differ from those of the other servers.
+use anyhow::{Context, Result, anyhow};
+use futures::future::join_all;
 use splitbrain_core::Name;
 use splitbrain_frame::replicas::ReplicaDigests;
 use std::net::SocketAddr;
@@ -23,6 +27,9 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 /// Time for a session and all its transactions. The hashes also count if they arrive after the operation's timeout.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The hashes that a server has stored, each after its zxid. The newest is the last.
+type Hashes = Vec<(u64, u64)>;
+
 /// Returns the mode of the server, for example `leader`. Returns `None` if the server does not accept clients.
 pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
     let reply = request(server, "srvr")
@@ -37,14 +44,34 @@ pub(super) async fn mode(server: SocketAddr) -> Result<Option<String>> {
 /// Reads from each server the newest hash of the data tree, and the zxid at which the hash was computed.
 pub(super) async fn read_states(servers: Vec<(Name, SocketAddr)>) -> ReplicaDigests {
     let addresses = Vec::from_iter(servers.iter().map(|(_, address)| *address));
-    if let Err(error) = within(COMMIT_TIMEOUT, create_hash(&addresses)).await {
-        return vec![(servers[0].0, Err(error))];
-    }
+    let mut before = read_hashes(&addresses).await;
     let mut states = Vec::new();
-    for (name, address) in servers {
-        states.push((name, within(TIMEOUT, newest_hash(address)).await));
+    // A server that has just started, or has received a snapshot, needs the second attempt.
+    for _ in 0..2 {
+        let floor = match within(COMMIT_TIMEOUT, create_hash(&addresses)).await {
+            Ok(floor) => floor,
+            Err(error) => return vec![(servers[0].0, Err(error))],
+        };
+        let after = read_hashes(&addresses).await;
+        states = Vec::from_iter((before.iter().zip(&after)).map(|(before, after)| match after {
+            Ok(after) => settled_hash(before.as_deref().unwrap_or_default(), floor, after),
+            Err(error) => Err(anyhow!("{error:#}")),
+        }));
+        if (states.iter().zip(&after)).all(|(state, hashes)| state.is_ok() || hashes.is_err()) {
+            break;
+        }
+        before = after;
     }
-    states
+    servers.iter().map(|(name, _)| *name).zip(states).collect()
+}
+
+/// Returns the newest hash of a server, unless it may stem from the time in which the server caught up. `floor` is the
+/// newest hashed zxid of all servers, and was read between `before` and `after`.
+fn settled_hash(before: &[(u64, u64)], floor: u64, after: &[(u64, u64)]) -> Result<(u64, u64)> {
+    // A snapshot empties the list.
+    let has_kept_its_tree = before.last().is_some_and(|hash| after.contains(hash));
+    let newest = after.last().filter(|(zxid, _)| has_kept_its_tree && *zxid > floor);
+    newest.copied().context("the server is still catching up")
 }
 
 /// Commits a transaction that changes no data.
@@ -59,9 +86,11 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T>>) ->
     timeout(limit, request).await?
 }
 
-/// Commits until a server has a new hash. Requests that overlap thus share the work.
-async fn create_hash(servers: &[SocketAddr]) -> Result<()> {
-    let before = last_hashed_zxid(servers).await;
+/// Commits until a server has a new hash. Requests that overlap thus share the work. Returns the highest zxid that had
+/// a hash before, or 0.
+async fn create_hash(servers: &[SocketAddr]) -> Result<u64> {
+    let before = read_hashes(servers).await;
+    let (floor, all_answer) = (last_hashed_zxid(&before), before.iter().all(Result::is_ok));
     let client = Client::connect(&Vec::from_iter(servers.iter().map(SocketAddr::to_string)).join(",")).await?;
     for _ in 0..HASH_INTERVAL / BATCH {
         let mut commits = JoinSet::new();
@@ -69,35 +98,29 @@ async fn create_hash(servers: &[SocketAddr]) -> Result<()> {
             commits.spawn_local(commit_empty(client.clone()));
         }
         commits.join_all().await.into_iter().collect::<Result<()>>()?;
-        if before.is_some() && last_hashed_zxid(&servers[..1]).await > before {
+        if all_answer && last_hashed_zxid(&read_hashes(&servers[..1]).await) > floor {
             break;
         }
     }
-    Ok(())
+    Ok(floor)
 }
 
-/// Returns the highest zxid for which a server has a hash, or 0. Returns `None` unless all servers answer.
-async fn last_hashed_zxid(servers: &[SocketAddr]) -> Option<u64> {
-    let mut last = 0;
-    for server in servers {
-        let reply = timeout(TIMEOUT, request(*server, "hash")).await.ok()?.ok()?;
-        if !reply.trim().is_empty() {
-            last = last.max(parse_newest_hash(&reply).ok()?.0);
-        }
-    }
-    Some(last)
+fn last_hashed_zxid(servers: &[Result<Hashes>]) -> u64 {
+    let newest = servers.iter().flatten().filter_map(|hashes| hashes.last());
+    newest.map(|(zxid, _)| *zxid).max().unwrap_or(0)
 }
 
-async fn newest_hash(server: SocketAddr) -> Result<(u64, u64)> {
-    parse_newest_hash(&request(server, "hash").await?)
+async fn read_hashes(servers: &[SocketAddr]) -> Vec<Result<Hashes>> {
+    let read = async |server: &SocketAddr| parse_hashes(&timeout(TIMEOUT, request(*server, "hash")).await??);
+    join_all(servers.iter().map(read)).await
 }
 
-fn parse_newest_hash(reply: &str) -> Result<(u64, u64)> {
-    let last = reply.lines().last().unwrap_or_default();
-    let (zxid, hash) = last
-        .split_once(": ")
-        .with_context(|| format!("the reply contains no hash: {last}"))?;
-    Ok((u64::from_str_radix(zxid, 16)?, hash.parse::<i64>()? as u64))
+fn parse_hashes(reply: &str) -> Result<Hashes> {
+    let parse = |line: &str| {
+        let (zxid, hash) = (line.split_once(": ")).with_context(|| format!("the reply contains no hash: {line}"))?;
+        Ok((u64::from_str_radix(zxid, 16)?, hash.parse::<i64>()? as u64))
+    };
+    reply.trim().lines().map(parse).collect()
 }
 
 async fn request(server: SocketAddr, command: &str) -> std::io::Result<String> {
@@ -106,4 +129,30 @@ async fn request(server: SocketAddr, command: &str) -> std::io::Result<String> {
     let mut reply = Vec::new();
     stream.take(MAX_REPLY).read_to_end(&mut reply).await?;
     Ok(String::from_utf8_lossy(&reply).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settled(before: &str, floor: u64, after: &str) -> Option<(u64, u64)> {
+        let [before, after] = [before, after].map(|reply| parse_hashes(reply).unwrap_or_default());
+        settled_hash(&before, floor, &after).ok()
+    }
+
+    #[test]
+    fn a_new_hash_of_a_server_that_kept_its_tree_counts() {
+        assert_eq!(settled("80: 1\n", 0x80, "80: 1\n100: 2\n"), Some((0x100, 2)));
+    }
+
+    /// The follower got the snapshot 0x50000020f, and then the transactions from 0x5000001fe on.
+    #[test]
+    fn a_hash_from_the_replay_over_a_snapshot_does_not_count() {
+        let replayed = "500000200: 3839698470\n";
+        let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+        for before in [not_serving, "", "400000d80: 7151937585\n"] {
+            assert_eq!(settled(before, 0x5_0000_0180, replayed), None, "{before}");
+        }
+        assert_eq!(settled(replayed, 0x5_0000_0200, replayed), None);
+    }
 }
