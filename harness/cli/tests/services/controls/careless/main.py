@@ -39,7 +39,10 @@ def observe():
 
 
 def answer(request):
-    """A write is denied although it was sent, ids fall, each cas succeeds, and the lock stays in its first reign."""
+    """A write is denied although it was sent, ids fall, and the lock stays in its first reign.
+
+    Each read finds the register empty, and each cas succeeds, also one that then expects an empty register.
+    """
     match request["op"]:
         case "observe":
             return {"ok": observe()}
@@ -51,6 +54,8 @@ def answer(request):
             return {"ok": {"value": 1000 - observations // 10}}
         case "acquire" if reign:
             return {"ok": {"reign": 1, "token": 5}}
+        case "get" if token:
+            return {"ok": {"value": None}}
         case "cas" | "set" if token:
             return {"ok": {}}
     return {"fail": {"reason": "not-leader"}}
