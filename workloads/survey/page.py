@@ -17,6 +17,9 @@ the value is that of its own example. With a plain lock, the program decides whe
 row judges the library and this program together.
 - `splitbrain init` wrote the plan, and `splitbrain test --seed 1` ran each \
 [scenario](../reference/scenarios.md) once, on three replicas. A row that survived once can fail with other timing.
+- An *unconfirmed* row had a finding at [a higher speed](../guides/speed.md#findings), and was not repeated.
+- *Steps* counts the trials that [disturb one request](../reference/steps.md). `test` runs only the most promising \
+ones, and skips a situation that has a violation without any disturbance.
 - The judgements are model-labelled: a language model compared the logs of the failing rows with the source of the \
 library. No maintainer has confirmed them. A *bug* contradicts what the library documents or evidently intends. A \
 *limit* follows from its design or its defaults. *Unknown* means that the evidence does not decide.
@@ -67,7 +70,8 @@ def failing(library: Library) -> list[str]:
 
 
 def without_cause(library: Library) -> list[str]:
-    explained = {row for cause in card(library)["causes"] if cause["kind"] != "advice" for row in cause["rows"]}
+    causes = [cause for cause in card(library)["causes"] if cause["kind"] != "advice"]
+    explained = {row for cause in causes for row in cause["rows"] + cause.get("possible-in", [])}
     return [row for row in failing(library) if row not in explained]
 
 
@@ -81,9 +85,15 @@ def seconds(value: float | None) -> str:
     return "" if value is None else f"{value:.1f} s"
 
 
+def survived(counts: dict[str, int]) -> str:
+    total = sum(count for result, count in counts.items() if result != "not-run")
+    undecided = "".join(f", {counts[result]} {result}" for result in ("unconfirmed", "unknown") if counts.get(result))
+    return f"{counts.get('survived', 0)} of {total}{undecided}" if total else ""
+
+
 def overview(library: Library) -> list[str]:
     about, scores = library.about, card(library)
-    counts = {result: len(rows) for result, rows in scores["rows"].items() if result != "not-run"}
+    counts = {result: sum(not row.startswith("steps/") for row in rows) for result, rows in scores["rows"].items()}
     causes = []
     for cause in scores["causes"]:
         if cause["kind"] != "advice":
@@ -92,11 +102,11 @@ def overview(library: Library) -> list[str]:
     if rows := without_cause(library):
         is_bug = any(it["is"] == "bug" for row in rows for it in judgements_of(library, row))
         causes.append(f"**{len(rows)} without a cause**" if is_bug else f"{len(rows)} without a cause")
-    unknown = f", {counts['unknown']} unknown" if "unknown" in counts else ""
     return [
         f"{anchor(library)} {about['version']}",
         f"{about['language']}, {about['server']}",
-        f"{counts.get('survived', 0)} of {sum(counts.values())}{unknown}",
+        survived(counts),
+        survived(scores.get("trials", {})),
         seconds(scores["failover"].get("leader-crashes", scores["outage"].get("leader-crashes"))),
         seconds(scores["margin"].get("leader-is-isolated")),
         ", ".join(causes),
@@ -195,7 +205,7 @@ def generate(everything: list[Library]) -> str:
         violated = sum("violation" in card(library)["rows"] for library in libraries)
         buggy = sum(any(it["is"] == "bug" for it in library.judgements) for library in libraries)
         new = sum(any(it["is"] == "bug" and not links(it, EARLIER) for it in one.judgements) for one in libraries)
-        headings = ["library", "language, server", "rows survived", "failover", "margin", "causes"]
+        headings = ["library", "language, server", "rows survived", "steps survived", "failover", "margin", "causes"]
         parts += [
             wrap(
                 f"The survey ran the [scorecard](../reference/scenarios.md) against {len(libraries)} libraries, nearly "

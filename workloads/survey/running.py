@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import subprocess
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
@@ -12,7 +13,7 @@ from statistics import median
 from libraries import PLAN, RESULT, Library, SurveyError, Table, edited
 from timing import timed
 
-RESULTS = ("violation", "hazard", "unknown", "survived", "not-run")
+RESULTS = ("violation", "hazard", "unconfirmed", "unknown", "survived", "not-run")
 # The file marks a folder that the survey may replace. After a build, it has the fingerprint of the sources.
 MARK = ".survey"
 
@@ -98,19 +99,31 @@ def step(name: str, title: str, command: list[str], folder: Path, codes: tuple[i
     return times
 
 
+def result_of(row: Table) -> str:
+    """`test` does not repeat a hazard at real speed once it has confirmed a violation."""
+    return "unconfirmed" if row["result"] == "unknown" and row.get("unconfirmed") else str(row["result"])
+
+
 def summarize(scorecard: Table) -> Table:
     """Keeps the names and the figures of a scorecard. Its texts and commands can contain local paths."""
-    rows, causes = scorecard["rows"], scorecard.get("causes", [])
-    by_result = {result: [row["scenario"] for row in rows if row["result"] == result] for result in RESULTS}
+    rows, causes = [row for row in scorecard["rows"] if row["scenario"] != "steps"], scorecard.get("causes", [])
+    by_result = {result: [row["scenario"] for row in rows if result_of(row) == result] for result in RESULTS}
+    trials = Counter(trial["result"] for trial in scorecard.get("steps", {}).get("trials", []))
     speeds = [row.get("speed", 1) for row in rows if row["runs"]]
 
     def figures(key: str) -> Table:
         return {row["scenario"]: round(max(row[key]), 1) for row in rows if row[key]}
 
+    def with_possible_rows(cause: Table) -> Table:
+        possible = [it for it in scorecard.get("possible_causes", []) if cause["name"] in it["names"]]
+        kept = {key: cause.get(key, []) for key in ("name", "kind", "rows")}
+        return kept | {"possible-in": [row for it in possible for row in it["rows"]]}
+
     return {
         "speed": round(median(speeds or [1])),
-        "causes": [{key: cause.get(key, []) for key in ("name", "kind", "rows")} for cause in causes],
+        "causes": [with_possible_rows(cause) for cause in causes],
         "rows": {result: names for result, names in by_result.items() if names},
+        "trials": {result: trials[result] for result in RESULTS if trials[result]},
         "anomalies": {row["scenario"]: row["anomalies"] for row in rows if row["result"] in ("violation", "hazard")},
         "failover": figures("failovers"),
         "outage": figures("outages"),
