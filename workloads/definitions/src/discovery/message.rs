@@ -19,11 +19,11 @@ static NOISE_NAME: LazyLock<Regex> = LazyLock::new(|| {
 static MESSAGE_NAME: LazyLock<Regex> = LazyLock::new(|| regex("(?i)^@?(msg|message|event|text|log)$"));
 /// A message of one word in logfmt, which further fields follow.
 static BARE_MESSAGE: LazyLock<Regex> = LazyLock::new(|| regex(r"((?:^|\s)(?:msg|event)=)([\w.-]+) "));
-/// Levels, parts of dates, source files and Java classes.
+/// Levels, threads, parts of dates, source files and Java classes.
 static NOISE: LazyLock<Regex> = LazyLock::new(|| {
     regex(concat!(
         r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|WARNING|ERROR|FATAL|CRITICAL|LOG|UTC|GMT)\b",
-        r"|\[(?i:debug|info|warn\w*|error)\]",
+        r"|\[(?i:debug|info|warn\w*|error|[^\[\]]*\bthread[ #-]+\d[^\[\]]*)\]",
         r"|\b((Mon|Tue|Wed|Thu|Fri|Sat|Sun),? +)?(\d+ )?(Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec) +\d+",
         r"|[\w/.-]+\.(go|py|rs|js|ts|java|kt|rb|c|cc|cpp|ex|php|cs)\b(:\d+)?|\b([a-z]+\.){2,}[A-Z][\w$]*",
     ))
@@ -74,6 +74,10 @@ mod tests {
             ),
             (r#"time=noon level=info msg="é won" role=a"#, "é won role=a"),
             ("Tue Dec 29 INFO leader_election.py:12 org.acme.LeaderLatch won", "won"),
+            (
+                "[Camel (camel-1) thread #2 - timer://a] INFO won [shard a]",
+                "won [shard a]",
+            ),
         ] {
             let message = message(line);
             assert_eq!(message.len(), line.len());

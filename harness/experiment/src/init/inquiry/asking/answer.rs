@@ -205,6 +205,8 @@ pub(super) fn with_work(
         .filter(|_| is_job || signal.lock.is_none())
         .filter(can_block);
     let longest = leases.filter_map(|it| it.ttl).filter(|it| *it <= MAX_LEASE).max();
+    // The other workers of a pool go on at once, unless the fault has hit the holder of a lock.
+    let longest = longest.or((is_job && kept.is_none() && own.is_pooled()).then_some(ways::USUAL_TIMEOUT));
     let has_rhythm = own.behaviour != Behaviour::Passing && (is_job || kept.is_none());
     let period = Some(own.period).filter(|it| *it > Nanos::secs(1) && has_rhythm);
     finding.least_timeout = base.least_timeout.max(longest.max(period).map(whole_seconds));

@@ -162,8 +162,10 @@ impl Outcome<'_> {
         let (scene, best, told) = (self.scene, base.proven.first(), &self.setting.told);
         let is_usable = |own: &&Activity| {
             let capture = capture(own.proposed_value(self.all, scene));
-            let is_tested = own.behaviour != Behaviour::Alone || (best.is_none() && own.stopped_by(scene).is_some());
             let fits = best.is_some_and(|it| belongs_to(it, own, capture, scene));
+            // Without a failover, the work can only show that it ends with its leader.
+            let is_alone = best.is_none() || (fits && base.failovers.is_empty());
+            let is_tested = own.behaviour != Behaviour::Alone || (is_alone && own.stopped_by(scene).is_some());
             // Without an election, correct turns look like two leaders.
             let needs_election = capture == Capture::Nothing && own.wins_each_turn(scene);
             let is_fixed = needs_election

@@ -3,9 +3,38 @@
 //! The program can have a bug. What has occurred twice therefore comes first, and what cannot occur twice comes late.
 use super::activity::{Activity, Behaviour, READS};
 use super::scene::{Scene, family};
+use super::tracks::Sample;
 use super::ways::takes_turns;
 use splitbrain_definitions::discovery::words;
 use std::collections::BTreeSet;
+
+/// Number of jobs that are compared between two activities.
+const COMPARED: usize = 5;
+
+/// Returns `true` if a later line names the same jobs. `own` then creates or begins a job, or counts its attempts. A
+/// correct program repeats these after a crash. A line that says "finished" ends a job instead of replacing its start.
+fn is_attempt(own: &Activity, all: &[Activity]) -> bool {
+    let is_result = |it: &&Activity| {
+        let pattern = it.track.regex.as_str();
+        let is_other = words::names_end(pattern) || words::is_about_election(pattern);
+        it.id != own.id
+            && it.track.is_line
+            && !it.track.is_variant
+            && it.behaviour == own.behaviour
+            && it.is_convincing()
+            && !is_other
+    };
+    let is_weak = own.track.is_line || own.track.example().starts_with("INCR ");
+    let Some(jobs) = own.values.first().filter(|_| is_weak && own.is_pooled()) else {
+        return false;
+    };
+    let follows = |&(later, value): &(&Sample, &str)| {
+        let start = jobs.seen.iter().find(|it| it.1 == value);
+        start.is_some_and(|(start, _)| !own.track.is_line || start.time < later.time)
+    };
+    let mut results = all.iter().filter(is_result).filter_map(|it| it.values.first());
+    results.any(|it| it.seen.iter().take(COMPARED).all(follows))
+}
 
 /// Returns all activities, the best one first.
 pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
@@ -27,6 +56,7 @@ pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
     for position in 0..all.len() {
         all[position].is_turn = takes_turns(&all[position], &all, scene);
     }
+    let attempts = BTreeSet::from_iter(all.iter().filter(|it| is_attempt(it, &all)).map(|it| it.id));
     all.sort_by_cached_key(|it| {
         let (track, example) = (it.track, it.track.example());
         let tier = match it.behaviour {
@@ -37,6 +67,7 @@ pub(super) fn ranked(scene: Scene<'_>) -> Vec<Activity<'_>> {
         };
         let source = (
             !track.is_line && READS.is_match(example),
+            attempts.contains(&it.id),
             track.is_line,
             track.is_variant,
         );

@@ -13,7 +13,7 @@ use splitbrain_core::added::{DONE_LINE, StepEvent, WorkShape};
 use splitbrain_core::{Name, Nanos};
 
 /// Failure timeout of a lock whose server states no lease.
-const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
+pub(super) const USUAL_TIMEOUT: Nanos = Nanos::secs(10);
 /// Turns with longer gaps are seen too seldom to show that the replicas alternate.
 pub(super) const RARE: Nanos = Nanos::secs(5);
 /// The gaps of faster turns depend on the load of the machine.
