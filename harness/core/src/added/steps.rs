@@ -133,12 +133,17 @@ pub struct StepEvent {
 impl StepEvent {
     /// Returns the key, table or path: the first word after the command that is no keyword.
     pub fn object(&self) -> &str {
-        let is_keyword = |word: &&str| ["FROM", "INTO", "of", "INSERT", "UPDATE", "DELETE"].contains(word);
-        self.step
-            .split(' ')
-            .skip(1)
-            .find(|it| !is_keyword(it))
-            .unwrap_or_default()
+        let is_keyword = |word: &&str| ["FROM", "INTO", "INSERT", "UPDATE", "DELETE"].contains(word);
+        self.words().skip(1).find(|it| !is_keyword(it)).unwrap_or_default()
+    }
+
+    /// Returns the command, or for a commit that of its last change.
+    pub fn command(&self) -> &str {
+        self.words().next().unwrap_or_default()
+    }
+
+    fn words(&self) -> impl Iterator<Item = &str> {
+        self.step.split(' ').skip(if self.is_commit() { 2 } else { 0 })
     }
 
     /// Returns `true` for a commit, which is named after the last change of its transaction.

@@ -111,6 +111,9 @@ pub(super) struct Cause {
     /// Whether the step-down of an old leader rules the cause out for its run.
     #[serde(default)]
     pub never_steps_down: bool,
+    /// Whether each run shows the cause, whatever harm it has. The other harm of such a run stays open.
+    #[serde(default)]
+    pub is_latent: bool,
     #[serde(rename = "rule")]
     pub rules: Vec<Rule>,
 }

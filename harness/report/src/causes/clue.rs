@@ -111,6 +111,10 @@ pub(crate) enum Fact {
     JobTakenByClock,
     /// A job ran again after the servers had lost their locks.
     JobLockLost,
+    /// Two hosts issued one serial number at nearly the same time, and the wall clock of one was ahead.
+    NumberTakenByClock,
+    /// The serial numbers began again after the kill of a server.
+    NumbersRestarted,
     /// A job ran again after a fault, which may have come after its end.
     JobRepeatedAfterFault,
     /// A replica wrote for the job of another one, after it had waited for its server for more than a lease.

@@ -31,6 +31,8 @@ pub(super) struct Reign {
 /// A fault, for the time in which it certainly acted.
 pub(super) struct Fault {
     pub id: u32,
+    /// The fault can have acted from this time on.
+    requested: Nanos,
     pub from: Nanos,
     pub to: Nanos,
     pub action: Action,
@@ -198,6 +200,7 @@ impl<'a> Course<'a> {
             Some(fault) => fault.to = to,
             None => self.faults.push(Fault {
                 id: step.fault,
+                requested: periods.of(step.fault).possible().map_or(from, |(at, _)| at),
                 from,
                 to,
                 action: step.action.clone(),
@@ -286,6 +289,11 @@ impl<'a> Course<'a> {
     pub fn hits(&self, host: Name, from: Nanos, to: Nanos) -> Vec<(Effect, &Fault)> {
         let active = self.faults.iter().filter(|fault| fault.from <= to && from <= fault.to);
         Vec::from_iter(active.filter_map(|fault| Some((self.effect(fault, host)?, fault))))
+    }
+
+    /// Returns `true` if no fault can have acted up to `time`.
+    pub fn is_calm_until(&self, time: Nanos) -> bool {
+        self.faults.iter().all(|fault| fault.requested > time)
     }
 
     /// Returns `true` if `fault` cuts `host` off from each of the other hosts in `peers`.

@@ -81,7 +81,7 @@ pub fn diagnose(runs: &[(&str, &Reading)]) -> Explanation {
         causes.push(cause.describe(rule, remedy, clue, runs[run].1, rows));
         if cause.kind == CauseKind::Mistake {
             shown.push(cause);
-            explained.extend(own);
+            explained.extend(own.into_iter().filter(|_| !cause.is_latent));
         }
     }
     free.retain(|(run, clue)| clue.is_harm && !explained.contains(run));

@@ -22,6 +22,7 @@ mod overlaps;
 mod repetitions;
 mod requests;
 mod sequence;
+mod serial_numbers;
 mod sketch;
 mod steps;
 mod terms;

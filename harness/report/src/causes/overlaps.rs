@@ -339,7 +339,7 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
 fn undisturbed(course: &Course, old: &Reign, new: &Reign) -> Option<(Fact, Nanos)> {
     let (held, since) = (new.from - old.from, new.from - course.share(75));
     let is_one_lease = course.share(80) <= held && held <= course.share(150);
-    if course.faults.iter().all(|fault| fault.from > new.from) {
+    if course.is_calm_until(new.from) {
         return Some((
             if is_one_lease {
                 Fact::OutlivedLease

@@ -5,12 +5,14 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
-use splitbrain_core::added::AddedEvent;
+use super::serial_numbers;
+use splitbrain_core::added::{AddedEvent, StepEvent};
 use splitbrain_core::{Action, Anomaly, FaultKind, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of runs of one job that are read.
 const MAX_RUNS: usize = 8;
+const RESULTS: &str = "finished completed done succeeded built sent wrote paid issued posted charged processed";
 
 /// Returns one clue for each repetition of the job whose line or rows are the evidence of an anomaly. If the program
 /// has a leader, the reigns tell more than the jobs.
@@ -55,11 +57,31 @@ fn frozen_in_lock(course: &Course, job: &Job) -> Option<Nanos> {
     is_next.then_some(at.time)
 }
 
+/// Returns how long the worker of `first` had a key in Redis, if that of `second` has set it only after its deletion.
+fn deleted_claim(course: &Course, first: &Job, second: &Job) -> Option<Nanos> {
+    let (own, other) = (course.steps.get(&first.host)?, course.steps.get(&second.host)?);
+    let is_claim = |it: &StepEvent, job: &Job, key: &str| {
+        let is_near = (job.from - SLACK..=job.from).contains(&it.sent);
+        is_near && it.object() == key && it.command().starts_with("SET") && it.may_change()
+    };
+    let mut ends =
+        (own.iter()).filter(|it| it.command() == "DEL" && (first.from - SLACK..second.from).contains(&it.sent));
+    let lasted = ends.find_map(|end| {
+        let begin = (own.iter()).rfind(|it| it.sent < end.sent && is_claim(it, first, end.object()))?;
+        let next = other.iter().rfind(|it| is_claim(it, second, end.object()))?;
+        (end.ended < next.sent).then(|| end.sent - begin.sent)
+    });
+    lasted.filter(|_| first.host != second.host && !has_race_before(course, second.from))
+}
+
 fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     if let Some(frozen) = frozen_in_lock(course, second).filter(|at| *at + course.share(50) <= first.from) {
         let late = second.finished.unwrap_or(second.from) - first.from;
         let clue = Clue::new(Fact::JobOutlivedLock, second.host).beside(first.host, late);
         return Some(clue.lasting(first.from - frozen).about(&first.key));
+    }
+    if let Some(clue) = serial_numbers::clue(course, first, second) {
+        return Some(clue);
     }
     for (job, other) in [(first, second), (second, first)] {
         if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape.starting_write().is_some()) {
@@ -83,9 +105,11 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
             fact,
             None | Some(Fact::JobRepeatedLate | Fact::JobsRanEverywhere | Fact::JobTakenAtOnce | Fact::KeptWriting)
         );
-    let (fact, time) = match grants::job_lock(course, first, second).filter(|_| is_calm) {
+    let lock = grants::job_lock(course, first, second).or_else(|| deleted_claim(course, first, second));
+    let has_timers = serial_numbers::may_be_ticks(course);
+    let (fact, time) = match lock.filter(|_| is_calm && has_timers) {
         Some(lasted) => (Fact::JobLockEnded, lasted),
-        None => (fact?, gap),
+        None => (fact.filter(|it| has_timers || *it != Fact::JobRepeatedLate)?, gap),
     };
     let late = first.finished.unwrap_or_default() - second.from;
     Some(
@@ -136,7 +160,7 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
         return (first.host != second.host).then_some(Fact::JobRanAtEachStart);
     } else if is_race(course, first, second) {
         return Some(Fact::JobTakenAtOnce);
-    } else if course.faults.iter().all(|fault| fault.from > second.from) {
+    } else if course.is_calm_until(second.from) {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
             true => Some(Fact::OutlivedLease),
@@ -218,6 +242,14 @@ fn while_running(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &F
     })
 }
 
+/// Returns `true` if the words of the line `job` say that the work is done. No later fault has then interrupted it.
+fn logs_only_results(course: &Course) -> bool {
+    let signal = course.plan.deploy.judged_signal().filter(|it| it.finished.is_none());
+    let pattern = signal.and_then(|it| it.job.as_deref()).unwrap_or_default();
+    let is_result = |word: &str| RESULTS.split(' ').any(|it| word.eq_ignore_ascii_case(it));
+    pattern.split(|it: char| !it.is_alphabetic()).any(is_result)
+}
+
 /// Explains the repetition of a job that a fault has broken off, or that had ended.
 fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault)]) -> Option<Fact> {
     let has = |wanted: fn(Effect) -> bool| {
@@ -234,6 +266,7 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
     };
     let is_isolated = matches!(hits, [(Effect::Silence, fault)] if course.effect(fault, second.host).is_none());
     Some(match () {
+        () if logs_only_results(course) => Fact::JobRepeatedAfterFault,
         () if has(|it| it == Effect::Killed) => Fact::JobInterrupted,
         // A paused worker keeps its lock for a while.
         () if has(|it| it == Effect::Paused) && second.from - first.from >= course.share(50) => Fact::JobInterrupted,

@@ -283,6 +283,8 @@ impl Sequence {
         const ROW: usize = 30;
         const SERVER: usize = 340;
         let (replicas, lanes) = (self.replicas(), [70, 610, 680]);
+        // A long name must fit between its replica and the server.
+        let squeezed = |text: &str| (text.chars().count() > 30).then_some(250);
         let height = ROW * (self.rows().count() + 1) + 10;
         html! {
             svg.sequence viewBox={ "0 0 800 " (height) } role="img" aria-label="Order of the requests" {
@@ -302,7 +304,8 @@ impl Sequence {
                         g.disturbed[message.is_disturbed] {
                             line x1=(x) x2=(SERVER) y1=(y) y2=(y) {}
                             path d={ "M" (SERVER) " " (y) "l" (back) " -4v8z" } {}
-                            text x=(usize::midpoint(x, SERVER)) y=(y - 5) text-anchor="middle" { (text) }
+                            text x=(usize::midpoint(x, SERVER)) y=(y - 5) text-anchor="middle"
+                                textLength=[squeezed(&text)] lengthAdjust="spacingAndGlyphs" { (text) }
                             text.answer x=(SERVER) dx=(-back) y=(y + 4) text-anchor=(anchor) { (answer) }
                         }
                     }

@@ -32,6 +32,12 @@ fn kept_lock<'a>(course: &'a Course, host: Name, request: &StepEvent, anomaly: &
     changes.rfind(|it| asked.contains(it.object()))
 }
 
+/// Returns `true` if the object of `request` can decide who leads: some replica has read it, or was refused on it.
+fn is_contested(course: &Course, request: &StepEvent) -> bool {
+    let mut all = course.steps.values().flatten();
+    all.any(|it| it.object() == request.object() && !it.may_change())
+}
+
 /// Returns the change that has followed such a request at an earlier time.
 fn missing_change<'a>(course: &'a Course, request: &StepEvent) -> Option<&'a StepEvent> {
     let pairs = course.steps.values().flat_map(|own| own.windows(2));
@@ -83,6 +89,11 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
     let claims = !course.plan.shape.has_leaders() || reigns.any(|it| it.gave_up.unwrap_or(it.ended) > released);
     // Replicas that fail at each start do not wait for a lock. They refuse what the crash has left.
     let keep_failing = course.starts.iter().any(|(_, start)| *start >= middle(anomaly));
+    // Such as a heartbeat. Its sender has waited as in any silence.
+    let is_beside_lock = course.plan.shape.has_leaders()
+        && !request.is_work
+        && before.is_some_and(|it| it.object() != request.object())
+        && !is_contested(course, request);
     let fact = match catch.fault.disturbance {
         _ if lock.is_some() && !keep_failing && !super::grants::all_expire(course) => Fact::CrashedInLock,
         _ if catch.fault.then.is_some() => return None,
@@ -91,6 +102,7 @@ fn of_catch(course: &Course, catch: &StepCatch, anomaly: &Anomaly) -> Option<Clu
         _ if !follows || is_refused || rival.is_none() || (is_own && catch.is_held_work(course.lease)) => return None,
         Disturbance::LateAnswer if is_own && request.reads => Fact::ActedOnOldRead,
         Disturbance::LateAnswer if is_own && claims => Fact::ActedOnLateAnswer,
+        Disturbance::LateRequest if is_beside_lock => return None,
         Disturbance::LateRequest if earlier?.reads && !request.reads => Fact::ActedOnOldCheck,
         Disturbance::LateRequest if !request.reads => Fact::CameAfterRival,
         _ => return None,

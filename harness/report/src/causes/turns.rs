@@ -40,7 +40,7 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     let [a, b] = anomaly.hosts[..] else { return None };
     let clue = |fact, host, other| Clue::new(fact, host).beside(other, Nanos::ZERO);
     let time = anomaly.to - anomaly.from;
-    if course.faults.iter().all(|fault| fault.from > anomaly.to) {
+    if course.is_calm_until(anomaly.to) {
         let fact = match time < course.share(80) {
             true => Fact::TurnsOverlappedInCalm,
             false => Fact::TurnLongerThanLease,

@@ -286,7 +286,9 @@ impl Scorecard {
         ));
         causes.sort_by_key(|cause| {
             let worst = self.rows_of(cause).map(|row| (row.fails, row.seen())).max();
-            (cause.kind == CauseKind::Advice, Reverse(worst), cause.kind)
+            // An ordinary incident is more likely than the fault of one request.
+            let needs_step = cause.rows.iter().all(|row| row.starts_with("steps/"));
+            (cause.kind == CauseKind::Advice, Reverse(worst), cause.kind, needs_step)
         });
         (self.causes, self.doubts) = (causes, doubts);
     }
