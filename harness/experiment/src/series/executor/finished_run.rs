@@ -74,6 +74,10 @@ pub struct FinishedRun {
     pub before_faults: Vec<FindingKind>,
     /// The steps that the replicas have taken.
     pub steps: Learned,
+    /// The row of a scorecard that the run is for. It is empty for a run of several rows, or of none.
+    pub scenario: String,
+    /// Whether this is the row without faults.
+    pub is_calm: bool,
 }
 
 impl FinishedRun {
@@ -129,6 +133,8 @@ impl FinishedRun {
             remarks: Vec::new(),
             before_faults: Vec::new(),
             steps: Learned::default(),
+            scenario: String::new(),
+            is_calm: false,
             effects: BTreeMap::new(),
             crashes: Vec::new(),
             folder: None,
@@ -229,6 +235,8 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         validity_without_idle_kinds,
         reading,
         steps: judged.view(Learned::of),
+        scenario: String::new(),
+        is_calm: false,
         speed: judged.view(|_, events| SpeedLog::of(events)),
         unconfirmed: Vec::new(),
         was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),

@@ -1,12 +1,13 @@
 //! Executes the runs of a search at speed, and knows which findings are proven at real speed.
 //!
 //! To the system, speed is a slow machine, on which a correct program can miss its own timers. A kind of finding
-//! that slowness can explain therefore counts only after a fresh cluster has shown it at real speed. One such run
-//! proves the kind for the whole search, and other runs with this kind wait for it. The repetition ends as soon as its
-//! history has the proof.
+//! that slowness can explain therefore counts only after a fresh cluster has shown it at real speed. The other
+//! runs for which this proof counts wait for it (see `proven`). The repetition ends as soon as its history has the
+//! proof.
 //!
 //! One repetition serves all kinds of its run, and runs with different causes are repeated at the same time.
 use super::confirmation::Confirmed;
+use super::proven::{Claim, Proven, Reason};
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::series::executor::{FinishedRun, Interest, Viewer};
@@ -24,13 +25,12 @@ const RIVAL_PROOFS: usize = 3;
 /// Executes a plan on a fresh cluster. Returns `None` if the search has no time left.
 pub type Fresh<'a> = &'a dyn Fn(&Plan, Option<Viewer>) -> Option<FinishedRun>;
 
-#[derive(Default)]
 struct Kinds {
-    proven: BTreeSet<FindingKind>,
-    /// The kinds that a repetition has shown again, each with the causes of the repeated run.
-    repeated: BTreeSet<(FindingKind, Vec<String>)>,
+    proven: Proven,
+    /// The kinds that a repetition has shown again, each with the reason of the repeated run.
+    repeated: BTreeSet<Claim>,
     /// The same for the kinds that the repetitions are trying to show, once for each repetition.
-    pending: Vec<(FindingKind, Vec<String>)>,
+    pending: Vec<Claim>,
     /// The kinds that a repetition has failed to show.
     missed: BTreeSet<FindingKind>,
     proofs: Proofs,
@@ -71,6 +71,11 @@ fn is_real(run: &FinishedRun, finding: &Finding) -> bool {
     run.speed.was_real_until(end) || run.at_any_speed.contains(&finding.kind)
 }
 
+fn real_kinds(run: &FinishedRun) -> Vec<FindingKind> {
+    let real = run.observation.findings.iter().filter(|it| is_real(run, it));
+    Vec::from_iter(real.map(|it| it.kind.clone()))
+}
+
 impl<'a> Accelerator<'a> {
     /// `written` is the plan of the user, whose key `speed` the runs of the search lack.
     pub fn new(harness: &'a Harness, written: &Model, plan: &Model, timeout: Nanos, fails_from: Severity) -> Self {
@@ -85,7 +90,13 @@ impl<'a> Accelerator<'a> {
             proves_each_kind: true,
             has_announced: AtomicBool::new(false),
             has_obstacle: AtomicBool::new(false),
-            kinds: Mutex::default(),
+            kinds: Mutex::new(Kinds {
+                proven: Proven::new(fails_from),
+                repeated: BTreeSet::new(),
+                pending: Vec::new(),
+                missed: BTreeSet::new(),
+                proofs: Proofs::default(),
+            }),
             settled: Condvar::new(),
         }
     }
@@ -115,16 +126,15 @@ impl<'a> Accelerator<'a> {
         Some(run)
     }
 
-    /// Reports the first finding of a run that does not count yet. `scenario` is empty unless the run is one row.
-    pub fn announce(&self, scenario: &str, run: &FinishedRun) {
-        let is_unproven = |it: &Finding| !is_real(run, it) && !self.is_proven(it);
+    /// Reports the first finding of a run that does not count yet.
+    pub fn announce(&self, run: &FinishedRun) {
+        let is_unproven = |it: &Finding| !is_real(run, it) && !self.is_proven(run, it);
         let mut own = run.observation.findings.iter().filter(|it| self.counts(run, it));
         if let Some(finding) = own.find(|it| is_unproven(it) || run.observation.doubtful.contains(&it.kind)) {
-            let causes = &run.causes();
             self.harness.report(Progress::Unconfirmed {
-                scenario,
+                scenario: &run.scenario,
                 finding,
-                causes,
+                causes: &run.causes(),
             });
         }
     }
@@ -159,9 +169,10 @@ impl<'a> Accelerator<'a> {
         (!finding.kind.brief || self.counts_brief) && run.consequences.cause_of(&finding.kind).is_none()
     }
 
-    /// Returns `true` if a run has shown this kind of finding at real speed.
-    pub fn is_proven(&self, finding: &Finding) -> bool {
-        self.kinds().proven.contains(&finding.kind)
+    /// Returns `true` if a proof at real speed counts for this finding of `run`.
+    pub fn is_proven(&self, run: &FinishedRun, finding: &Finding) -> bool {
+        let reason = Reason::of(run);
+        self.kinds().proven.includes(&finding.kind, &reason)
     }
 
     /// Sets the unproven findings of a run aside, without a repetition.
@@ -217,38 +228,38 @@ impl<'a> Accelerator<'a> {
 
     /// Returns the findings of `run` that need a proof. Violations are first.
     pub fn open(&self, run: &FinishedRun) -> Vec<Finding> {
-        self.open_among(&self.kinds().proven, run)
+        let reason = Reason::of(run);
+        self.open_among(&self.kinds().proven, run, &reason)
     }
 
-    fn open_among(&self, known: &BTreeSet<FindingKind>, run: &FinishedRun) -> Vec<Finding> {
+    fn open_among(&self, known: &Proven, run: &FinishedRun, reason: &Reason) -> Vec<Finding> {
         let own = run
             .observation
             .findings
             .iter()
             .filter(|it| self.counts(run, it))
             .cloned();
-        let mut open = Vec::from_iter(own.filter(|it| !known.contains(&it.kind)));
-        if !self.proves_each_kind && known.iter().any(|kind| kind.severity == Severity::Violation) {
+        let mut open = Vec::from_iter(own.filter(|it| !known.includes(&it.kind, reason)));
+        if !self.proves_each_kind && known.has_violation() {
             open.retain(|it| it.kind.severity == Severity::Violation);
         }
         open
     }
 
-    /// Returns the findings of `run` that need a proof of their own, after other runs have tried theirs. Runs with
-    /// these kinds then wait until the caller has called [`Accelerator::prove`], unless they have a new cause.
+    /// Returns the findings of `run` that need a proof of their own, after other runs have tried theirs. Runs that
+    /// it would serve then wait until the caller has called [`Accelerator::prove`], unless they have a new cause.
     pub fn claim(&self, run: &FinishedRun) -> Vec<Finding> {
+        let reason = Reason::of(run);
         let mut kinds = self.kinds();
-        let findings = &run.observation.findings;
-        (kinds.proven).extend(findings.iter().filter(|it| is_real(run, it)).map(|it| it.kind.clone()));
+        kinds.proven.add(real_kinds(run), &reason);
         self.settled.notify_all();
-        let causes = run.causes();
         let is_awaited = |kinds: &mut Kinds| {
             let is_known = |cause: &String| {
                 kinds
                     .pending
                     .iter()
                     .chain(&kinds.repeated)
-                    .any(|(_, known)| known.contains(cause))
+                    .any(|(_, known)| known.causes.contains(cause))
             };
             let is_taken = |it: &Finding| {
                 let most = if kinds.missed.contains(&it.kind) {
@@ -256,11 +267,12 @@ impl<'a> Accelerator<'a> {
                 } else {
                     1
                 };
-                kinds.pending.iter().filter(|(kind, _)| *kind == it.kind).count() >= most
+                let serves = |claim: &&Claim| kinds.proven.serves(claim, &it.kind, &reason);
+                kinds.pending.iter().filter(serves).count() >= most
             };
-            let open = self.open_among(&kinds.proven, run);
+            let open = self.open_among(&kinds.proven, run, &reason);
             let mut worst = open.iter().filter(|it| it.kind.severity == open[0].kind.severity);
-            causes.iter().all(is_known) && worst.any(is_taken)
+            reason.causes.iter().all(is_known) && worst.any(is_taken)
         };
         kinds.proofs.waiting += 1;
         let mut kinds = self
@@ -268,24 +280,22 @@ impl<'a> Accelerator<'a> {
             .wait_while(kinds, is_awaited)
             .expect("no thread panics while it holds the lock");
         kinds.proofs.waiting -= 1;
-        let wanted = self.open_among(&kinds.proven, run);
+        let wanted = self.open_among(&kinds.proven, run, &reason);
         kinds
             .pending
-            .extend(wanted.iter().map(|it| (it.kind.clone(), causes.clone())));
+            .extend(wanted.iter().map(|it| (it.kind.clone(), reason.clone())));
         wanted
     }
 
     /// Executes `plan` until `fast` needs no more proof, and releases the claim, which must not be empty.
     pub fn prove(&self, plan: &Plan, fast: &FinishedRun, claimed: &[Finding], fresh: Fresh) -> Option<FinishedRun> {
         self.harness.report(Progress::Confirming { kind: &claimed[0].kind });
-        let (
-            causes,
-            Model {
-                speed_before: real_from,
-                speed_after,
-                ..
-            },
-        ) = (fast.causes(), Model::of(plan));
+        let reason = Reason::of(fast);
+        let Model {
+            speed_before: real_from,
+            speed_after,
+            ..
+        } = Model::of(plan);
         let shown = |run: &FinishedRun| {
             let follows_wait = |it: &Finding, start: Nanos| {
                 let start = start + Nanos(self.timeout().0 / 2);
@@ -304,8 +314,8 @@ impl<'a> Accelerator<'a> {
         // last attempt, which has no fast end, therefore ends early only for the proof of another run.
         let view = |preview: &FinishedRun| {
             let mut proven = self.kinds().proven.clone();
-            proven.extend(speed_after.iter().flat_map(|_| shown(preview)));
-            match self.open_among(&proven, fast).is_empty() {
+            proven.add(speed_after.iter().flat_map(|_| shown(preview)), &reason);
+            match self.open_among(&proven, fast, &reason).is_empty() {
                 true => Interest::Satisfied,
                 false => Interest::Continues,
             }
@@ -321,19 +331,19 @@ impl<'a> Accelerator<'a> {
         if let Some(run) = &again {
             for kind in shown(run) {
                 if fast.observation.finding_of_kind(&kind).is_some() && !run.observation.doubtful.contains(&kind) {
-                    kinds.repeated.insert((kind.clone(), causes.clone()));
+                    kinds.repeated.insert((kind.clone(), reason.clone()));
                 }
-                kinds.proven.insert(kind);
+                kinds.proven.add([kind], &reason);
             }
         }
         kinds.proofs.active.retain(|it| *it != active);
-        let missed = self.open_among(&kinds.proven, fast);
+        let missed = self.open_among(&kinds.proven, fast, &reason);
         kinds.missed.extend(missed.into_iter().map(|it| it.kind));
         for finding in claimed {
             let index = kinds
                 .pending
                 .iter()
-                .position(|it| it.0 == finding.kind && it.1 == causes);
+                .position(|it| it.0 == finding.kind && it.1 == reason);
             kinds.pending.swap_remove(index.expect("the kind was claimed"));
         }
         self.settled.notify_all();
@@ -346,7 +356,7 @@ impl<'a> Accelerator<'a> {
         let shown = seen.doubtful.iter().filter(|kind| seen.finding_of_kind(kind).is_some());
         self.kinds()
             .repeated
-            .extend(shown.map(|kind| (kind.clone(), run.causes())));
+            .extend(shown.map(|kind| (kind.clone(), Reason::of(run))));
     }
 
     /// Ends the doubt about the violations that a repetition has shown. At real speed, it must be for the same cause.
@@ -355,19 +365,16 @@ impl<'a> Accelerator<'a> {
         let fits = |causes: &[String]| run.speed.real_until.is_some() || (!own.is_empty() && own == causes);
         run.observation.doubtful.retain(|kind| {
             let root = run.consequences.cause_of(kind).unwrap_or(kind);
-            !kinds.repeated.iter().any(|(kind, causes)| kind == root && fits(causes))
+            !kinds
+                .repeated
+                .iter()
+                .any(|(kind, why)| kind == root && fits(&why.causes))
         });
     }
 
     /// Removes the findings that no run has shown at real speed, and their consequences. Returns the former.
     pub fn take_unproven(&self, run: &mut FinishedRun) -> Vec<Finding> {
-        let real = Vec::from_iter(
-            run.observation
-                .findings
-                .iter()
-                .filter(|it| is_real(run, it))
-                .map(|it| it.kind.clone()),
-        );
+        let (real, reason) = (real_kinds(run), Reason::of(run));
         let (
             kinds,
             FinishedRun {
@@ -376,7 +383,7 @@ impl<'a> Accelerator<'a> {
                 ..
             },
         ) = (self.kinds(), run);
-        let is_proven = |kind: &FindingKind| kinds.proven.contains(kind) || real.contains(kind);
+        let is_proven = |kind: &FindingKind| kinds.proven.includes(kind, &reason) || real.contains(kind);
         let stays =
             |it: &Finding| real.contains(&it.kind) || is_proven(consequences.cause_of(&it.kind).unwrap_or(&it.kind));
         let mut removed = Vec::from_iter(observation.findings.extract_if(.., |it| !stays(it)));

@@ -124,7 +124,7 @@ impl FollowUp<'_> {
         }
         let missing = accelerator.open(fast);
         let is_lost = |it: &Finding| {
-            !it.kind.brief && accelerator.is_proven(it) && run.observation.finding_of_kind(&it.kind).is_none()
+            !it.kind.brief && accelerator.is_proven(fast, it) && run.observation.finding_of_kind(&it.kind).is_none()
         };
         let fact = RunFact::Tried {
             missing: missing.iter().map(|it| it.kind.severity).max(),
@@ -266,6 +266,29 @@ mod tests {
     }
 
     #[test]
+    fn a_proof_of_one_row_does_not_fail_a_row_that_was_only_slow() {
+        let (harness, plan) = (Harness::new("unused"), Model::new("raft", Environment::Local));
+        let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
+        let row = |scenario: &str, repeats: bool| {
+            let labelled = |run: FinishedRun| FinishedRun {
+                scenario: scenario.into(),
+                ..run
+            };
+            let follow_up = FollowUp {
+                accelerator: &accelerator,
+                confirmer: &Confirmer::default(),
+                plan: &plan,
+                fresh: &|again, _| Some(labelled(run(again, repeats))),
+            };
+            let settled = follow_up.settle(Role::Row, labelled(run(&accelerator.fast(&plan), true)));
+            settled.unwrap().run.observation.validity
+        };
+        assert_eq!(row("leader-crashes", true), Validity::Invalid);
+        assert_eq!(row("standby-is-cut-off", false), Validity::Valid);
+        assert_eq!(row("leader-freezes", true), Validity::Invalid);
+    }
+
+    #[test]
     fn a_repetition_ends_at_the_proof_that_its_row_needs() {
         let (harness, plan) = (Harness::new("unused"), Model::new("raft", Environment::Local));
         for (proves_each_kind, expected) in [(false, Interest::Satisfied), (true, Interest::Continues)] {
@@ -280,7 +303,7 @@ mod tests {
                     previews.each_ref().map(viewer.unwrap()),
                     [Interest::Continues, Interest::Continues, expected]
                 );
-                assert!(!accelerator.is_proven(&previews[2].observation.findings[0]));
+                assert!(!accelerator.is_proven(&fast, &previews[2].observation.findings[0]));
                 Some(run(again, true))
             };
             let paced = accelerator.real_around(&plan, &fast, &fast.observation.findings, Nanos::ZERO);

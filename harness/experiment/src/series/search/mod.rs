@@ -21,6 +21,7 @@ mod mutants;
 mod pool;
 mod preparation;
 mod proposals;
+mod proven;
 mod repeats;
 mod scenarios;
 mod scorecard;

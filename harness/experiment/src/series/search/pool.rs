@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::harness::progress::Progress;
 use crate::series::executor::admission::{Demand, available_cpu_count, other_load};
 use crate::series::executor::scheduler::{Queue, Room, schedule};
-use crate::series::executor::{RunExecutor, Viewer};
+use crate::series::executor::{FinishedRun, RunExecutor, Viewer};
 use splitbrain_core::{FaultKind, Nanos, Plan};
 use splitbrain_search::Search;
 use std::path::PathBuf;
@@ -61,6 +61,7 @@ pub enum Purpose {
     Row {
         index: usize,
         scenario: String,
+        is_calm: bool,
         /// Whether its first finding is reported before the run ends.
         has_previews: bool,
     },
@@ -213,17 +214,25 @@ pub fn run_on_hosts(
         other_load,
     };
     let most = schedule(&mut queue, &runs.harness.cancellation, |(plan, purpose), stop| {
-        let (scenario, has_previews) = match purpose {
+        let (scenario, is_calm, has_previews) = match purpose {
             Purpose::Row {
-                scenario, has_previews, ..
-            } => (scenario.as_str(), *has_previews),
-            _ => ("", false),
+                scenario,
+                is_calm,
+                has_previews,
+                ..
+            } => (scenario.as_str(), *is_calm, *has_previews),
+            _ => ("", false, false),
+        };
+        let labelled = |run: FinishedRun| FinishedRun {
+            scenario: scenario.into(),
+            is_calm,
+            ..run
         };
         let announce: Viewer = &|preview| accelerator.announce_first(scenario, preview);
         let run = runs.try_on_hosts(&accelerator.fast(plan), stop, has_previews.then_some(announce));
         lock(forecast).end(plan.seed, Instant::now());
-        let Some(run) = run? else { return Ok(None) };
-        accelerator.announce(scenario, &run);
+        let Some(run) = run?.map(labelled) else { return Ok(None) };
+        accelerator.announce(&run);
         let has_time = || deadline.is_none_or(|end| Instant::now() < end);
         let (duration, at_real_speed) = (
             Nanos::from(run.duration),
@@ -240,7 +249,7 @@ pub fn run_on_hosts(
             }
             let run = has_time().then(|| runs.try_on_hosts(again, stop, viewer).ok().flatten());
             lock(forecast).end(plan.seed, Instant::now());
-            run?
+            run?.map(labelled)
         };
         let (role, parts) = match purpose {
             Purpose::Row { .. } => (Role::Row, Vec::new()),

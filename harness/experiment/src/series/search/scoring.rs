@@ -152,6 +152,7 @@ impl Supplier for Scoring<'_> {
             [(index, _)] => Purpose::Row {
                 index,
                 scenario: self.card.scenario(index).into(),
+                is_calm: self.card.is_calm(index),
                 has_previews: self.first_rows.contains(&index),
             },
             _ => Purpose::Group(members),

@@ -304,6 +304,11 @@ impl<'a> Card<'a> {
         &self.entries[index].row.scenario
     }
 
+    /// Returns `true` for the row without faults.
+    pub fn is_calm(&self, index: usize) -> bool {
+        self.entries[index].row.is_calm
+    }
+
     /// Returns the rows that run first.
     pub fn first_rows(&self) -> Vec<usize> {
         self.waiting.iter().take(FIRST_ROWS).map(|(index, _)| *index).collect()
