@@ -417,29 +417,21 @@ impl FlowFaults {
     }
 }
 
-/// Without its last redirecting rule, the kernel translates no address, so no client would see the proxy close.
-fn reset_clients(
-    Redirection {
-        proxy,
-        peers,
-        port,
-        direct,
-    }: &Redirection,
-) -> io::Result<()> {
-    let (served, others): (Vec<_>, Vec<_>) =
-        (sockets::established()?.into_iter()).partition(|it| it.local_port == proxy.port && it.is_accepted);
-    let is_client = |it: &&TcpSocket| !it.is_accepted && served.iter().any(|end| end.remote.port() == it.local_port);
-    // Connections to different addresses can have the same local port.
-    let is_redirected = |it: &&TcpSocket| {
-        peers.contains(&it.remote.ip())
+/// Resets the connections to the peers that are newer than the rules: those of the clients, and those of the proxy.
+///
+/// Without its last redirecting rule, the kernel translates no address, so neither side would see the other one close.
+/// The kernel also refuses the next packet of the proxy, so a client can have lost its other end already.
+fn reset_clients(redirection: &Redirection) -> io::Result<()> {
+    let Redirection {
+        peers, port, direct, ..
+    } = redirection;
+    let is_affected = |it: &&TcpSocket| {
+        !it.is_accepted
+            && peers.contains(&it.remote.ip())
             && port.is_none_or(|port| port == it.remote.port())
             && !direct.iter().any(|older| older.is(it))
     };
-    others
-        .iter()
-        .filter(is_client)
-        .filter(is_redirected)
-        .try_for_each(TcpSocket::destroy)
+    (sockets::established()?.iter().filter(is_affected)).try_for_each(TcpSocket::destroy)
 }
 
 fn except_probes(rule: Rule) -> Rule {
