@@ -179,6 +179,10 @@ impl RunState {
                 self.has_named_leader |= answer.is_some_and(|status| status.leader.is_some_and(|name| name != *host));
                 if let Some(error) = &event.error {
                     self.observe_errors.insert(*host, error.clone());
+                    // A host that has stopped answering has not recovered, whatever it said before.
+                    if self.view.phase == Some(RunPhase::Recovery) {
+                        self.phase_answers.remove(*host);
+                    }
                 }
                 let began = self.view.phase_start;
                 if let Some(belief) = &belief
@@ -433,6 +437,30 @@ mod tests {
         for (kind, answer) in [(Kind::Invoke, None), (Kind::Ok, Some(status))] {
             apply(state, Process::Client(0), kind, Body::Observe { host, answer });
         }
+    }
+
+    #[test]
+    fn an_answer_before_an_error_does_not_count_as_agreement() {
+        let host = Name::from_prefix_and_number("n", 1);
+        let mut state = RunState::new(&[HostSpec {
+            name: host,
+            role: HostRole::Member,
+            accepts_operations: true,
+        }]);
+        state.enter_phase(RunPhase::Recovery, Nanos::ZERO);
+        observe(&mut state, host, Role::Leader);
+        assert!(state.has_recovered(Nanos::ZERO, |_| false));
+        state.apply_event(&TypedEvent::of(&Event {
+            index: 9,
+            time: Nanos(9),
+            process: Process::Client(0),
+            kind: Kind::Info,
+            body: Body::Observe { host, answer: None },
+            error: Some("the server restarts".into()),
+        }));
+        assert!(!state.has_recovered(Nanos::ZERO, |_| false));
+        observe(&mut state, host, Role::Leader);
+        assert!(state.has_recovered(Nanos::ZERO, |_| false));
     }
 
     #[test]
