@@ -95,6 +95,8 @@ pub(crate) enum Fact {
     JobRepeatedLate,
     /// Without a fault, several hosts ran most jobs.
     JobsRanEverywhere,
+    /// Undisturbed workers completed one job of a queue twice, at least a lease apart.
+    JobHandedOutAgain,
     /// A job ran again after a fault had hit its worker.
     JobInterrupted,
     /// A worker that was paused or cut off finished a job after another run of it had begun.

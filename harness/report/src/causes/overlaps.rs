@@ -283,7 +283,10 @@ fn overstay(course: &Course, old: &Reign, new: &Reign) -> Option<Clue> {
             *last,
         )
     } else if let Some((_, fault)) = find(&[Effect::ClockBack]) {
-        (Fact::LateWithClockBack, old.until - fault.from, fault)
+        match is_within_lease(course, old, fault) {
+            true => (Fact::Overstayed, Nanos::ZERO, fault),
+            false => (Fact::LateWithClockBack, old.until - fault.from, fault),
+        }
     } else if let [(effect, fault)] = hits[..] {
         let (fact, time) = after_one_fault(course, old, new, effect, fault);
         (fact, time, fault)
@@ -308,6 +311,11 @@ fn time_in_contact(course: &Course, old: &Reign, new: &Reign) -> Option<Nanos> {
     (old.gave_up.is_none() && old.until > contact + wait).then(|| old.until - contact)
 }
 
+/// A leader that has stopped within its lease after a fault is not late: its successor is early.
+fn is_within_lease(course: &Course, old: &Reign, fault: &Fault) -> bool {
+    old.gave_up.is_some() && old.until - fault.from < course.share(75)
+}
+
 fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fault: &Fault) -> (Fact, Nanos) {
     let in_contact = |since: Nanos, brief| match (old.gave_up, old.until - since) {
         (Some(_), time) if time <= course.notice() => (brief, time),
@@ -326,10 +334,9 @@ fn after_one_fault(course: &Course, old: &Reign, new: &Reign, effect: Effect, fa
         }
         Effect::Errors if old.ended >= fault.to => (Fact::LedThroughErrors, fault.duration()),
         _ if old.ended >= fault.to => (Fact::LedThroughSilence, fault.duration()),
-        // A leader that has stopped within its lease is not late: its successor is early.
         // A new connection reaches the servers, so the leader may have waited for their refusal.
         Effect::DeadConnections => (Fact::Overstayed, Nanos::ZERO),
-        _ if old.gave_up.is_none() || old.until - fault.from < course.share(75) => (Fact::Overstayed, Nanos::ZERO),
+        _ if old.gave_up.is_none() || is_within_lease(course, old, fault) => (Fact::Overstayed, Nanos::ZERO),
         Effect::Errors => (Fact::LateInErrors, old.until - fault.from),
         _ => (Fact::LateInSilence, old.until - fault.from),
     }

@@ -160,6 +160,8 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
         return (first.host != second.host).then_some(Fact::JobRanAtEachStart);
     } else if is_race(course, first, second) {
         return Some(Fact::JobTakenAtOnce);
+    } else if is_handed_out_again(course, first, second) {
+        return Some(Fact::JobHandedOutAgain);
     } else if course.is_calm_until(second.from) {
         let is_running = first.finished.is_some_and(|end| end > second.from);
         return match is_running && second.from - first.from >= course.share(80) {
@@ -181,6 +183,16 @@ fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
     }
 }
 
+/// Returns `true` if workers that no fault has ever hit completed one job of a queue twice, at least a lease apart.
+fn is_handed_out_again(course: &Course, first: &Job, second: &Job) -> bool {
+    let is_calm = |job: &Job| course.hits(job.host, Nanos::ZERO, second.from).is_empty();
+    serial_numbers::has_random_ids(course)
+        && logs_only_results(course)
+        && second.from - first.from >= course.share(80)
+        && is_calm(first)
+        && is_calm(second)
+}
+
 /// Returns `true` if two undisturbed hosts started a job at once, although they usually agree on who runs it.
 fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
     let is_calm = |since| {
@@ -198,7 +210,11 @@ fn is_race(course: &Course, first: &Job, second: &Job) -> bool {
         let ran_once = |job: &Job| course.jobs.iter().filter(|it| it.key == job.key).count() == 1;
         neighbours.into_iter().all(|job| job.is_some_and(ran_once))
     };
+    // A job that has been repeated before has another flaw, which can also explain this.
+    let is_new = !(course.jobs.iter())
+        .any(|job| job.key == first.key && !course.is_at_once(job.from, first.from) && job.from < first.from);
     first.host != second.host
+        && is_new
         && course.is_at_once(first.from, second.from)
         && (is_calm(Nanos::ZERO) || (is_calm(first.from - course.notice()) && is_alone()))
         && !repeats_most_in_calm(course)

@@ -13,16 +13,31 @@ fn first_number<'a>(course: &'a Course) -> Option<&'a str> {
     are_numbers.then_some(first.key.as_str())
 }
 
+pub(super) fn has_random_ids(course: &Course) -> bool {
+    let is_uuid = |key: &str| key.len() == 36 && key.chars().all(|it| it == '-' || it.is_ascii_hexdigit());
+    course.jobs.iter().all(|job| is_uuid(&job.key))
+}
+
 /// Returns `false` for serial numbers and for random ids, which no replica can take from its own timer.
 pub(super) fn may_be_ticks(course: &Course) -> bool {
-    let is_uuid = |key: &str| key.len() == 36 && key.chars().all(|it| it == '-' || it.is_ascii_hexdigit());
-    first_number(course).is_none() && !course.jobs.iter().all(|job| is_uuid(&job.key))
+    first_number(course).is_none() && !has_random_ids(course)
 }
 
 pub(super) fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let start = first_number(course)?;
+    let (first, second) = origin(course, first).unwrap_or((first, second));
     let clue = restart(course, start, first, second).or_else(|| pause(course, first, second));
     clue.or_else(|| clock(course, first, second))
+}
+
+/// Returns the two runs of the lowest number, if the numbers just below that of `job` were repeated too. A counter that
+/// has gone back repeats all later numbers, whoever takes them.
+fn origin<'a>(course: &'a Course, job: &Job) -> Option<(&'a Job, &'a Job)> {
+    let repetition = |number: u64| {
+        let mut runs = course.jobs.iter().filter(|it| it.key.parse() == Ok(number));
+        runs.next().zip(runs.next())
+    };
+    (0..job.key.parse().ok()?).rev().map_while(repetition).last()
 }
 
 fn restart(course: &Course, start: &str, first: &Job, second: &Job) -> Option<Clue> {
@@ -37,7 +52,6 @@ fn restart(course: &Course, start: &str, first: &Job, second: &Job) -> Option<Cl
 fn pause(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let hits = course.hits(second.host, first.from, first.from);
     let (_, pause) = hits.into_iter().find(|(effect, _)| *effect == Effect::Paused)?;
-    // The holder can go on with the next numbers of its batch.
     let is_soon = second.from <= pause.to + course.notice();
     let clue = Clue::new(Fact::JobOutlivedLock, second.host).beside(first.host, second.from - first.from);
     (is_soon && first.host != second.host).then(|| clue.lasting(first.from - pause.from).about(&first.key))
