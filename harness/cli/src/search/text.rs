@@ -60,10 +60,22 @@ pub fn format_test(search: &ScoredSearch, card: &Scorecard, style: &Style) -> St
     }
     let failure = search.outcome.first_failure.as_ref().map(|(why, _)| why.as_str());
     let others = card.other_failures.iter().chain(&card.other_unconfirmed);
-    let others = others.map(|it| format!("in a run of several rows: {}", show_hidden_chars(it)));
-    format_scorecard(card, failure, &style.store, false)
-        + &String::from_iter(others.map(|it| wrap(&it, terminal_width()) + "\n"))
-        + &format_failure(&search.outcome)
+    let others = others.map(|it| {
+        let found = search
+            .outcome
+            .findings
+            .iter()
+            .find(|own| it.ends_with(&own.group.title));
+        let report = found.and_then(|it| {
+            Some(format!(
+                "  report: {}\n",
+                it.run.as_ref()?.join("report.html").display()
+            ))
+        });
+        let text = format!("in a run of several rows: {}", show_hidden_chars(it));
+        wrap(&text, terminal_width()) + "\n" + &report.unwrap_or_default()
+    });
+    format_scorecard(card, failure, &style.store, false) + &String::from_iter(others) + &format_failure(&search.outcome)
 }
 
 fn format_failure(outcome: &SearchOutcome) -> String {
