@@ -131,21 +131,39 @@ pub struct Failover {
 pub fn available_intervals(reigns: &[ReignInterval], pauses: &Pauses, last: Position) -> Vec<Vec<AvailableInterval>> {
     let mut out = Vec::new();
     let mut highest: Option<&ReignInterval> = None;
+    let is_echo = echoes(reigns);
     for (i, reign) in reigns.iter().enumerate() {
         let epoch = reign.claim.epoch;
         let lasts = |h: &ReignInterval| {
             h.claim.epoch > epoch && h.end.as_ref().is_none_or(|(end, _)| *end > reign.first_evidence)
         };
-        if highest.is_some_and(lasts) {
+        if is_echo[i] || highest.is_some_and(lasts) {
             out.push(Vec::new());
             continue;
         }
         highest = Some(reign);
-        let successor = reigns[i + 1..].iter().find(|next| next.claim.epoch >= epoch);
-        let until = successor.map_or(last, |next| next.first_evidence).min(last);
+        let successor = (i + 1..reigns.len()).find(|next| !is_echo[*next] && reigns[*next].claim.epoch >= epoch);
+        let until = successor.map_or(last, |next| reigns[next].first_evidence).min(last);
         out.push(intervals(reign, pauses, until));
     }
     out
+}
+
+/// Says for each reign whether it is a return of the previous leader that has ended within the reign of its successor.
+/// Without epochs, a late unit of work looks like this. It does not replace the successor.
+fn echoes(reigns: &[ReignInterval]) -> Vec<bool> {
+    let end = |reign: &ReignInterval| reign.end.as_ref().map(|(end, _)| *end);
+    let (mut previous, mut current) = (None, None::<&ReignInterval>);
+    Vec::from_iter(reigns.iter().map(|reign| {
+        let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
+        let is_echo = previous == Some(reign.host)
+            && current.is_some_and(|it| it.claim.epoch == reign.claim.epoch && outlasts(it));
+        if !is_echo {
+            let replaced = current.replace(reign).map(|it| it.host);
+            previous = replaced.filter(|host| *host != reign.host).or(previous);
+        }
+        is_echo
+    }))
 }
 
 fn intervals(reign: &ReignInterval, pauses: &Pauses, until: Position) -> Vec<AvailableInterval> {
