@@ -91,7 +91,9 @@ unshare --user --map-root-user --net true || { echo "user namespaces are forbidd
 logs=$(mktemp -d)
 splitbrain=${CARGO_TARGET_DIR:-$PWD/target}/fast-build/splitbrain
 tools=$PWD/target/tools
-export PATH=$PATH:$tools/bin
+export PATH=$tools-compose/bin:$PATH:$tools/bin
+docker compose version >/dev/null 2>&1 || [ -x "$tools-compose/bin/docker-compose" ] ||
+    micromamba create --yes --quiet --prefix "$tools-compose" --override-channels -c conda-forge docker-compose=5.5.1
 clean_up() {
     rm -rf "$logs"
     for job in $(jobs -p); do kill -- "-$job" 2>/dev/null || true; done
