@@ -67,7 +67,10 @@ fn each_mistake_has_its_cause_and_the_control_has_none() {
 #[test]
 #[ignore = "nightly: waits for three ticks"]
 fn init_finds_the_job_and_the_time_of_its_lock() {
-    let bench = bench("failure-timeout = '10m'", "");
+    let bench = bench("", "");
+    let (without_signal, _) = PLAN.split_once("observe").unwrap();
+    let plan = without_signal.replace("failure-timeout = '10m'", "");
+    fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     bench.run("init plan.toml").exits(0);
     let plan = fs::read_to_string(bench.dir.path().join("splitbrain.toml")).unwrap();
     for expected in ["sending the invoices", "invoices are done", "\"10m\"", "30 2 * * *"] {
