@@ -24,8 +24,9 @@ ones, and skips a situation that has a violation without any disturbance.
 library. No maintainer has confirmed them. A *bug* contradicts what the library documents or evidently intends. A \
 *limit* follows from its design or its defaults. *Unknown* means that the evidence does not decide.
 - *Failover* is the time without a leader after `leader-crashes`; for a scheduler without a leader, it is the longest \
-time without a job, or 0 if the jobs kept their rhythm. *Margin* is the time from the last work of the old leader to the end of its lease in \
-`leader-is-isolated`. A negative margin is work without the lease. Both are times of the system, not real times.
+time without a job, or 0 if the jobs kept their rhythm. *Margin* is the time from the last work of the old leader to \
+the end of its lease in `leader-is-isolated`. A negative margin is work without the lease. Both are times of the \
+system, not real times.
 """
 
 
