@@ -1,6 +1,30 @@
 //! Compares the failover times of a run with its history.
-use super::{Bench, verdict};
+use super::{Bench, Ran, verdict};
+use splitbrain_core::event::TargetMatch;
 use splitbrain_core::{Body, Kind};
+
+/// Runs `plan.toml`. On a busy machine, the leader can change before a fault is complete. Such a run has no failover
+/// to compare, and another one replaces it.
+fn run_on_the_leader(bench: &Bench, system: &str) -> Ran {
+    let mut reasons = Vec::new();
+    for _ in 0..4 {
+        let ran = bench.run("run plan.toml --seed 1");
+        let moved = |body| match body {
+            Body::Aim {
+                hit: TargetMatch::Moved,
+                why,
+                ..
+            } => Some(why),
+            _ => None,
+        };
+        let events = (ran.code == Some(3)).then(|| bench.history(system).events);
+        match events.into_iter().flatten().find_map(|event| moved(event.body)) {
+            Some(why) => reasons.push(why),
+            None => return ran,
+        }
+    }
+    panic!("the leader changed before the fault in each run: {reasons:#?}");
+}
 
 /// Injects `faults` on the leader of a system for `seconds` each. Asserts that each reported failover is the
 /// time from the fault to the next election.
@@ -21,7 +45,7 @@ pub fn check_failovers(system: &str, environment: &str, faults: &[&str], seconds
         plan += &format!("[[script]]\n{times}\nfault = '{fault}'\ntarget = 'leader'\n{shape}\n");
     }
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
-    let ran = bench.run("run plan.toml --seed 1").exits(0);
+    let ran = run_on_the_leader(&bench, system).exits(0);
     let (events, outcome) = (bench.history(system).events, bench.verdicts(system));
     let figures = verdict(&outcome, "recovery")["figures"].as_array().unwrap();
     let figure = |name: String| figures.iter().find(|figure| figure["name"] == name)?["value"].as_f64();
