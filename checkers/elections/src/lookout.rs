@@ -47,7 +47,8 @@ const JOB_INTERVAL: Nanos = Nanos::millis(200);
 #[doc(hidden)]
 pub fn lookout(header: &TypedHeader) -> Option<Box<dyn Lookout>> {
     let (signal, awaits_takeover) = (header.plan.deploy.judged_signal(), header.plan.awaits_takeover);
-    if signal.is_none() && !awaits_takeover {
+    // In a survey, `init` chooses the times of the faults. Its hosts include servers, which send no request.
+    if signal.map_or(!awaits_takeover, |signal| signal.survey) {
         return None;
     }
     Some(Box::new(OpenAnomalies {

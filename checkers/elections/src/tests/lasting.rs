@@ -1,6 +1,6 @@
 //! Tests of anomalies that need time to show: the lookout, idle locks, work that stops, and the bound of the lease.
 use super::jobs::pool;
-use super::keys::{answers, check, keyed, run, unkeyed};
+use super::keys::{answers, check, deployed, keyed, run, unkeyed};
 use super::observed::working;
 use super::*;
 use splitbrain_core::model::{TypedEvent, TypedHeader};
@@ -74,6 +74,13 @@ fn the_faults_wait_for_the_third_job_unless_it_is_too_rare() {
         [true, true, false]
     );
     assert!(!prolongs(&header, &text.replace("9000", "2100"), 2200));
+}
+
+#[test]
+fn nothing_delays_the_faults_of_a_survey() {
+    let has_lookout = |header: Header| crate::lookout(&TypedHeader::of(&header)).is_some();
+    assert!(has_lookout(unkeyed("")));
+    assert!(!has_lookout(deployed(r#"{"survey":true}"#, "")));
 }
 
 #[test]

@@ -69,6 +69,16 @@ pub fn write(bench: &Bench, mode: &str, programs: &str) {
     }
 }
 
+/// Writes `compose.yaml`, with the services `locks` and `app`.
+pub fn write_project(bench: &Bench, mode: &str, image: &str) {
+    let service = |script: &str, mode: &str, replicas: u8| {
+        let command = ["perl", "-e", &script.replace('$', "$$"), "locks", mode];
+        serde_json::json!({"image": image, "command": command, "deploy": {"replicas": replicas}})
+    };
+    let project = serde_json::json!({"services": {"locks": service(SERVER, "", 1), "app": service(CLIENT, mode, 3)}});
+    std::fs::write(bench.dir.path().join("compose.yaml"), project.to_string()).unwrap();
+}
+
 impl Case {
     pub fn check(&self, bench: &Bench, programs: &str, flags: &str) {
         write(bench, self.mode, programs);

@@ -1,6 +1,6 @@
 //! Tests of runs against a compose project.
 use crate::common::machines::{base_image, eventually, labelled, one_docker_run, sh};
-use crate::common::{Bench, elections, faults};
+use crate::common::{Bench, elections, faults, lease};
 use std::time::Duration;
 
 fn left() -> Vec<String> {
@@ -206,5 +206,17 @@ fn init_asks_by_protocol_and_prefers_the_application() {
         "{plan}"
     );
     bench.run("run splitbrain-a.toml --faults kill --dry-run").exits(0);
+    assert_eq!(left(), [""; 0]);
+}
+
+#[test]
+fn init_measures_a_failover_beside_a_server_that_sends_no_request() {
+    let (_one, bench) = (one_docker_run(), Bench::new());
+    lease::write_project(&bench, "correct", base_image());
+    let line = format!("init compose.yaml --base-image {}", base_image());
+    let out = bench.run(&line).exits(0).out;
+    let plan = std::fs::read_to_string(bench.dir.path().join("splitbrain.toml")).unwrap();
+    assert!(plan.contains(r#"work = "working""#), "{plan}");
+    assert!(out.contains("Failover: ") && out.contains("after a kill"), "{out}");
     assert_eq!(left(), [""; 0]);
 }

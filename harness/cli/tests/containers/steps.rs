@@ -1,7 +1,6 @@
 //! Tests of the faults of a step in containers.
 use crate::common::machines::{base_image, one_docker_run};
 use crate::common::{Bench, lease};
-use serde_json::json;
 
 #[test]
 #[ignore = "nightly"]
@@ -17,14 +16,9 @@ fn steps_are_caught_in_docker() {
 #[ignore = "nightly"]
 fn steps_are_caught_in_a_compose_project() {
     let _one = one_docker_run();
-    let service = |script: &str, mode: &str, replicas: u8| {
-        let command = ["perl", "-e", &script.replace('$', "$$"), "locks", mode];
-        json!({"image": base_image(), "command": command, "deploy": {"replicas": replicas}})
-    };
     for case in lease::CASES {
-        let (server, client) = (service(lease::SERVER, "", 1), service(lease::CLIENT, case.mode, 3));
-        let (bench, project) = (Bench::new(), json!({"services": {"locks": server, "app": client}}));
-        std::fs::write(bench.dir.path().join("compose.yaml"), project.to_string()).unwrap();
+        let bench = Bench::new();
+        lease::write_project(&bench, case.mode, base_image());
         let table = "[compose]\nfile = 'compose.yaml'\ncandidates = 'app'\njobs = []";
         case.check(&bench, table, &format!("--base-image {}", base_image()));
     }
