@@ -5,6 +5,9 @@
 //!
 //! No lease protects a turn that a fault has delayed for most of this lease. Such an overlap is a limit.
 //!
+//! A write in a transaction takes effect with its commit. Until then, it can block the writes of other replicas, so
+//! any fault can delay any turn. After a fault, an overlap that only a commit proves is therefore a limit too.
+//!
 //! **Period.** A turn is early if less than half of the period has certainly passed since the previous one. If a fault
 //! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry. After a late
 //! turn, it may catch up with a fixed rate.
@@ -140,12 +143,29 @@ fn overlap(key: &str, turn: &Turn, all: &[Turn], state: &State) -> Option<Fact> 
     )
 }
 
+/// Returns the overlaps of turns that last until their commits.
+fn overlaps_until_commit(key: &str, mut turns: Vec<Turn>, state: &State) -> Vec<Fact> {
+    for turn in &mut turns {
+        turn.end.earliest = turn.end.earliest.max(turn.commit.unwrap_or_default());
+    }
+    turns.sort_by_key(|turn| turn.end.earliest);
+    let overlaps = turns.iter().filter_map(|turn| {
+        let found = overlap(key, turn, &turns, state)?;
+        let is_calm = state.fault_log.faults().iter().all(|it| it.from > turn.end.latest);
+        Some(if is_calm { found } else { found.of_kind(Kind::LongTurn) })
+    });
+    overlaps.collect()
+}
+
 fn alone(state: &State) -> Verdict {
     let (mut findings, mut judged, deploy) = (Findings::default(), 0, &state.header.plan.deploy);
     for (key, turns, _) in turns_of(state).filter(|(.., is_judged)| *is_judged) {
         judged += turns.len() as u64;
-        let overlaps = turns.iter().filter_map(|turn| overlap(key, turn, &turns, state));
-        overlaps.for_each(|found| findings.add(found));
+        let mut overlaps = Vec::from_iter(turns.iter().filter_map(|turn| overlap(key, turn, &turns, state)));
+        if overlaps.is_empty() {
+            overlaps = overlaps_until_commit(key, turns, state);
+        }
+        overlaps.into_iter().for_each(|found| findings.add(found));
     }
     let has_other_checks = deploy.period.is_some() || !deploy.invariants.is_empty() || state.shape.has_jobs();
     let why = match deploy.begin_pattern() {

@@ -45,6 +45,10 @@ pub struct Turn {
     pub has_effect: bool,
     /// Whether the end counts for the rhythm of the turns. One turn can send several kinds of write.
     pub is_beat: bool,
+    /// Earliest time of the commit, if the end is a write in a transaction.
+    pub commit: Option<Nanos>,
+    /// The estimated times at which such a write was sent, and at which its transaction ended.
+    step: Option<(Nanos, Nanos)>,
 }
 
 /// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
@@ -60,6 +64,10 @@ pub struct TurnLog {
     begins: BTreeMap<(String, Name), [Vec<Mark>; 2]>,
     ends: BTreeMap<String, Vec<Turn>>,
     starts: Vec<(Name, Nanos)>,
+    /// The step of the next write of each host, as in [`Turn::step`].
+    next_steps: BTreeMap<Name, (Nanos, Nanos)>,
+    /// Maps the sender and the end of each commit to its sending. The times are estimates.
+    commits: BTreeMap<(Name, Nanos), Nanos>,
     /// The hosts of which the tap has missed requests.
     incomplete: BTreeSet<Name>,
 }
@@ -104,6 +112,15 @@ impl TurnLog {
                 self.incomplete.insert(host);
                 return;
             }
+            AddedEvent::Step(step) if step.is_work => {
+                self.next_steps.remove(&host);
+                if step.is_commit() {
+                    self.commits.insert((host, step.ended), step.sent);
+                } else if step.in_transaction {
+                    self.next_steps.insert(host, (step.sent, step.ended));
+                }
+                return;
+            }
             AddedEvent::Job { key, line } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), true),
             AddedEvent::Wrote(write) => {
                 let end = mark(&write.kind, Some((write.sent, write.ended)));
@@ -111,6 +128,7 @@ impl TurnLog {
             }
             _ => return,
         };
+        let step = (!end.is_line).then(|| self.next_steps.remove(&host)).flatten();
         self.ends
             .entry(key.cloned().unwrap_or_default())
             .or_default()
@@ -120,7 +138,18 @@ impl TurnLog {
                 end,
                 has_effect,
                 is_beat: self.shape.started_job(added).is_some(),
+                commit: None,
+                step,
             });
+    }
+
+    /// The times of steps are no bounds, so only their difference is used.
+    fn commit_of(&self, Turn { host, end, step, .. }: &Turn) -> Option<Nanos> {
+        let (sent, ended) = step.filter(|(sent, _)| (end.earliest..=end.latest).contains(sent))?;
+        let own = self
+            .commits
+            .range((*host, ended - TAP_ERROR)..=(*host, ended + TAP_ERROR));
+        own.map(|(_, commit)| end.earliest + (*commit - sent)).min()
     }
 
     fn last_begin(&self, key: &str, Turn { host, end, .. }: &Turn) -> Option<Mark> {
@@ -158,6 +187,7 @@ impl TurnLog {
                 };
                 let begin = begin.filter(|it| used.insert(it.at) && has_one_process(it));
                 turn.begin = begin.filter(|_| !self.incomplete.contains(&turn.host));
+                turn.commit = self.commit_of(turn);
                 turn.end.earliest = turn.end.earliest.max(release_of(turn, caught).unwrap_or_default());
             }
             turns.sort_by_key(|turn| turn.end.earliest);
