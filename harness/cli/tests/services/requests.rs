@@ -68,6 +68,7 @@ fn a_client_that_waits_for_a_reply_sees_the_healing() {
     assert_eq!(answers.last().unwrap(), "WORKS");
 }
 
+/// The client sees the healing as a reset, or as the end of its stream if the proxy closes the connection first.
 #[test]
 fn the_healing_spares_a_connection_with_the_local_port_of_a_client() {
     let bystander = "from socket import *
@@ -77,7 +78,8 @@ def connect(address):
 server = create_server((str(), 0))
 spared, client = connect(server.getsockname()), connect(('s1', 6379))
 try: client.recv(1)
-except OSError: __import__('time').sleep(0.3); spared.send(b'x'); print('spared')";
+except OSError: pass
+__import__('time').sleep(0.3); spared.send(b'x'); print('spared')";
     let ask = format!("redis-cli -h s1 set k v | grep -q READONLY && /usr/bin/python3 -c \"{bystander}\"; echo WORKS");
     let answers = answers("servers = 'redis'", "answer = 'read-only'", &ask);
     assert!(answers.iter().any(|it| it == "spared WORKS"), "{answers:?}");
