@@ -1,7 +1,7 @@
 //! What all decoders share: their interface, their limits, and the ledger of open requests.
 
 use crate::batch;
-use crate::event::{Direction, Event, Outcome, Protocol, Request, Settled, Unreadable};
+use crate::event::{Direction, Event, Outcome, Protocol, Request, Settled, Snapshot, Unreadable};
 use crate::line::Line;
 use splitbrain_core::added::WriteChange;
 use std::collections::BTreeMap;
@@ -33,8 +33,21 @@ pub trait Decoder: Send + Sync {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     Read,
+    /// Takes or releases a lock, and changes no data.
+    Lock,
     Write(Option<WriteChange>),
     Commit,
+}
+
+/// What is known of a request without an outcome.
+#[derive(Default)]
+struct Open {
+    sent: u64,
+    in_transaction: bool,
+    replied: Option<u64>,
+    committed: Option<u64>,
+    snapshot: Option<Snapshot>,
+    changed: Option<Outcome>,
 }
 
 /// Numbers the requests, and settles each of them once.
@@ -43,9 +56,10 @@ pub struct Ledger {
     pub now: u64,
     /// Whether the next request will be part of a transaction, if the unanswered ones succeed.
     pub in_transaction: bool,
+    /// The database of the next request, if the unanswered ones succeed.
+    pub database: Option<String>,
     next: u64,
-    /// When each open request was sent, and when it got an answer that has not decided it.
-    open: BTreeMap<u64, (u64, Option<u64>)>,
+    open: BTreeMap<u64, Open>,
     events: Vec<Event>,
     event_bytes: usize,
 }
@@ -56,6 +70,7 @@ impl Ledger {
             protocol,
             now: 0,
             in_transaction: false,
+            database: None,
             next: 0,
             open: BTreeMap::new(),
             events: Vec::new(),
@@ -68,7 +83,12 @@ impl Ledger {
         let id = self.next;
         let request = self.request(id, line, kind, access)?;
         self.next += 1;
-        self.open.insert(id, (self.now, None));
+        let open = Open {
+            sent: self.now,
+            in_transaction: self.in_transaction,
+            ..Open::default()
+        };
+        self.open.insert(id, open);
         self.events.push(Event::Sent(request));
         Ok(id)
     }
@@ -92,6 +112,7 @@ impl Ledger {
         Ok(Request {
             id,
             protocol: self.protocol,
+            database: line.database.take().or_else(|| self.database.clone()),
             batches: if is_cut { Vec::new() } else { batches },
             is_cut,
             idempotency_key: line.idempotency_key,
@@ -99,18 +120,38 @@ impl Ledger {
             line: line.finish(),
             kind,
             read_only: !matches!(access, Access::Write(_)),
+            can_refuse: access != Access::Read,
             change: match access {
                 Access::Write(change) => change,
-                Access::Read | Access::Commit => None,
+                Access::Read | Access::Lock | Access::Commit => None,
             },
             commits: access == Access::Commit,
             in_transaction: self.in_transaction,
         })
     }
 
+    /// When an open request was sent.
+    pub fn sent(&self, id: u64) -> u64 {
+        self.open.get(&id).map_or(self.now, |open| open.sent)
+    }
+
     pub fn note_reply(&mut self, id: u64) {
-        if let Some((_, replied)) = self.open.get_mut(&id) {
-            *replied = Some(self.now);
+        self.open.entry(id).and_modify(|open| open.replied = Some(self.now));
+    }
+
+    pub fn note_snapshot(&mut self, id: u64, snapshot: Option<Snapshot>) {
+        self.open.entry(id).and_modify(|open| open.snapshot = snapshot);
+    }
+
+    /// See [`Settled::changed`]. A rollback or a lost answer overrides it.
+    pub fn note_changed(&mut self, id: u64, changed: Outcome) {
+        self.open.entry(id).and_modify(|open| open.changed = Some(changed));
+    }
+
+    /// A statement that commits itself has no separate time of its commit.
+    pub fn note_commit(&mut self, id: u64, sent: u64) {
+        if let Some(open) = self.open.get_mut(&id) {
+            open.committed = Some(sent).filter(|_| open.in_transaction || sent > open.sent);
         }
     }
 
@@ -130,13 +171,19 @@ impl Ledger {
     }
 
     fn end(&mut self, id: u64, outcome: Outcome, answered: Option<u64>) {
-        if let Some((sent, replied)) = self.open.remove(&id) {
+        if let Some(open) = self.open.remove(&id) {
             self.events.push(Event::Settled(Settled {
                 id,
                 outcome,
-                sent,
+                changed: match outcome {
+                    Outcome::Fail | Outcome::Info => outcome,
+                    _ => open.changed.unwrap_or(outcome),
+                },
+                sent: open.sent,
                 answered,
-                replied,
+                replied: open.replied,
+                committed: open.committed,
+                snapshot: open.snapshot,
             }));
         }
     }

@@ -70,6 +70,8 @@ pub struct Request {
     pub id: u64,
     /// The protocol of the connection.
     pub protocol: Protocol,
+    /// The database in which the request acts. `None` if the connection does not show one, and for 0 in Redis.
+    pub database: Option<String>,
     /// The request with its values, as one line. It can contain secrets, so it must not be stored.
     pub line: String,
     /// The lists in the line, if the request names several things.
@@ -84,11 +86,15 @@ pub struct Request {
     pub detail: String,
     /// Whether the request looks as if it changed no data. This is a hint: a `SELECT` can call a function that writes.
     pub read_only: bool,
+    /// Whether the outcome `Fail` is a refusal, as for a write, a commit, and the call of a lock function. An ordinary
+    /// read that returns 0 or no row is not refused.
+    pub can_refuse: bool,
     /// What a second, equal request does. `None` for a read, and if the request does not show it.
     pub change: Option<WriteChange>,
     /// Whether the request commits the open transaction, as `COMMIT` and `EXEC` do.
     pub commits: bool,
-    /// Whether the request takes effect only with a later one that commits.
+    /// Whether the request takes effect only with a later one that commits. The call of a lock function is the
+    /// exception: it settles with its own answer.
     pub in_transaction: bool,
 }
 
@@ -108,12 +114,30 @@ pub struct Settled {
     pub id: u64,
     /// Whether it took effect.
     pub outcome: Outcome,
+    /// Whether it changed a value. This differs from `outcome` if the server says that the data already had the values
+    /// of the request. Such a write can lose an update, but it does not repeat a job.
+    pub changed: Outcome,
     /// When the request was sent.
     pub sent: u64,
     /// When the deciding answer arrived, which in a transaction is the answer to its end. `None` if none arrived.
     pub answered: Option<u64>,
     /// When its own answer arrived, if that was not the deciding one.
     pub replied: Option<u64>,
+    /// When the request that committed its transaction was sent. It took effect no earlier.
+    pub committed: Option<u64>,
+    /// For a read, the earlier request of its transaction whose data it sees.
+    pub snapshot: Option<Snapshot>,
+}
+
+/// The request that has fixed the snapshot of a transaction, or that would have with `REPEATABLE READ`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// When it was sent. In MongoDB, the transaction can have begun earlier on another connection.
+    pub sent: u64,
+    /// When it was answered. The snapshot has no later commit.
+    pub answered: u64,
+    /// Whether the connection shows an isolation level that keeps the snapshot. Otherwise, the server's default decides.
+    pub is_stated: bool,
 }
 
 /// Whether a request took effect.
@@ -121,7 +145,7 @@ pub struct Settled {
 pub enum Outcome {
     /// The server accepted it, and committed its transaction.
     Ok,
-    /// The server refused it, it changed nothing, or its transaction was rolled back.
+    /// The server refused it, it matched nothing, or its transaction was rolled back.
     Fail,
     /// It changed something, but the answer does not say for which of its rows.
     Partial,

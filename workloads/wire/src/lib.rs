@@ -33,5 +33,5 @@ mod zookeeper;
 
 pub use batch::Batch;
 pub use connection::Connection;
-pub use event::{Direction, Event, Outcome, Protocol, Request, Settled, Unreadable};
+pub use event::{Direction, Event, Outcome, Protocol, Request, Settled, Snapshot, Unreadable};
 pub use mail::mail_line;

@@ -19,6 +19,8 @@ pub struct Line {
     pub idempotency_key: Option<u64>,
     /// See [`crate::Request::detail`].
     pub detail: String,
+    /// The database, if the request itself names it.
+    pub database: Option<String>,
 }
 
 impl Line {
@@ -128,6 +130,11 @@ impl Line {
         }
         self.text
     }
+}
+
+/// The name of a database, which can have any characters. The empty text names none.
+pub fn database(text: &[u8]) -> Option<String> {
+    (!text.is_empty()).then(|| Line::of(&text[..text.len().min(2 * MAX_NAME)]).finish())
 }
 
 /// The name of a table, a command or a host. Text that does not look like a name could be a value, and becomes `?`.

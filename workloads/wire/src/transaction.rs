@@ -22,11 +22,20 @@ impl Transaction {
         }
     }
 
-    /// `Ok` is a commit, and `Fail` is a rollback.
-    pub fn end(&mut self, end: Outcome, ledger: &mut Ledger) {
+    /// `sent` is the time of the request that has committed the transaction.
+    pub fn commit(&mut self, sent: u64, ledger: &mut Ledger) {
         self.savepoints.clear();
         for (id, outcome) in self.requests.drain(..) {
-            ledger.settle(id, if end == Outcome::Ok { outcome } else { end });
+            ledger.note_commit(id, sent);
+            ledger.settle(id, outcome);
+        }
+    }
+
+    /// Ends the transaction without a known commit. `Fail` is a rollback.
+    pub fn end(&mut self, end: Outcome, ledger: &mut Ledger) {
+        self.savepoints.clear();
+        for (id, _) in self.requests.drain(..) {
+            ledger.settle(id, end);
         }
     }
 

@@ -117,7 +117,9 @@ impl Conversation {
                     self.decided.remove(&settled.id);
                     let open = self.open.remove(&settled.id).unwrap_or_default();
                     for (mut write, proof) in open.writes {
-                        proof.settle(&mut write, settled.outcome);
+                        // A write that keeps all values does not repeat its job.
+                        let outcome = write.job.as_ref().map_or(settled.outcome, |_| settled.changed);
+                        proof.settle(&mut write, outcome);
                         write.unacknowledged &= write.is_accepted();
                         write.sent = Nanos(settled.sent);
                         write.ended = settled.answered.map_or(now, Nanos).max(write.sent);

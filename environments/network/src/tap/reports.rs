@@ -55,6 +55,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
     let request = Request {
         id: 0,
         protocol: if served.is_mail { Protocol::Smtp } else { Protocol::Http },
+        database: None,
         line: served.line,
         batches: served.batches,
         is_cut: served.is_cut,
@@ -62,6 +63,7 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
         kind: served.kind,
         detail: String::new(),
         read_only: served.read_only,
+        can_refuse: !served.read_only,
         change: served.change,
         commits: false,
         in_transaction: false,
@@ -75,12 +77,16 @@ fn read_request(served: Served, losing: Option<u32>, listener: &mut Listener) ->
             .is_none_or(|it| it.open == 0 && !it.is_accepted);
         is_waiting && conversation.catch(fault, &WriteFault::LostAnswer.into(), findings)
     });
+    let outcome = if served.is_accepted { Outcome::Ok } else { Outcome::Fail };
     let settled = Settled {
         id: 0,
-        outcome: if served.is_accepted { Outcome::Ok } else { Outcome::Fail },
+        outcome,
+        changed: outcome,
         sent: served.sent.0,
         answered: Some(served.answered.0),
         replied: None,
+        committed: None,
+        snapshot: None,
     };
     conversation.note(vec![Event::Settled(settled)], served.answered, listener);
     is_lost

@@ -41,6 +41,15 @@ pub fn detail(item: &RawDocument) -> String {
     step::fields(std::iter::empty(), tested.map(|key| key.trim_start_matches('$').into()))
 }
 
+/// Whether an item of a batch sets values whatever the old ones were. A document that stays the same has then accepted
+/// the write. With `$max`, `$addToSet` or a pipeline, it has refused it.
+pub fn is_blind(item: &RawDocument) -> bool {
+    let update = ["u", "updateMods"]
+        .into_iter()
+        .find_map(|key| item.get_document(key).ok());
+    update.is_some_and(|update| keys(update).any(|key| matches!(key, "$set" | "$unset") || !key.starts_with('$')))
+}
+
 pub fn only_inserts(update: &RawDocument) -> bool {
     keys(update).eq(["$setOnInsert"])
 }

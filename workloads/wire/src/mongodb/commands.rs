@@ -5,7 +5,7 @@ use super::documents::{array, first, has, number, show};
 use crate::batch;
 use crate::decoder::{Access, Ledger, MALFORMED, Result, lists};
 use crate::event::Outcome;
-use crate::line::{Line, name};
+use crate::line::{Line, database, name};
 use bson::RawDocument;
 
 const READS: &str = "hello isMaster ismaster ping buildInfo buildinfo find getMore count distinct aggregate explain \
@@ -22,6 +22,7 @@ const REFUSALS: &[i64] = &[2, 9, 13, 14, 66, 112, 121, 251, 11000];
 pub struct Message<'a> {
     pub body: &'a RawDocument,
     pub sequences: Vec<(&'a [u8], &'a RawDocument)>,
+    pub database: &'a [u8],
 }
 
 impl<'a> Message<'a> {
@@ -55,11 +56,16 @@ pub struct Command {
     has_list: bool,
     /// The length of the list of the only item, if it has ids.
     listed_ids: Option<u64>,
+    /// The number of items that set values whatever the old ones were.
+    blind: usize,
+    /// Whether it only reads documents.
+    pub reads: bool,
 }
 
 impl Command {
     pub fn send(message: &Message, ledger: &mut Ledger) -> Result<Self> {
         let (word, target) = first(message.body)?;
+        ledger.database = database(message.database);
         let collection = target.as_str().unwrap_or_default();
         let (verb, batch) = match word {
             "insert" => (Verb::InsertOrDelete, Some("documents")),
@@ -82,6 +88,8 @@ impl Command {
             multi: false,
             has_list: false,
             listed_ids: None,
+            blind: 0,
+            reads: false,
         };
         let Some(batch) = batch else {
             let stores = message
@@ -109,6 +117,7 @@ impl Command {
                 false => (Line::of(word), name(word.as_bytes()).into()),
             };
             (command.has_list, line.detail) = (has_list(&line), change::detail(message.body));
+            command.reads = access == Access::Read && verb == Verb::Other;
             command.ids.push(ledger.send(line, kind, access)?);
             return Ok(command);
         };
@@ -123,6 +132,7 @@ impl Command {
                 line.detail = change::detail(item);
             }
             command.has_list |= has_list(&line);
+            command.blind += usize::from(word != "insert" && change::is_blind(item));
             command.listed_ids = listed_ids(item).filter(|_| command.ids.is_empty() && line.batches.len() == 1);
             let change = change::of(if verb == Verb::BulkWrite { first(item)?.0 } else { word }, item);
             command.ids.push(ledger.send(line, kind, Access::Write(Some(change)))?);
@@ -130,8 +140,21 @@ impl Command {
         Ok(command)
     }
 
-    /// The outcome of each request.
-    pub fn outcomes(&self, reply: &RawDocument) -> Vec<Outcome> {
+    /// For each request, whether the server has accepted it, and whether it has changed a value.
+    pub fn outcomes(&self, reply: &RawDocument) -> Vec<(Outcome, Outcome)> {
+        let changed = self.changed(reply);
+        let accepted = match self.kept(reply) {
+            0 => changed,
+            _ if self.blind == 0 => changed,
+            kept if self.blind == self.ids.len() => changed.map(|changed| changed + kept),
+            _ => None,
+        };
+        let outcomes = self.by_count(reply, accepted).into_iter();
+        outcomes.zip(self.by_count(reply, changed)).collect()
+    }
+
+    /// The outcome of each request, if the command has had its effect on `count` documents.
+    fn by_count(&self, reply: &RawDocument, count: Option<u64>) -> Vec<Outcome> {
         let of_error = |error| match number(error, "code") {
             Some(code) if REFUSALS.contains(&code) && !self.multi => Outcome::Fail,
             _ => Outcome::Info,
@@ -165,7 +188,7 @@ impl Command {
             }
         }
         let wanted = outcomes.iter().filter(|outcome| outcome.is_none()).count() as u64;
-        let rest = match self.changed(reply).map(|changed| changed.saturating_sub(named)) {
+        let rest = match count.map(|changed| changed.saturating_sub(named)) {
             None => Outcome::Undecided,
             Some(0) => Outcome::Fail,
             Some(changed) if changed < wanted || (self.multi && wanted > 1) => Outcome::Undecided,
@@ -175,8 +198,17 @@ impl Command {
         outcomes.into_iter().map(|outcome| outcome.unwrap_or(rest)).collect()
     }
 
+    /// The number of documents that were matched, and have kept their values.
+    fn kept(&self, reply: &RawDocument) -> u64 {
+        let (matched, changed) = match self.verb {
+            Verb::Update => (count(reply, "n"), self.changed(reply)),
+            Verb::BulkWrite => (count(reply, "nMatched"), count(reply, "nModified")),
+            _ => return 0,
+        };
+        matched.unwrap_or(0).saturating_sub(changed.unwrap_or(0))
+    }
+
     fn changed(&self, reply: &RawDocument) -> Option<u64> {
-        let count = |document, key| u32::try_from(number(document, key)?).ok().map(u64::from);
         match self.verb {
             Verb::InsertOrDelete => count(reply, "n"),
             Verb::Update => Some(count(reply, "nModified")? + array(reply, "upserted").len() as u64),
@@ -189,6 +221,10 @@ impl Command {
             Verb::Commit | Verb::Abort | Verb::Other => Some(1),
         }
     }
+}
+
+fn count(document: &RawDocument, key: &str) -> Option<u64> {
+    u32::try_from(number(document, key)?).ok().map(u64::from)
 }
 
 fn has_list(line: &Line) -> bool {
@@ -221,11 +257,13 @@ fn describe(word: &str, collection: &str, document: &RawDocument, hidden: &[&str
 fn describe_operation(item: &RawDocument, namespaces: &[&RawDocument]) -> Result<(Line, String)> {
     let (word, _) = first(item)?;
     let namespace = number(item, word).and_then(|index| namespaces.get(index as usize)?.get_str("ns").ok());
-    let (_, collection) = namespace
+    let (own_database, collection) = namespace
         .and_then(|namespace| namespace.split_once('.'))
         .ok_or(MALFORMED)?;
-    match item.get_document("document") {
-        Ok(document) => describe(word, collection, document, &[]),
-        Err(_) => describe(word, collection, item, &[word]),
-    }
+    let (mut line, kind) = match item.get_document("document") {
+        Ok(document) => describe(word, collection, document, &[])?,
+        Err(_) => describe(word, collection, item, &[word])?,
+    };
+    line.database = database(own_database.as_bytes());
+    Ok((line, kind))
 }

@@ -10,7 +10,7 @@ mod documents;
 use crate::compression::Compression;
 use crate::cursor::Cursor;
 use crate::decoder::{Decoder, ENTRY, Ledger, MALFORMED, MAX_OPEN, Result};
-use crate::event::{Direction, Outcome, Unreadable};
+use crate::event::{Direction, Outcome, Snapshot, Unreadable};
 use crate::transaction::Transaction;
 use bson::RawDocument;
 use commands::{Command, Message, Verb};
@@ -26,11 +26,20 @@ const MORE_TO_COME: u64 = 2;
 
 type Session = [u8; 16];
 
+/// The open transaction of a session.
+#[derive(Default)]
+struct Open {
+    number: i64,
+    transaction: Transaction,
+    /// Its first command fixes the snapshot, with each read concern.
+    snapshot: Option<Snapshot>,
+}
+
 #[derive(Default)]
 pub struct Mongodb {
     /// The command of each message id, with the session and the number of its transaction.
     expected: BTreeMap<u64, (Command, Option<(Session, i64)>)>,
-    transactions: BTreeMap<Session, (i64, Transaction)>,
+    transactions: BTreeMap<Session, Open>,
 }
 
 impl Decoder for Mongodb {
@@ -77,6 +86,14 @@ impl Mongodb {
         };
         ledger.in_transaction = transaction.is_some();
         let command = Command::send(message, ledger)?;
+        if let Some((session, number)) = transaction.filter(|_| command.reads)
+            && let Some(open) = self.transactions.get(&session).filter(|open| open.number == number)
+        {
+            command
+                .ids
+                .iter()
+                .for_each(|id| ledger.note_snapshot(*id, open.snapshot));
+        }
         // A reply to a write with `w: 0` hides its errors.
         let concern = message.body.get_document("writeConcern");
         if unanswered || concern.is_ok_and(|concern| number(concern, "w") == Some(0)) {
@@ -93,27 +110,39 @@ impl Mongodb {
         let Some((command, transaction)) = self.expected.remove(&id) else {
             return;
         };
-        let outcomes = command.ids.iter().copied().zip(command.outcomes(reply));
+        let mut outcomes = Vec::new();
+        for (id, (outcome, changed)) in command.ids.iter().zip(command.outcomes(reply)) {
+            ledger.note_changed(*id, changed);
+            outcomes.push((*id, outcome));
+        }
         let Some((session, number)) = transaction else {
-            return outcomes.for_each(|(id, outcome)| ledger.settle(id, outcome));
+            return outcomes
+                .into_iter()
+                .for_each(|(id, outcome)| ledger.settle(id, outcome));
         };
-        let (previous, mut transaction) = self.transactions.remove(&session).unwrap_or_default();
-        if previous != number {
-            transaction.end(Outcome::Info, ledger);
+        let mut open = self.transactions.remove(&session).unwrap_or_default();
+        if open.number != number {
+            open.transaction.end(Outcome::Info, ledger);
+            (open.number, open.snapshot) = (number, None);
         }
         for (id, outcome) in outcomes {
-            let end = match (command.verb, outcome) {
-                (Verb::Commit, _) | (Verb::Abort, Outcome::Info) => outcome,
-                (Verb::Abort, _) => Outcome::Fail,
+            match (command.verb, outcome) {
+                (Verb::Commit, Outcome::Ok) => open.transaction.commit(ledger.sent(id), ledger),
+                (Verb::Commit, _) | (Verb::Abort, Outcome::Info) => open.transaction.end(outcome, ledger),
+                (Verb::Abort, _) => open.transaction.end(Outcome::Fail, ledger),
                 _ => {
-                    transaction.add(id, outcome, ledger);
+                    open.snapshot.get_or_insert(Snapshot {
+                        sent: ledger.sent(id),
+                        answered: ledger.now,
+                        is_stated: true,
+                    });
+                    open.transaction.add(id, outcome, ledger);
                     continue;
                 }
-            };
-            transaction.end(end, ledger);
+            }
             return ledger.settle(id, outcome);
         }
-        self.transactions.insert(session, (number, transaction));
+        self.transactions.insert(session, open);
     }
 }
 
@@ -123,22 +152,24 @@ fn transaction_of(command: &RawDocument) -> Option<(Session, i64)> {
 }
 
 fn message(code: u64, flags: u64, mut rest: Cursor<'_>) -> Result<Message<'_>> {
-    let body = match code {
+    let (database, body) = match code {
         OP_MSG if flags & CHECKSUM_PRESENT != 0 => return sections(Cursor(rest.take(rest.0.len().saturating_sub(4))?)),
         OP_MSG => return sections(rest),
-        OP_QUERY if rest.text()?.ends_with(b".$cmd") => {
+        OP_QUERY => {
+            let database = rest.text()?.strip_suffix(b".$cmd").ok_or(MALFORMED)?;
             let (_skip_and_limit, query) = (rest.take(8)?, document(&mut rest)?);
-            query.get_document("$query").unwrap_or(query)
+            (database, query.get_document("$query").unwrap_or(query))
         }
         OP_REPLY => {
             let _cursor = rest.take(16)?;
-            document(&mut rest)?
+            (&[][..], document(&mut rest)?)
         }
         _ => return Err(MALFORMED),
     };
     Ok(Message {
         body,
         sequences: Vec::new(),
+        database,
     })
 }
 
@@ -160,9 +191,11 @@ fn sections(mut rest: Cursor<'_>) -> Result<Message<'_>> {
             _ => return Err(MALFORMED),
         }
     }
+    let body = body.ok_or(MALFORMED)?;
     Ok(Message {
-        body: body.ok_or(MALFORMED)?,
+        body,
         sequences,
+        database: body.get_str("$db").unwrap_or_default().as_bytes(),
     })
 }
 

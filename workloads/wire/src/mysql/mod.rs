@@ -1,5 +1,6 @@
 //! The protocol of MySQL and MariaDB, version 4.1. This module removes the compression around its packets.
 
+mod login;
 mod outcomes;
 mod prepared;
 mod session;

@@ -3,12 +3,11 @@
 //! Each result says whether a transaction is open. An error does not, and some errors roll the transaction back.
 
 use super::prepared::number;
-use crate::cursor::{Cursor, find};
+use crate::cursor::{Cursor, decimal};
 use crate::decoder::{Ledger, Result};
 use crate::event::Outcome;
-use crate::sql::{Action, Statement};
+use crate::sql::{Action, Rewrite, Snapshots, Statement};
 use crate::transaction::Transaction;
-use splitbrain_core::added::WriteChange;
 
 pub const STATUS_IN_TRANSACTION: u64 = 1;
 const DEADLOCK: u64 = 1213;
@@ -31,6 +30,8 @@ pub struct Done {
     pub warnings: u64,
     /// The rows that were changed or returned.
     pub rows: u64,
+    /// The first two numbers in the message. After an `UPDATE`, they count the matched and the changed rows.
+    pub counts: Option<(u64, u64)>,
     /// For a result set, what its last row says.
     pub value: Option<Outcome>,
 }
@@ -44,24 +45,29 @@ impl Done {
                 warnings: body.little(2)?,
                 status: body.little(2)?,
                 rows: 0,
+                counts: None,
                 value: None,
             });
         }
         let (rows, _last_id) = (number(&mut body)?, number(&mut body)?);
         let (status, warnings) = (body.little(2)?, body.little(2)?);
-        // With CLIENT_FOUND_ROWS, an UPDATE counts the matched rows, and only its message has the changed ones.
-        let rows = if find(body.0, b" Changed: 0 ").is_some() {
-            0
-        } else {
-            rows
-        };
         Ok(Self {
             status,
             warnings,
             rows,
+            counts: counts(body),
             value: None,
         })
     }
+}
+
+/// `lc_messages` translates the words of a message, and keeps the order of its numbers. Servers send its length first.
+fn counts(rest: Cursor) -> Option<(u64, u64)> {
+    let mut sized = rest;
+    let message = number(&mut sized).and_then(|length| sized.take(length as usize));
+    let words = message.unwrap_or(rest.0).split(|byte| !byte.is_ascii_digit());
+    let mut numbers = words.filter_map(decimal);
+    numbers.next().zip(numbers.next())
 }
 
 impl Execution {
@@ -69,8 +75,24 @@ impl Execution {
         self.ids.iter().for_each(|id| ledger.settle(*id, outcome));
     }
 
+    /// Shows a statement that has succeeded to `snapshots`, before it is settled.
+    pub fn follow(&self, done: &Done, snapshots: &mut Snapshots, ledger: &mut Ledger) {
+        if done.status & STATUS_IN_TRANSACTION == 0 {
+            return snapshots.complete_outside(&self.statement);
+        }
+        match self.statement.action {
+            Action::Begin => snapshots.close(),
+            Action::Commit | Action::Rollback | Action::Call | Action::Opaque | Action::Utility => snapshots.release(),
+            _ => {}
+        }
+        if let Some(id) = self.ids.first() {
+            snapshots.complete(*id, &self.statement, ledger);
+        }
+    }
+
     pub fn succeed(&self, done: &Done, found_rows: bool, transaction: &mut Transaction, ledger: &mut Ledger) {
         let is_open = done.status & STATUS_IN_TRANSACTION != 0;
+        let sent = self.ids.first().map_or(ledger.now, |id| ledger.sent(*id));
         // A rollback warns if it could not undo the changes of a table without transactions.
         let undone = if done.warnings == 0 {
             Outcome::Fail
@@ -78,7 +100,7 @@ impl Execution {
             Outcome::Info
         };
         match &self.statement.action {
-            Action::Begin | Action::Commit => transaction.end(Outcome::Ok, ledger),
+            Action::Begin | Action::Commit => transaction.commit(sent, ledger),
             Action::Rollback => transaction.end(undone, ledger),
             Action::Savepoint(name) => transaction.save(name),
             Action::Release(name) => transaction.release(name),
@@ -88,10 +110,13 @@ impl Execution {
                 if matches!(action, Action::Call | Action::Opaque) || (*action == Action::Utility && is_open) {
                     transaction.end(Outcome::Info, ledger);
                 }
-                let outcome = self.outcome(done, found_rows);
-                self.ids.iter().for_each(|id| transaction.add(*id, outcome, ledger));
+                let (outcome, changed) = self.outcomes(done, found_rows);
+                for id in &self.ids {
+                    ledger.note_changed(*id, changed);
+                    self.statement.join(*id, outcome, transaction, ledger);
+                }
                 if !is_open {
-                    transaction.end(Outcome::Ok, ledger);
+                    transaction.commit(sent, ledger);
                 }
                 return;
             }
@@ -99,32 +124,58 @@ impl Execution {
         self.settle(Outcome::Ok, ledger);
     }
 
-    fn outcome(&self, done: &Done, found_rows: bool) -> Outcome {
+    /// Whether the server has accepted the statement, and whether it has changed a value.
+    fn outcomes(&self, done: &Done, found_rows: bool) -> (Outcome, Outcome) {
+        let (statement, is_bulk) = (&self.statement, self.ids.len() > 1);
+        // Only the message of an UPDATE has both counts. In a bulk execution, it does not cover all rows.
+        let counts = done
+            .counts
+            .filter(|_| statement.kind().starts_with("UPDATE ") && !is_bulk);
+        let (matched_rows, changed_rows) = counts.unwrap_or((done.rows, done.rows));
+        let changed = self.outcome(changed_rows, done, found_rows);
+        // IGNORE turns the refusal of a matched row into a warning.
+        let may_be_refused = statement.ignores_errors && done.warnings > 0;
+        let outcome = match statement.rewrite {
+            Rewrite::Sum | Rewrite::Choice => changed,
+            Rewrite::Blind if may_be_refused => changed,
+            // Each listed row was inserted, updated, or already had these values.
+            Rewrite::Blind if statement.upserts && statement.rows > 0 => Outcome::Ok,
+            // The count of the changed rows hides the matched ones.
+            Rewrite::Blind if changed == Outcome::Fail && !found_rows && (is_bulk || statement.upserts) => {
+                Outcome::Undecided
+            }
+            Rewrite::Blind => self.outcome(matched_rows, done, found_rows),
+        };
+        (outcome, changed)
+    }
+
+    /// What `count` rows prove.
+    fn outcome(&self, count: u64, done: &Done, found_rows: bool) -> Outcome {
         let (statement, is_bulk) = (&self.statement, self.ids.len() > 1);
         let wanted = statement.rows * self.ids.len() as u64;
         // An upsert counts an updated row twice. With CLIENT_FOUND_ROWS, it counts an unchanged row like a new one.
-        let is_proven = done.rows == 2 * wanted || (wanted <= 1 && !found_rows && done.value.is_none());
-        // An upsert that adds to a column leaves no row unchanged.
-        let is_unclear = statement.upserts && !is_proven && statement.change != Some(WriteChange::Addition);
+        let is_proven = count == 2 * wanted || (wanted <= 1 && !found_rows && done.value.is_none());
+        let is_unclear = statement.upserts && !is_proven && statement.rewrite != Rewrite::Sum;
         let rows = if statement.upserts && wanted > 0 {
-            done.rows.min(wanted)
+            count.min(wanted)
         } else {
-            done.rows
+            count
         };
         match statement.action {
-            Action::Call | Action::Opaque if done.rows == 0 => Outcome::Undecided,
-            Action::Change if done.rows == 0 => Outcome::Fail,
+            Action::Call | Action::Opaque if count == 0 => Outcome::Undecided,
+            Action::Change if count == 0 => Outcome::Fail,
             _ if is_unclear && !found_rows && !is_bulk && done.value.is_none() => Outcome::Partial,
             _ if is_unclear => Outcome::Undecided,
-            _ if is_bulk && (wanted == 0 || done.value.is_some() || done.rows < wanted) => Outcome::Undecided,
+            _ if is_bulk && (wanted == 0 || done.value.is_some() || count < wanted) => Outcome::Undecided,
             _ if is_bulk => Outcome::Ok,
             _ => statement.outcome(Some(rows), done.value.unwrap_or(Outcome::Ok)),
         }
     }
 
-    pub fn fail(&self, code: u64, transaction: &mut Transaction, ledger: &mut Ledger) {
+    pub fn fail(&self, code: u64, transaction: &mut Transaction, snapshots: &mut Snapshots, ledger: &mut Ledger) {
         let is_atomic = !matches!(self.statement.action, Action::Call | Action::Opaque | Action::Utility);
         if !is_atomic || (self.statement.action == Action::Commit && code != DEADLOCK) {
+            snapshots.release();
             transaction.end(Outcome::Info, ledger);
         }
         let is_refused = is_atomic && (STATEMENT_ERRORS.contains(&code) || REFUSALS.contains(&code));
@@ -133,10 +184,12 @@ impl Execution {
 }
 
 /// Settles the earlier statements of a transaction, unless it certainly survives the error.
-pub fn apply_error(code: u64, transaction: &mut Transaction, ledger: &mut Ledger) {
-    match code {
-        DEADLOCK => transaction.end(Outcome::Fail, ledger),
-        _ if STATEMENT_ERRORS.contains(&code) => {}
-        _ => transaction.end(Outcome::Info, ledger),
+pub fn apply_error(code: u64, transaction: &mut Transaction, snapshots: &mut Snapshots, ledger: &mut Ledger) {
+    if code == DEADLOCK {
+        snapshots.close();
+        transaction.end(Outcome::Fail, ledger);
+    } else if !STATEMENT_ERRORS.contains(&code) {
+        snapshots.release();
+        transaction.end(Outcome::Info, ledger);
     }
 }

@@ -1,12 +1,14 @@
 //! Pairs the commands of MySQL with their answers. The meaning of a packet depends on its place in the answer.
 
+use super::login::{database_of_handshake, database_of_new_user};
 use super::outcomes::{Done, Execution, STATUS_IN_TRANSACTION, apply_error};
 use super::prepared::{Prepared, number, skip_attributes};
 use crate::compression::Compression;
 use crate::cursor::Cursor;
 use crate::decoder::{Decoder, ENTRY, Ledger, MALFORMED, Result, Table, by_result};
 use crate::event::{Direction, Outcome, Unreadable};
-use crate::sql::{self, Action, Dialect, Statement};
+use crate::line::database;
+use crate::sql::{self, Action, Dialect, Snapshots, Statement};
 use crate::transaction::Transaction;
 use std::collections::VecDeque;
 
@@ -58,8 +60,9 @@ enum Phase {
 
 /// A command that awaits its answer.
 enum Expected {
-    /// A login or a reset, which ends with an OK packet.
-    NewSession,
+    /// A login or a reset, which ends with an OK packet. It has the database of the new session.
+    NewSession(Option<String>),
+    Database(Option<String>),
     OnePacket,
     UntilEof,
     Prepare(u64),
@@ -95,6 +98,9 @@ pub struct Session {
     /// The number of columns of the current result set.
     columns: u16,
     transaction: Transaction,
+    snapshots: Snapshots,
+    /// The database that the server has confirmed.
+    database: Option<String>,
 }
 
 impl Decoder for Session {
@@ -110,11 +116,11 @@ impl Decoder for Session {
             (Direction::ToClient, Phase::Greeting) => self.greeting(Cursor(packet))?,
             (Direction::ToClient, _) => self.answer(packet, ledger)?,
             (_, Phase::Greeting) => return Err(MALFORMED),
-            (_, Phase::Greeted) => self.login(Cursor(packet))?,
+            (_, Phase::Greeted) => self.login(Cursor(packet), ledger)?,
             (_, Phase::File) if packet.is_empty() => self.phase = Phase::Commands,
             (_, Phase::File) => {}
             // An authentication continues the sequence numbers of its login.
-            _ if bytes[3] != 0 && matches!(self.expected.back(), Some(Expected::NewSession)) => {}
+            _ if bytes[3] != 0 && matches!(self.expected.back(), Some(Expected::NewSession(_))) => {}
             _ => self.command(Cursor(packet), ledger)?,
         }
         Ok(4 + length)
@@ -139,10 +145,11 @@ impl Session {
         Ok(())
     }
 
-    fn login(&mut self, mut body: Cursor) -> Result<()> {
+    fn login(&mut self, mut body: Cursor, ledger: &mut Ledger) -> Result<()> {
         self.capabilities &= body.little(4)?;
         self.phase = Phase::Commands;
-        self.expected.push_back(Expected::NewSession);
+        ledger.database = database_of_handshake(body, self.capabilities);
+        self.expected.push_back(Expected::NewSession(ledger.database.clone()));
         match (self.has(CLIENT_SSL), self.has(CLIENT_PROTOCOL_41)) {
             (true, _) => Err(Unreadable::Tls),
             (_, false) => Err(MALFORMED),
@@ -157,6 +164,7 @@ impl Session {
         };
         if self.expected.is_empty() {
             ledger.in_transaction = self.status & (STATUS_IN_TRANSACTION | STATUS_AUTOCOMMIT) != STATUS_AUTOCOMMIT;
+            ledger.database.clone_from(&self.database);
         }
         let expected = match body.byte()? {
             COM_QUIT => None,
@@ -183,14 +191,27 @@ impl Session {
             command @ (COM_STMT_EXECUTE..=COM_STMT_RESET | COM_STMT_BULK_EXECUTE) => {
                 self.use_statement(command, body, ledger)?
             }
-            COM_CHANGE_USER | COM_RESET_CONNECTION => {
+            command @ (COM_CHANGE_USER | COM_RESET_CONNECTION) => {
                 (self.prepared, self.serials) = Default::default();
-                Some(Expected::NewSession)
+                if command == COM_CHANGE_USER {
+                    ledger.database = database_of_new_user(body, self.capabilities);
+                }
+                Some(Expected::NewSession(ledger.database.clone()))
+            }
+            COM_INIT_DB => {
+                ledger.database = database(body.0);
+                Some(Expected::Database(ledger.database.clone()))
             }
             COM_FIELD_LIST | COM_STMT_FETCH => Some(Expected::UntilEof),
-            COM_INIT_DB | COM_STATISTICS | COM_PROCESS_KILL | COM_PING | COM_SET_OPTION => Some(Expected::OnePacket),
+            COM_STATISTICS | COM_PROCESS_KILL | COM_PING | COM_SET_OPTION => Some(Expected::OnePacket),
             _ => return Err(MALFORMED),
         };
+        // A read that gets no answer has its snapshot too, unless an unanswered statement can end the transaction.
+        if let Some(Expected::Results { executions, .. }) = &expected
+            && let Some(Execution { ids, statement }) = executions.front().filter(|_| self.expected.is_empty())
+        {
+            ids.iter().for_each(|id| self.snapshots.assign(*id, statement, ledger));
+        }
         self.expected.extend(expected);
         Ok(())
     }
@@ -252,9 +273,16 @@ impl Session {
             return Ok(());
         }
         match (self.expected.front().ok_or(MALFORMED)?, self.place, tag) {
-            (Expected::NewSession, _, 0) => self.start_session(Done::read(packet)?, ledger),
+            (Expected::NewSession(database), _, 0) => {
+                self.database = database.clone();
+                self.start_session(Done::read(packet)?, ledger);
+            }
+            (Expected::Database(database), ..) => {
+                self.database = database.clone();
+                self.next_command();
+            }
             (Expected::OnePacket, ..) | (Expected::UntilEof, _, 0xfe) => self.next_command(),
-            (Expected::NewSession | Expected::UntilEof, ..) => {}
+            (Expected::NewSession(_) | Expected::UntilEof, ..) => {}
             (&Expected::Prepare(serial), Place::Start, 0) => self.name_statement(serial, body)?,
             // A definition starts with its catalog, which is "def" or empty.
             (_, Place::Definitions(left @ 2..), 0 | 3 | 0xfe) => self.place = Place::Definitions(left - 1),
@@ -272,6 +300,7 @@ impl Session {
 
     fn start_session(&mut self, done: Done, ledger: &mut Ledger) {
         self.status = done.status;
+        self.snapshots = Snapshots::default();
         self.transaction.end(Outcome::Info, ledger);
         let zlib = self.has(CLIENT_COMPRESS).then_some(Compression::Zlib);
         self.compression = zlib.or(self.has(CLIENT_ZSTD).then_some(Compression::Zstd));
@@ -359,11 +388,16 @@ impl Session {
             executions.len() == 1
         };
         if is_paired && let Some(execution) = executions.pop_front() {
+            if let Some(used) = execution.statement.used_database() {
+                self.database = Some(used.clone());
+            }
+            execution.follow(&done, &mut self.snapshots, ledger);
             execution.succeed(&done, found_rows, &mut self.transaction, ledger);
         } else {
             executions
                 .drain(..)
                 .for_each(|execution| execution.settle(Outcome::Info, ledger));
+            self.snapshots.release();
             self.transaction.end(Outcome::Info, ledger);
         }
         if !more {
@@ -376,7 +410,7 @@ impl Session {
         match self.expected.pop_front() {
             Some(Expected::Results { mut executions, .. }) => {
                 if let Some(first) = executions.pop_front() {
-                    first.fail(code, &mut self.transaction, ledger);
+                    first.fail(code, &mut self.transaction, &mut self.snapshots, ledger);
                 }
                 executions
                     .iter()
@@ -385,7 +419,7 @@ impl Session {
             Some(Expected::Prepare(serial)) => drop(self.prepared.remove(&serial)),
             _ => {}
         }
-        apply_error(code, &mut self.transaction, ledger);
+        apply_error(code, &mut self.transaction, &mut self.snapshots, ledger);
     }
 }
 

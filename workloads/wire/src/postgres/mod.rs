@@ -4,15 +4,17 @@
 //! even without `BEGIN`, a later error before the next ReadyForQuery rolls it back.
 
 mod copy;
+mod startup;
 mod values;
 
 use crate::cursor::{Cursor, decimal};
 use crate::decoder::{Decoder, ENTRY, Ledger, MALFORMED, Result, Table, by_result};
 use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::Line;
-use crate::sql::{self, Action, Dialect, Statement};
+use crate::sql::{self, Action, Dialect, Snapshots, Statement};
 use crate::transaction::Transaction;
 use copy::CopyIn;
+use startup::Startup;
 use std::collections::VecDeque;
 use values::{Parameter, field};
 
@@ -54,8 +56,9 @@ enum Expected {
     },
     /// A further Execute of a suspended portal.
     MoreRows,
-    Sync,
-    EndOfQuery,
+    /// This message and the next one can commit. Both have the time at which they were sent.
+    Sync(u64),
+    EndOfQuery(u64),
 }
 
 #[derive(Default)]
@@ -73,6 +76,7 @@ pub struct Postgres {
     /// The `COPY` that was sent last, until the end of its rows.
     copy: Option<(CopyIn, Statement)>,
     transaction: Transaction,
+    snapshots: Snapshots,
     /// What the last row of the current statement says.
     value: Option<Outcome>,
     /// What the error since the last ReadyForQuery means.
@@ -82,7 +86,7 @@ pub struct Postgres {
 impl Decoder for Postgres {
     fn read(&mut self, direction: Direction, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
         match (direction, &self.phase, bytes[0]) {
-            (Direction::ToServer, Phase::Startup | Phase::AskedForEncryption, _) => return self.start(bytes),
+            (Direction::ToServer, Phase::Startup | Phase::AskedForEncryption, _) => return self.start(bytes, ledger),
             (Direction::ToClient, Phase::AskedForEncryption, b'S' | b'G') => return Err(Unreadable::Tls),
             (Direction::ToClient, Phase::AskedForEncryption, b'N') => {
                 self.phase = Phase::Startup;
@@ -125,7 +129,7 @@ impl Postgres {
         }
     }
 
-    fn start(&mut self, bytes: &[u8]) -> Result<usize> {
+    fn start(&mut self, bytes: &[u8], ledger: &mut Ledger) -> Result<usize> {
         let mut cursor = Cursor(bytes);
         let (Ok(length), Ok(code)) = (cursor.big(4), cursor.big(4)) else {
             return Ok(0);
@@ -136,8 +140,13 @@ impl Postgres {
         if matches!(code, SSL_REQUEST | GSS_REQUEST) {
             self.phase = Phase::AskedForEncryption;
         } else {
+            let Some(startup) = bytes.get(8..length as usize).map(Startup) else {
+                return Ok(0);
+            };
+            ledger.database = startup.database();
+            self.snapshots = Snapshots::starting_with(startup.level());
             self.phase = Phase::Messages;
-            self.expected.push_back(Expected::EndOfQuery);
+            self.expected.push_back(Expected::EndOfQuery(ledger.now));
         }
         Ok(length as usize)
     }
@@ -153,7 +162,7 @@ impl Postgres {
                         ledger,
                     )?;
                 }
-                self.expected.push_back(Expected::EndOfQuery);
+                self.expected.push_back(Expected::EndOfQuery(ledger.now));
             }
             b'P' => self.parse(body)?,
             b'B' => self.bind(body)?,
@@ -170,12 +179,12 @@ impl Postgres {
                 (b'C', _, name) => drop(self.portals.remove(&name)),
                 _ => {}
             },
-            b'S' => self.expected.push_back(Expected::Sync),
-            b'F' => self.expected.push_back(Expected::EndOfQuery),
+            b'S' => self.expected.push_back(Expected::Sync(ledger.now)),
+            b'F' => self.expected.push_back(Expected::EndOfQuery(ledger.now)),
             b'd' => self.copy.iter_mut().for_each(|(copy, _)| copy.push(body.0)),
             // The server has ignored each Sync between the start of a COPY and this end.
             b'c' | b'f' => {
-                while matches!(self.expected.back(), Some(Expected::Sync)) {
+                while matches!(self.expected.back(), Some(Expected::Sync(_))) {
                     self.expected.pop_back();
                 }
                 if let Some((copy, statement)) = self.copy.take() {
@@ -196,6 +205,11 @@ impl Postgres {
         }
         let text = statement.copies().then(|| line.text().to_string());
         let id = statement.send(line, ledger)?;
+        // A read that gets no answer has its snapshot too, unless an unanswered statement can end the transaction.
+        let mut latest = self.expected.iter().rev();
+        if latest.all(|message| matches!(message, Expected::Parse(..) | Expected::Describe(..) | Expected::Bind)) {
+            self.snapshots.assign(id, &statement, ledger);
+        }
         if let Some(text) = text {
             self.copy = Some((CopyIn::new(id, text), statement.clone()));
         }
@@ -285,7 +299,7 @@ impl Postgres {
             b'C' => self.complete(body.text()?, ledger)?,
             // A suspended portal has made all its changes, and has returned at least one row.
             b's' => self.complete(b"1", ledger)?,
-            b'I' if !matches!(self.expected.front(), Some(Expected::EndOfQuery)) => self.complete(b"0", ledger)?,
+            b'I' if !matches!(self.expected.front(), Some(Expected::EndOfQuery(_))) => self.complete(b"0", ledger)?,
             b'E' => self.error = Some(self.meaning_of_error(body)),
             b'S' if body.text()? == b"standard_conforming_strings" => self.dialect.backslashes = body.text()? == b"off",
             b'Z' => self.ready(body.byte()?, ledger)?,
@@ -319,24 +333,31 @@ impl Postgres {
             Some(Expected::Statement { id, statement, .. }) => (id, statement),
             Some(Expected::MoreRows) => return Ok(()),
             // The statement follows a block, so its text is unknown.
-            Some(Expected::EndOfQuery) => {
-                self.expected.push_front(Expected::EndOfQuery);
+            Some(end @ Expected::EndOfQuery(_)) => {
+                self.expected.push_front(end);
+                self.snapshots.release();
                 self.transaction.end(Outcome::Info, ledger);
                 return Ok(());
             }
             _ => return Err(MALFORMED),
         };
+        self.snapshots.complete(id, &statement, ledger);
         match (&statement.action, tag) {
             (Action::Begin, _) => {}
             (Action::Savepoint(name), _) => self.transaction.save(name),
             (Action::Release(name), _) => self.transaction.release(name),
             (Action::RollbackTo(name), _) => self.transaction.roll_back_to(name, Outcome::Fail, ledger),
-            (_, b"COMMIT") => self.transaction.end(Outcome::Ok, ledger),
-            (_, b"ROLLBACK") => self.transaction.end(Outcome::Fail, ledger),
-            (_, b"PREPARE TRANSACTION") => self.transaction.end(Outcome::Info, ledger),
+            (_, b"COMMIT" | b"ROLLBACK" | b"PREPARE TRANSACTION") => {
+                let end = match tag {
+                    b"COMMIT" => Outcome::Ok,
+                    b"ROLLBACK" => Outcome::Fail,
+                    _ => Outcome::Info,
+                };
+                self.end_transaction(end, ledger.sent(id), statement.chains, ledger);
+            }
             _ => {
                 let rows = tag.rsplit(|byte| *byte == b' ').next().and_then(decimal);
-                self.transaction.add(id, statement.outcome(rows, value), ledger);
+                statement.join(id, statement.outcome(rows, value), &mut self.transaction, ledger);
                 return Ok(());
             }
         }
@@ -345,18 +366,34 @@ impl Postgres {
         Ok(())
     }
 
+    /// `Ok` is a commit by a request of the time `sent`.
+    fn end_transaction(&mut self, end: Outcome, sent: u64, chains: bool, ledger: &mut Ledger) {
+        match end {
+            Outcome::Ok => self.transaction.commit(sent, ledger),
+            _ => self.transaction.end(end, ledger),
+        }
+        if end == Outcome::Fail {
+            self.snapshots.undo_settings();
+        }
+        if chains {
+            self.snapshots.release();
+        } else {
+            self.snapshots.close();
+        }
+    }
+
     fn ready(&mut self, status: u8, ledger: &mut Ledger) -> Result<()> {
         self.value = None;
         let error = self.error.take();
         // After an error in the extended protocol, the server discards all messages up to a Sync, even a Query.
         let in_query = matches!(
             self.expected.front(),
-            Some(Expected::EndOfQuery | Expected::Statement { simple: true, .. })
+            Some(Expected::EndOfQuery(_) | Expected::Statement { simple: true, .. })
         );
-        loop {
+        let sent = loop {
             match (self.expected.pop_front().ok_or(MALFORMED)?, error) {
-                (Expected::Sync, _) => break,
-                (Expected::EndOfQuery, _) if in_query => break,
+                (Expected::Sync(sent), _) => break sent,
+                (Expected::EndOfQuery(sent), _) if in_query => break sent,
                 (_, None) => return Err(MALFORMED),
                 (Expected::Statement { id, .. }, Some(outcome)) => ledger.settle(id, outcome),
                 (Expected::Parse(name, serial), _) => {
@@ -366,12 +403,12 @@ impl Postgres {
                 }
                 _ => {}
             }
-        }
+        };
         if self.expected.is_empty() {
             ledger.in_transaction = status != b'I';
         }
         if status == b'I' {
-            self.transaction.end(error.unwrap_or(Outcome::Ok), ledger);
+            self.end_transaction(error.unwrap_or(Outcome::Ok), sent, false, ledger);
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The commands of Redis: their lines, and what their replies mean.
 
 use super::replies::Value;
+use crate::cursor::decimal;
 use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
@@ -48,17 +49,48 @@ pub enum Rule {
     Counts(u64),
     /// The reply counts only the new ones among these items, and not the updated ones.
     CountsNew(u64),
+    /// The reply counts the changed ones among these items. The others had their values already.
+    Sets(u64),
+    /// The same, but the others can also be absent.
+    SetsExisting(u64),
+    /// The reply is 1 if any of these items has changed something.
+    Any(u64),
+    /// The reply is the old value of the bit that is set to this one.
+    Bit(i64),
     Undecidable,
     Script,
+    Select(u32),
     Multi,
     Exec,
     Discard,
+    /// Discards the transaction, and selects the database 0.
+    Reset,
     /// The server confirms so many channels, one by one.
     Subscription(u64),
 }
 
 impl Rule {
+    /// The database that the command selects.
+    pub fn selected(self) -> Option<u32> {
+        match self {
+            Self::Select(number) => Some(number),
+            Self::Reset => Some(0),
+            _ => None,
+        }
+    }
+
+    /// Whether the server has accepted the command.
     pub fn outcome(self, reply: Value) -> Outcome {
+        match (self, self.changed(reply), reply) {
+            (Self::Sets(_), _, Value::Integer(_)) | (Self::Any(_), Outcome::Partial, _) => Outcome::Ok,
+            // The old bit refuses a client that tests it, and is overwritten for one that does not.
+            (Self::SetsExisting(_) | Self::Bit(_), Outcome::Fail, Value::Integer(_)) => Outcome::Undecided,
+            (_, changed, _) => changed,
+        }
+    }
+
+    /// Whether the command has changed a value.
+    pub fn changed(self, reply: Value) -> Outcome {
         match (self, reply) {
             // A script is not rolled back.
             (Self::Script | Self::Exec, Value::Error { before_start: false }) => Outcome::Info,
@@ -68,7 +100,11 @@ impl Rule {
             (Self::Script | Self::Undecidable, _) => Outcome::Undecided,
             (Self::Always, _) | (Self::IfNil, Value::Nil) => Outcome::Ok,
             (Self::IfNil, _) | (_, Value::Nil | Value::List(0)) => Outcome::Fail,
-            (Self::Counts(wanted), Value::Integer(count)) => by_count(count.max(0) as u64, wanted),
+            (
+                Self::Counts(wanted) | Self::Sets(wanted) | Self::SetsExisting(wanted) | Self::Any(wanted),
+                Value::Integer(count),
+            ) => by_count(count.max(0) as u64, wanted),
+            (Self::Bit(new), Value::Integer(old)) if old == new => Outcome::Fail,
             (Self::CountsNew(wanted), Value::Integer(count)) if count as u64 != wanted => Outcome::Undecided,
             _ => Outcome::Ok,
         }
@@ -85,6 +121,8 @@ pub struct Command {
     script: Option<WriteChange>,
     /// Whether the next word after the number of keys of a script is a key.
     has_keys: bool,
+    /// The last word, if it is a number.
+    last_number: Option<u32>,
     line: Line,
     /// The place of each word after the name.
     places: Vec<Range<usize>>,
@@ -104,9 +142,12 @@ impl Command {
             self.script = change_of_script(word);
         }
         self.note_detail(word);
+        self.last_number = matches!(self.name.as_str(), "SELECT" | "SETBIT")
+            .then(|| decimal(word))
+            .flatten();
         let can_be_option = match self.name.as_str() {
             "SET" => (3..10).contains(&self.words),
-            "ZADD" => self.words < 10 && self.words == 2 + self.options.len() as u64,
+            "ZADD" | "GEOADD" => self.words < 10 && self.words == 2 + self.options.len() as u64,
             "CLIENT" => self.words == 1,
             _ => false,
         };
@@ -148,7 +189,7 @@ impl Command {
             _ if self.name.ends_with("_RO") => Access::Read,
             _ => Access::Write(self.change()),
         };
-        if matches!(rule, Rule::Multi | Rule::Discard) {
+        if matches!(rule, Rule::Multi | Rule::Discard | Rule::Reset) {
             ledger.in_transaction = rule == Rule::Multi;
         }
         if let Some((head, width)) = self.layout() {
@@ -156,7 +197,15 @@ impl Command {
             let places = items.map(|words| words[0].start..words[width - 1].end);
             self.line.batches.push(vec![places.collect()]);
         }
-        Ok((ledger.send(self.line, self.name, access)?, rule))
+        // All databases share their channels.
+        let is_shared = self.name.ends_with("PUBLISH");
+        let database = ledger.database.take_if(|_| is_shared);
+        let id = ledger.send(self.line, self.name, access)?;
+        ledger.database = match rule.selected() {
+            Some(selected) => name_of_database(selected),
+            None => ledger.database.take().or(database),
+        };
+        Ok((id, rule))
     }
 
     /// For a command with a list, the number of arguments before it, and of words in each item.
@@ -165,6 +214,7 @@ impl Command {
             "DEL" | "UNLINK" => (0, 1),
             "MSET" | "MSETNX" => (0, 2),
             "HSET" | "HMSET" | "ZADD" => (1 + self.options.len(), 2),
+            "GEOADD" => (1 + self.options.len(), 3),
             "XACK" => (2, 1),
             name if lists("LPUSH RPUSH LPUSHX RPUSHX SADD SREM ZREM HDEL XDEL PFADD", name) => (1, 1),
             _ => return None,
@@ -182,6 +232,7 @@ impl Command {
     fn rule(&self) -> Result<Rule> {
         let has = |option| self.options.contains(&option);
         let after_key = self.words.saturating_sub(2 + self.options.len() as u64);
+        let members = after_key / if self.name == "GEOADD" { 3 } else { 2 };
         Ok(match self.name.as_str() {
             // After these commands, replies no longer pair with commands.
             "MONITOR" | "SYNC" | "PSYNC" => return Err(MALFORMED),
@@ -190,9 +241,14 @@ impl Command {
             "SET" if has("NX") => Rule::IfNil,
             "SET" if self.options.len() > 1 => Rule::Undecidable,
             "SET" | "GETSET" => Rule::Always,
-            "ZADD" if has("NX") || has("CH") => Rule::Counts(after_key / 2),
-            "ZADD" if !self.options.is_empty() => Rule::CountsNew(after_key / 2),
-            "SADD" | "SREM" | "ZREM" | "HDEL" | "XDEL" | "PFADD" => Rule::Counts(after_key),
+            "ZADD" if has("INCR") => Rule::Plain,
+            "ZADD" | "GEOADD" if has("NX") || (has("CH") && (has("GT") || has("LT"))) => Rule::Counts(members),
+            "ZADD" | "GEOADD" if has("CH") && has("XX") => Rule::SetsExisting(members),
+            "ZADD" | "GEOADD" if has("CH") => Rule::Sets(members),
+            "ZADD" | "GEOADD" if !self.options.is_empty() => Rule::CountsNew(members),
+            "SETBIT" => self.last_number.map_or(Rule::Plain, |bit| Rule::Bit(bit.into())),
+            "PFADD" => Rule::Any(after_key),
+            "SADD" | "SREM" | "ZREM" | "HDEL" | "XDEL" => Rule::Counts(after_key),
             "DEL" | "UNLINK" => Rule::Counts(after_key + 1),
             "XACK" => Rule::Counts(after_key.saturating_sub(1)),
             "EVAL" | "EVALSHA" | "FCALL" => Rule::Script,
@@ -200,7 +256,9 @@ impl Command {
             "SCRIPT" | "FUNCTION" => Rule::Undecidable,
             "MULTI" => Rule::Multi,
             "EXEC" => Rule::Exec,
-            "DISCARD" | "RESET" => Rule::Discard,
+            "DISCARD" => Rule::Discard,
+            "RESET" => Rule::Reset,
+            "SELECT" => self.last_number.map_or(Rule::Plain, Rule::Select),
             name if name.ends_with("SUBSCRIBE") => Rule::Subscription(self.words - 1),
             name if lists(COUNTING, name) => Rule::Counts(1),
             _ => Rule::Plain,
@@ -210,6 +268,10 @@ impl Command {
     pub fn held(&self) -> usize {
         self.line.held() + size_of_val(&self.places[..])
     }
+}
+
+pub fn name_of_database(number: u32) -> Option<String> {
+    (number > 0).then(|| number.to_string())
 }
 
 fn change_of(command: &str) -> Option<WriteChange> {

@@ -6,7 +6,7 @@ mod replies;
 use crate::cursor::{decimal, first_line};
 use crate::decoder::{Decoder, Ledger, MALFORMED, Result};
 use crate::event::{Direction, Outcome};
-use commands::{Command, Rule};
+use commands::{Command, Rule, name_of_database};
 use replies::{Replies, Reply, Value};
 use std::collections::VecDeque;
 
@@ -20,6 +20,8 @@ pub struct Redis {
     queued: Option<Vec<(u64, Rule)>>,
     /// Whether RESP2 is subscribed to ordinary channels, and to those of shards. Its messages look like replies.
     subscribed: [bool; 2],
+    /// The database that the server has confirmed.
+    database: u32,
 }
 
 impl Decoder for Redis {
@@ -63,6 +65,9 @@ impl Redis {
             _ => return Err(MALFORMED),
         }
         if self.missing_words == 0 {
+            if self.expected.is_empty() && self.queued.is_none() {
+                ledger.database = name_of_database(self.database);
+            }
             self.expected.push_back(std::mem::take(&mut self.command).send(ledger)?);
         }
         Ok(length)
@@ -116,19 +121,30 @@ impl Redis {
             (Rule::Multi, Outcome::Ok) => self.queued = Some(Vec::new()),
             (Rule::Exec, Outcome::Ok) => {
                 let queued = self.queued.take().filter(|queued| queued.len() == reply.items.len());
+                let sent = ledger.sent(id);
                 for ((id, rule), value) in queued.ok_or(MALFORMED)?.into_iter().zip(&reply.items) {
-                    ledger.settle(id, rule.outcome(*value));
+                    ledger.note_commit(id, sent);
+                    self.settle(id, rule, *value, ledger);
                 }
             }
             (Rule::Exec, _) => self.discard(outcome, ledger),
-            (Rule::Discard, Outcome::Ok) => {
+            (Rule::Discard | Rule::Reset, Outcome::Ok) => {
                 self.discard(Outcome::Fail, ledger);
                 self.subscribed = [false; 2];
             }
             _ => {}
         }
-        ledger.settle(id, outcome);
+        self.settle(id, rule, reply.value, ledger);
         Ok(())
+    }
+
+    fn settle(&mut self, id: u64, rule: Rule, reply: Value, ledger: &mut Ledger) {
+        let outcome = rule.outcome(reply);
+        if let Some(selected) = rule.selected().filter(|_| outcome == Outcome::Ok) {
+            self.database = selected;
+        }
+        ledger.note_changed(id, rule.changed(reply));
+        ledger.settle(id, outcome);
     }
 
     fn discard(&mut self, outcome: Outcome, ledger: &mut Ledger) {

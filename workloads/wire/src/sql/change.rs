@@ -10,7 +10,6 @@ const ACCUMULATING: &[&str] = &[
     "+",
     "-",
     "*",
-    "|",
     "CONCAT",
     "CONCAT_WS",
     "DATE_ADD",
@@ -19,6 +18,23 @@ const ACCUMULATING: &[&str] = &[
     "JSON_ARRAY_APPEND",
 ];
 
+/// What can keep a sum at its old value.
+const BOUNDING: &[&str] = &["LEAST", "GREATEST", "MOD", "%", "&", "*"];
+/// More operators of one value are not examined.
+const MAX_OPERATORS: usize = 64;
+
+/// What the assignments of a statement do to a row that it matches. If the row stays the same, this tells why.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Rewrite {
+    /// They set a value whatever the old one was. A row that stays the same has accepted the write.
+    Blind,
+    /// They add to a column, so no row stays the same.
+    Sum,
+    /// The old values decide, as in `GREATEST(token, 5)`. A row that stays the same has refused the write.
+    #[default]
+    Choice,
+}
+
 /// The tokens of one changing statement or `WITH` clause, from its verb on. They have no spaces.
 #[derive(Clone, Copy)]
 pub struct Clause<'a>(pub &'a [Token<'a>]);
@@ -26,6 +42,10 @@ pub struct Clause<'a>(pub &'a [Token<'a>]);
 struct Assignment<'a> {
     column: &'a [u8],
     value: &'a [Token<'a>],
+    /// The table before the column.
+    table: Option<&'a [u8]>,
+    /// The name that MySQL gives to the proposed row, as in `VALUES (1) AS row ON DUPLICATE KEY`.
+    alias: Option<&'a [u8]>,
 }
 
 pub fn has_words(tokens: &[Token], words: &[&str]) -> bool {
@@ -74,6 +94,20 @@ impl<'a> Clause<'a> {
         }
     }
 
+    pub fn rewrite(self) -> Rewrite {
+        let all = self.assignments();
+        let is_bounded = |sum: &Assignment| sum.value.iter().any(|token| token.is_any(BOUNDING));
+        if all.iter().any(Assignment::chooses) {
+            Rewrite::Choice
+        } else if all.iter().any(|one| one.accumulates() && !is_bounded(one)) {
+            Rewrite::Sum
+        } else if all.iter().all(Assignment::reads_itself) {
+            Rewrite::Choice
+        } else {
+            Rewrite::Blind
+        }
+    }
+
     /// What the assignments do to a row that exists, if there are any.
     fn update(self) -> Option<WriteChange> {
         let (assignments, condition) = (self.assignments(), self.updating().section(&["WHERE"], &["RETURNING"]));
@@ -108,26 +142,58 @@ impl<'a> Clause<'a> {
             list => list,
         };
         let parts = list.split(|token| token.depth == self.0[0].depth && token.is(","));
+        let is_alias = |run: &&[Token]| run[0].is("AS") && run[2].is("ON") && run[3].is("DUPLICATE");
+        let alias = self.0.windows(4).find(is_alias).and_then(|run| run[1].name());
         let assignment = |part: &'a [Token<'a>]| {
             let (target, value) = part.split_at(part.iter().position(|token| token.is("="))?);
             let column = target.iter().rev().find_map(Token::name)?;
-            let value = &value[1..];
-            Some(Assignment { column, value })
+            let table = match target {
+                [.., table, dot, _] if dot.is(".") => table.name(),
+                _ => None,
+            };
+            Some(Assignment {
+                column,
+                value: &value[1..],
+                table,
+                alias,
+            })
         };
         parts.filter_map(assignment).collect()
     }
 }
 
 impl Assignment<'_> {
-    /// Whether the value depends on the old one. `EXCLUDED.x`, `new.x` and `VALUES(x)` are the proposed one.
-    fn reads_itself(&self) -> bool {
-        let is_proposed = |at: usize| at >= 2 && self.value[at - 2].is_any(&["EXCLUDED", "new", "VALUES", "VALUE"]);
-        let mut own = self.value.iter().take_while(|token| !token.is("SELECT")).enumerate();
-        own.any(|(at, token)| names(token, self.column) && !is_proposed(at))
+    /// The places at which the value reads the old one. `EXCLUDED.x`, `new.x` and `VALUES(x)` are the proposed one.
+    fn old_values(&self) -> impl Iterator<Item = usize> {
+        let is_of_other_row = |at: usize| match &self.value[..at] {
+            [.., word, _] if word.is_any(&["EXCLUDED", "new", "VALUES", "VALUE"]) => true,
+            [.., row, dot] if dot.is(".") => {
+                self.alias.is_some_and(|alias| names(row, alias)) || self.table.is_some_and(|table| !names(row, table))
+            }
+            _ => false,
+        };
+        let own = self.value.iter().take_while(|token| !token.is("SELECT")).count();
+        (0..own).filter(move |at| names(&self.value[*at], self.column) && !is_of_other_row(*at))
     }
 
+    fn reads_itself(&self) -> bool {
+        self.old_values().next().is_some()
+    }
+
+    /// Whether the old value is in an operand of a sum. It is not in `GREATEST(until, now() + 5)`. One `|` sets bits.
     fn accumulates(&self) -> bool {
-        self.reads_itself() && self.value.iter().any(|token| token.is_any(ACCUMULATING))
+        let value = self.value;
+        let is_operator = |at: &usize| {
+            value[*at].is_any(ACCUMULATING)
+                || (value[*at].is("|") && value.get(at + 1).is_some_and(|next| next.is("|")))
+        };
+        (0..value.len()).filter(is_operator).take(MAX_OPERATORS).any(|at| {
+            let depth = value[at].depth;
+            let is_inside = |token: &&Token| token.depth > depth || (token.depth == depth && !token.is(","));
+            let start = at - value[..at].iter().rev().take_while(is_inside).count();
+            let end = at + value[at..].iter().take_while(is_inside).count();
+            self.old_values().any(|old| (start..end).contains(&old))
+        })
     }
 
     fn chooses(&self) -> bool {

@@ -38,6 +38,12 @@ impl<'a> Token<'a> {
         texts.iter().any(|text| self.is(text))
     }
 
+    /// Whether it is one of these identifiers, with or without quotes.
+    pub fn names_any(&self, names: &[&str]) -> bool {
+        let is_own = |own: &[u8]| names.iter().any(|name| own.eq_ignore_ascii_case(name.as_bytes()));
+        self.name().is_some_and(is_own)
+    }
+
     /// An identifier without its quotes.
     pub fn name(&self) -> Option<&'a [u8]> {
         match self.class {

@@ -1,14 +1,20 @@
 //! The text of SQL statements, for PostgreSQL and MySQL.
 
 mod change;
+mod isolation;
 mod lexer;
+mod locks;
 mod rows;
+mod snapshots;
 mod statement;
 
 use crate::line::Line;
+pub use change::Rewrite;
+pub use isolation::Level;
 pub use lexer::Dialect;
 use lexer::{Class, tokens};
 use rows::Placed;
+pub use snapshots::Snapshots;
 pub use statement::{Action, Statement};
 
 /// The statements of a query. A block can contain semicolons, so its statement takes the rest of the query.

@@ -1,13 +1,16 @@
 //! What a statement does, and its kind.
 
-use super::change::{CHANGES, Clause, changing_clauses};
+use super::change::{CHANGES, Clause, Rewrite, changing_clauses, has_words};
+use super::isolation::Setting;
 use super::lexer::{Class, Dialect, Token, tokens};
+use super::locks::Reading;
 use super::rows::{Lists, Proof};
 use crate::batch;
 use crate::decoder::{Access, Ledger, Result, lists};
 use crate::event::Outcome;
-use crate::line::{Line, MAX_LINE, name};
+use crate::line::{Line, MAX_LINE, database, name};
 use crate::step;
+use crate::transaction::Transaction;
 use splitbrain_core::added::WriteChange;
 
 const MODIFIERS: &[&str] = &[
@@ -62,6 +65,18 @@ pub struct Statement {
     /// Whether it has `ON DUPLICATE KEY UPDATE`, `DO UPDATE` or `INSERT OR REPLACE`.
     pub upserts: bool,
     pub change: Option<WriteChange>,
+    pub rewrite: Rewrite,
+    /// Whether it has MySQL's `IGNORE`.
+    pub ignores_errors: bool,
+    /// Whether it ends with `AND CHAIN`, which begins a transaction with the same isolation level.
+    pub chains: bool,
+    pub(super) dialect: Dialect,
+    pub(super) reading: Reading,
+    pub(super) isolation: Option<Setting>,
+    /// Whether it is MySQL's `START TRANSACTION WITH CONSISTENT SNAPSHOT`.
+    pub(super) has_consistent_snapshot: bool,
+    /// In MySQL, the database before the name of its table, or after `USE`.
+    database: Option<String>,
     /// Whether a `WITH` clause changes rows that the answer does not count.
     hides_changes: bool,
     /// Whether it can contain a write that it does not run, which a pattern would match.
@@ -88,6 +103,8 @@ impl Statement {
             "COPY" if has("FROM") => Action::Change,
             "SELECT" if selects_changes => Action::Change,
             "SELECT" | "VALUES" | "TABLE" | "COPY" => Action::Query,
+            // In MySQL, it is a SELECT without a result.
+            "DO" if dialect.mysql => Action::Query,
             "CALL" | "DO" => Action::Call,
             "START" if !has("TRANSACTION") => Action::Utility,
             "BEGIN" | "START" => Action::Begin,
@@ -106,8 +123,9 @@ impl Statement {
                 Action::Opaque
             }
         };
-        let mut kind = match outline.inner_change.first() {
+        let (mut kind, qualifier) = match outline.inner_change.first() {
             Some(inner) if verb == "SELECT" => kind(&name(inner.text).to_ascii_uppercase(), &outline.inner_change),
+            _ if verb == "DO" && !dialect.mysql => (verb.clone(), None),
             _ => kind(&verb, main),
         };
         if outline.upserts && kind.starts_with("INSERT ") {
@@ -117,7 +135,11 @@ impl Statement {
         let is_routine = |token: &Token| token.is_any(&["FUNCTION", "PROCEDURE", "TRIGGER", "RULE", "EVENT"]);
         let quotes = lists("PREPARE EXPLAIN", &verb) || (verb == "CREATE" && main.iter().any(is_routine));
         let changes = (action == Action::Change || hides_changes) && !quotes;
-        let all = Vec::from_iter(words(text, dialect).take(if changes { MAX_TOKENS } else { 0 }));
+        let tokens_if = |is_needed| -> Vec<_> {
+            let most = if is_needed { MAX_TOKENS } else { 0 };
+            words(text, dialect).take(most).collect()
+        };
+        let all = tokens_if(changes);
         let is_verb = |token: &Token| main.first().is_some_and(|verb| std::ptr::eq(verb.text, token.text));
         let start = all.iter().position(is_verb);
         let outer = start.filter(|_| verb != "SELECT");
@@ -125,6 +147,17 @@ impl Statement {
         let clause = outer.map(|at| Clause(&all[at..])).or(inner.first().map(|it| it.1));
         Self {
             change: clause.map(Clause::change),
+            rewrite: clause.map(Clause::rewrite).unwrap_or_default(),
+            ignores_errors: main.iter().take(3).any(|token| token.is("IGNORE")),
+            chains: has_words(main, &["AND", "CHAIN"]),
+            dialect,
+            reading: Reading::of(&tokens_if(action == Action::Query && !changes)),
+            isolation: Setting::of(&outline.outer, dialect),
+            has_consistent_snapshot: has_words(main, &["CONSISTENT", "SNAPSHOT"]),
+            database: match main {
+                [_, used, ..] if verb == "USE" => used.name().and_then(database),
+                _ => qualifier.filter(|_| dialect.mysql).and_then(database),
+            },
             proof: start.map(|main| Proof::of(&all, main)).unwrap_or_default(),
             lists: Lists::default(),
             quotes,
@@ -135,6 +168,15 @@ impl Statement {
             columns: if verb == "UPDATE" { columns(main) } else { String::new() },
             kind,
         }
+    }
+
+    pub fn kind(&self) -> &str {
+        &self.kind
+    }
+
+    /// The database that a `USE` selects.
+    pub fn used_database(&self) -> Option<&String> {
+        self.database.as_ref().filter(|_| self.kind == "USE")
     }
 
     /// Whether its rows can follow as data.
@@ -150,6 +192,10 @@ impl Statement {
         // The file of a `LOAD DATA` is not read.
         line.is_partial |= self.kind == "LOAD";
         line.detail.clone_from(&self.columns);
+        line.database.clone_from(&self.database);
+        if let Some(used) = self.used_database() {
+            ledger.database = Some(used.clone());
+        }
         self.lists = Lists {
             lengths: line.batches.iter().map(|it| batch::length(it) as u64).collect(),
             is_cut: line.is_cut(),
@@ -158,6 +204,7 @@ impl Statement {
             Action::Commit => Access::Commit,
             Action::Change | Action::Call | Action::Utility | Action::Opaque => Access::Write(self.change),
             _ if self.hides_changes => Access::Write(self.change),
+            _ if self.reading.calls_lock => Access::Lock,
             _ => Access::Read,
         };
         if matches!(self.action, Action::Begin | Action::Rollback) {
@@ -166,12 +213,22 @@ impl Statement {
         ledger.send(line, self.kind.clone(), access)
     }
 
+    /// Lets a request wait for the end of its transaction. A rollback does not take back that a lock was granted.
+    pub fn join(&self, id: u64, outcome: Outcome, transaction: &mut Transaction, ledger: &mut Ledger) {
+        if self.reading.is_lock_call {
+            ledger.settle(id, outcome);
+        } else {
+            transaction.add(id, outcome, ledger);
+        }
+    }
+
     /// The outcome if the server reports no error. `rows` were changed or returned. `value` is what the last returned
     /// row says, because a function refuses a write with its result.
     pub fn outcome(&self, rows: Option<u64>, value: Outcome) -> Outcome {
         match (&self.action, rows) {
             _ if self.quotes => Outcome::Undecided,
             (Action::Query, _) | (_, Some(0)) if self.hides_changes => Outcome::Undecided,
+            (Action::Query, _) if self.kind.starts_with("DO") => Outcome::Undecided,
             (Action::Query, Some(1)) => value,
             (Action::Query, Some(2..)) => Outcome::Undecided,
             (Action::Change | Action::Query | Action::Opaque, Some(rows)) => {
@@ -293,19 +350,20 @@ fn columns(update: &[Token]) -> String {
     step::fields(compared(set), compared(condition))
 }
 
-fn kind(verb: &str, tokens: &[Token]) -> String {
+/// Returns the kind, and the name before that of its table or function.
+fn kind<'a>(verb: &str, tokens: &[Token<'a>]) -> (String, Option<&'a [u8]>) {
     let rest = tokens.get(1..).unwrap_or_default();
     let (preposition, target) = match verb {
         "INSERT" if rest.len() > 2 && rest[0].is("OR") => (" INTO", &rest[2..]),
         "INSERT" | "REPLACE" | "MERGE" => (" INTO", rest),
         "DELETE" => (" FROM", rest),
         "UPDATE" | "TRUNCATE" | "COPY" | "CALL" => ("", rest),
-        "SELECT" => match rest.iter().position(|token| token.is("FROM")) {
+        "SELECT" | "DO" => match rest.iter().position(|token| token.is("FROM")) {
             Some(from) => (" FROM", &rest[from..]),
             None if rest.get(1).is_some_and(|token| token.is_any(&["(", "."])) => ("", rest),
-            None => return verb.into(),
+            None => return (verb.into(), None),
         },
-        _ => return verb.into(),
+        _ => return (verb.into(), None),
     };
     let mut target = target.iter().skip_while(|token| token.is_any(MODIFIERS));
     let mut parts = Vec::new();
@@ -315,5 +373,6 @@ fn kind(verb: &str, tokens: &[Token]) -> String {
             break;
         }
     }
-    format!("{verb}{preposition} {}", name(&parts.join(&b'.')))
+    let kind = format!("{verb}{preposition} {}", name(&parts.join(&b'.')));
+    (kind, parts.into_iter().rev().nth(1))
 }

@@ -42,6 +42,7 @@ fn of_postgres() {
     check(talk, Conditional, conditional);
     let overwrites = "UPDATE t SET state = 'done', at = now() - b WHERE id = 7
         UPDATE t SET n = (SELECT sum(n) * 2 FROM u), m = GREATEST(m, 5)
+        UPDATE t SET flags = flags | (1 + 3), until = GREATEST(until, now() + '5s')
         INSERT INTO t VALUES (1) ON CONFLICT (a) DO UPDATE SET n = EXCLUDED.n + 1";
     check(talk, Overwrite, overwrites);
     check(talk, None, "SELECT f(1)\nCALL p()\nCREATE TABLE t (a int)\nEXPLAIN @");

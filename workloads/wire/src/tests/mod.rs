@@ -9,6 +9,8 @@ mod mongodb;
 mod mysql;
 mod postgres;
 mod redis;
+mod same_values;
+mod transactions;
 mod zookeeper;
 
 use crate::Direction::{ToClient, ToServer};
@@ -69,6 +71,17 @@ impl Talk {
             }
         };
         self.events(usize::MAX).into_iter().filter_map(sent).collect()
+    }
+
+    /// In the order of the requests.
+    fn settled(&self) -> Vec<Settled> {
+        let settled = |event| match event {
+            Event::Settled(settled) => Some(settled),
+            _ => None,
+        };
+        let mut all: Vec<_> = self.events(usize::MAX).into_iter().filter_map(settled).collect();
+        all.sort_by_key(|settled| settled.id);
+        all
     }
 
     fn lines(&self) -> Vec<String> {
@@ -194,9 +207,12 @@ fn a_gap_settles_the_open_requests_and_ends_the_connection() {
     let unknown = Settled {
         id: 0,
         outcome: Outcome::Info,
+        changed: Outcome::Info,
         sent: 7,
         answered: None,
         replied: None,
+        committed: None,
+        snapshot: None,
     };
     assert_eq!(
         connection.gap(),

@@ -18,11 +18,11 @@ impl Talk {
         self.client(message(0, 2013, &[&[0; 5], command.as_bytes()]))
     }
 
-    fn reply(self, reply: RawDocumentBuf) -> Self {
+    pub fn reply(self, reply: RawDocumentBuf) -> Self {
         self.server(message(7, 2013, &[&[0; 5], reply.as_bytes()]))
     }
 
-    fn step(self, verb: &str, number: i64) -> Self {
+    pub fn step(self, verb: &str, number: i64) -> Self {
         let id = Binary {
             subtype: BinarySubtype::Uuid,
             bytes: vec![1; 16],
@@ -72,7 +72,7 @@ fn insert(ordered: bool, flags: u8) -> Talk {
     ))
 }
 
-fn bulk() -> Talk {
+pub fn bulk() -> Talk {
     start()
         .ask(rawdoc! { "bulkWrite": 1, "ops": [{ "insert": 0, "document": { "a": 1 } }], "nsInfo": [{ "ns": "d.t" }] })
 }

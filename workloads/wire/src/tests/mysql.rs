@@ -1,8 +1,8 @@
 use super::{Talk, zlib};
 
 const INSERT: &str = r#"INSERT INTO `t` VALUES ("secret\";")"#;
-const OPEN: u8 = 1;
-const IDLE: u8 = 2;
+pub const OPEN: u8 = 1;
+pub const IDLE: u8 = 2;
 const MORE: u8 = 8;
 
 fn packet(sequence: u8, body: &[u8]) -> Vec<u8> {
@@ -10,15 +10,20 @@ fn packet(sequence: u8, body: &[u8]) -> Vec<u8> {
 }
 
 pub fn start(capabilities: u32) -> Talk {
+    start_with(capabilities, b"")
+}
+
+/// `login` follows the capabilities of the client.
+pub fn start_with(capabilities: u32, login: &[u8]) -> Talk {
     let talk = Talk::default().server(packet(0, &[&b"\x0a8.0\0"[..], &[0xff; 20]].concat()));
-    let talk = talk.client(packet(1, &(capabilities | 0x200).to_le_bytes()));
+    let talk = talk.client(packet(1, &[&(capabilities | 0x200).to_le_bytes(), login].concat()));
     talk.packets(&[b"\xfeplugin\0"])
         .client(packet(3, b"\x03secret"))
         .ok(0, IDLE)
 }
 
 impl Talk {
-    fn command(self, body: &[u8]) -> Self {
+    pub fn command(self, body: &[u8]) -> Self {
         self.client(packet(0, body))
     }
 
@@ -31,15 +36,20 @@ impl Talk {
         bodies.iter().fold(self, |talk, body| talk.server(packet(1, body)))
     }
 
-    fn ok(self, rows: u8, status: u8) -> Self {
+    pub fn ok_with(self, rows: u8, status: u8, message: &str) -> Self {
+        let head = [0, rows, 0, status, 0, 0, 0, message.len() as u8];
+        self.packets(&[&[&head, message.as_bytes()].concat()])
+    }
+
+    pub fn ok(self, rows: u8, status: u8) -> Self {
         self.packets(&[&[0, rows, 0, status, 0, 0, 0]])
     }
 
-    fn error(self, code: u16) -> Self {
+    pub fn error(self, code: u16) -> Self {
         self.packets(&[&[0xff, code as u8, (code >> 8) as u8]])
     }
 
-    fn row(self, row: &[u8], status: u8) -> Self {
+    pub fn row(self, row: &[u8], status: u8) -> Self {
         let eof = [0xfe, 0, 0, status, 0];
         self.packets(&[&[1], b"\x03def", &eof, row, &eof])
     }
@@ -109,7 +119,7 @@ pub fn talks() -> Vec<Talk> {
             .row(b"\0", IDLE)
             .gives("Undecided Undecided"),
         upsert(0).ok(1, IDLE).gives("Ok"),
-        upsert(2).ok(1, IDLE).gives("Undecided"),
+        upsert(2).ok(1, IDLE).gives("Ok"),
         start(2)
             .sql("@ ON DUPLICATE KEY UPDATE a = a + 1")
             .ok(1, IDLE)
@@ -119,7 +129,7 @@ pub fn talks() -> Vec<Talk> {
             .ok(3, IDLE)
             .gives("Ok"),
         start(0)
-            .sql("@, (2) ON DUPLICATE KEY UPDATE a = 1")
+            .sql("@, (2) ON DUPLICATE KEY UPDATE a = GREATEST(a, 1)")
             .ok(2, IDLE)
             .gives("Partial"),
         start(0)

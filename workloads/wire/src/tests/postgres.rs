@@ -26,8 +26,14 @@ fn answers(list: &str) -> Vec<u8> {
 }
 
 fn start() -> Talk {
+    start_with("user\0me\0")
+}
+
+/// Each name and each value of `parameters` ends with a zero.
+pub fn start_with(parameters: &str) -> Talk {
     let talk = Talk::default().client(b"\0\0\0\x08\x04\xd2\x16\x2f").server("N");
-    talk.client(b"\0\0\0\x09\0\x03\0\0\0").server(answers("R, I"))
+    talk.client(&message(0, format!("\0\x03\0\0{parameters}\0"))[1..])
+        .server(answers("R, I"))
 }
 
 /// In `text`, `@` is an INSERT.
@@ -36,7 +42,7 @@ pub fn query(text: &str, list: &str) -> Talk {
 }
 
 impl Talk {
-    fn query(self, text: &str, list: &str) -> Self {
+    pub fn query(self, text: &str, list: &str) -> Self {
         self.client(message(b'Q', text.replace('@', INSERT) + "\0"))
             .server(answers(list))
     }
@@ -55,9 +61,13 @@ impl Talk {
         self.client(message(b'B', bind)).client(message(b'E', [0; 5]))
     }
 
-    fn sync(self, list: &str) -> Self {
+    pub fn sync(self, list: &str) -> Self {
         self.client(message(b'S', "")).server(answers(list))
     }
+}
+
+pub fn unsynced_insert() -> Talk {
+    start().parse(INSERT).execute(&[])
 }
 
 pub fn copy(statement: &str, pieces: &[&str]) -> Talk {
@@ -181,9 +191,12 @@ fn a_write_lasts_until_its_commit() {
     let settled = Settled {
         id: 1,
         outcome: Outcome::Ok,
+        changed: Outcome::Ok,
         sent: 4,
         answered: Some(7),
         replied: Some(5),
+        committed: Some(6),
+        snapshot: None,
     };
     assert!(talk.events(1).contains(&Event::Settled(settled)));
     assert_eq!(talk.roles(), "ttcwr");
