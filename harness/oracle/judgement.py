@@ -1,0 +1,90 @@
+"""Compares the verdict of Splitbrain with the truth."""
+
+import json
+from dataclasses import dataclass
+from enum import Enum
+from pathlib import Path
+from typing import Any
+
+from cases import Case
+from truth import Run
+
+# A hazard of another guarantee, such as a slow takeover, does not tell the user about the harm.
+ABOUT_HARM = {"exclusive-work", "exactly-once", "locked-work", "ordered-effects", "late-write", "lost-answer"}
+
+
+class Outcome(Enum):
+    CLEAN = "clean"
+    """Exit code 0, and no harm."""
+    FOUND = "found"
+    """A violation, and a harm or an overlap."""
+    EXCUSED = "excused"
+    """A hazard, and each harm needed a lock that a fault has ended."""
+    UNKNOWN = "unknown"
+    MISSED = "missed"
+    FALSE_ALARM = "false alarm"
+    ERROR = "error"
+    """Splitbrain has refused the plan or has failed, or the case has not tested what it should."""
+
+    @property
+    def is_wrong(self) -> bool:
+        return self in (Outcome.MISSED, Outcome.FALSE_ALARM, Outcome.ERROR)
+
+
+@dataclass(frozen=True)
+class Judgement:
+    outcome: Outcome
+    reason: str = ""
+
+
+def stored_verdicts(folder: Path) -> list[Any]:
+    """`test` prints only its rows, but it stores the result of each run with a finding."""
+    paths = sorted({path.resolve() for path in (folder / "store").rglob("verdicts.json")})
+    return [verdict for path in paths for verdict in json.loads(path.read_text())["verdicts"]]
+
+
+def titles(verdicts: list[Any], severity: str) -> dict[str, str]:
+    """Returns the first anomaly of each checker that has this severity."""
+    return {
+        verdict["checker"]: anomaly["title"]
+        for verdict in verdicts
+        for anomaly in reversed(verdict["anomalies"])
+        if anomaly["severity"] == severity
+    }
+
+
+def judge_green(case: Case, runs: list[Run], verdicts: list[Any]) -> Judgement:
+    if not runs or not all(run.has_final_copy and run.receipts for run in runs):
+        return Judgement(Outcome.ERROR, "exit 0, but a run has left no receipts from its end")
+    harms = [(run, harm) for run in runs for harm in run.harms()]
+    if not harms:
+        return Judgement(Outcome.CLEAN)
+    hazards = {checker: title for checker, title in titles(verdicts, "hazard").items() if checker in ABOUT_HARM}
+    inexcusable = [harm for run, harm in harms if not run.is_excusable(harm)]
+    if not hazards:
+        return Judgement(Outcome.MISSED, f"{len(harms)} harms, and no hazard names them: {harms[0][1]}")
+    if inexcusable:
+        return Judgement(Outcome.MISSED, f"{len(inexcusable)} harms without a lost lock: {inexcusable[0]}; {hazards}")
+    if case.invariant:
+        return Judgement(Outcome.MISSED, f"{len(harms)} harms break the invariant of the plan; {hazards}")
+    return Judgement(Outcome.EXCUSED, f"{len(harms)} harms")
+
+
+def judge(case: Case, folder: Path, exit_code: int, must_harm: bool) -> Judgement:
+    if exit_code not in (0, 1, 3):
+        output = (folder / "result.json").read_text() or (folder / "errors.log").read_text()
+        return Judgement(Outcome.ERROR, f"exit {exit_code}: {' '.join(output.split())[:400]}")
+    runs = [Run(case, run) for run in (folder / "truth").iterdir()]
+    verdicts = stored_verdicts(folder)
+    harms = sum(len(run.harms()) for run in runs)
+    if exit_code == 3:
+        doubts = [f"{each['checker']}: {each['summary']}" for each in verdicts if each["validity"] == "unknown"]
+        return Judgement(Outcome.UNKNOWN, f"{harms} harms; {'; '.join(doubts)[:400]}")
+    if exit_code == 0:
+        if must_harm and not harms:
+            return Judgement(Outcome.ERROR, "the program has not done its harm")
+        return judge_green(case, runs, verdicts)
+    overlaps = sum(run.overlaps() for run in runs)
+    if harms or overlaps:
+        return Judgement(Outcome.FOUND, f"{harms} harms, {overlaps} overlaps")
+    return Judgement(Outcome.FALSE_ALARM, str(titles(verdicts, "violation")))
