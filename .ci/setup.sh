@@ -27,6 +27,8 @@ need curl || packages+=(curl)
 need xmllint || packages+=(libxml2-utils)
 need unzip || packages+=(unzip)
 need zstd || packages+=(zstd)
+need node || packages+=(nodejs)
+need npm || packages+=(npm)
 need mvn || packages+=(maven)
 /usr/bin/python3 -m pip --version >/dev/null 2>&1 || packages+=(python3-pip)
 [ -x /usr/sbin/ovsdb-server ] || packages+=(openvswitch-common)
@@ -144,8 +146,10 @@ install_kubernetes() {
 summarize() {
     stage "summary"
     awk '/^test result:/ { passed += $4; failed += $6; ignored += $8 }
+         /^[0-9]+ passed, [0-9]+ failed$/ { passed += $1; failed += $3 }
          END { print passed + 0 " passed, " failed + 0 " failed, " ignored + 0 " ignored" }' "$logs"/*
     grep -hE -A3 '^error|^thread .* panicked' "$logs"/* || true
+    grep -hE -A1 '^ *(missed|false alarm|error|unknown) +[0-9]+ ' "$logs"/* || true
     # The verdicts in the output of failed tests.
     grep -hE '^(\?|✗) ' "$logs"/* || true
     echo "== everything took $((SECONDS - begun)) s"

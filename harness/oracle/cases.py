@@ -57,7 +57,7 @@ DIMENSIONS: dict[str, dict[Any, float]] = {
     },
     "plan": {"turns": 2, "keys": 2, "jobs": 1},
     "sending": {"text": 1, "prepared": 1.5},
-    "language": {"python": 1, "node": 1, "go": 1},
+    "language": {"python": 1, "node": 1, "go": 1.5},
     "rate": {1: 1, 2: 1.5, 8: 8, 40: 2, 200: 0.6, 2000: 0.4},
     "invariant": {False: 8, True: 1},
 }
@@ -126,6 +126,10 @@ class Case:
         return PERIODS[self.rate]
 
     @property
+    def has_private_turns(self) -> bool:
+        return self.rate * self.period > 2
+
+    @property
     def lease(self) -> float:
         """In seconds. etcd has no shorter lease than 2 s."""
         return 0.2 if self.mistake == "short-lease" else 2 if self.lock == "etcd" else 1
@@ -182,15 +186,18 @@ def fits_mistake(case: Case) -> bool:
 def fits_plan(case: Case) -> bool:
     if case.plan == "jobs":
         return case.write in ("insert", "batch", "retried", "idempotency-key")
-    has_one_account = not case.has_new_keys and case.rate * case.period <= 2
+    has_one_account = not case.has_new_keys and not case.has_private_turns
     return case.write not in ("retried", "idempotency-key") and (case.plan == "keys" or has_one_account)
 
 
 def fits_fault(case: Case) -> bool:
     if case.command == "run" or case.fault == "none":
         return case.fault == "none" and case.command != "script" and (case.rate < 2000 or case.command == "run")
+    # A fault that waits for a request would hit a turn that nobody contests.
+    if case.has_private_turns and case.fault in ("pause-in-lock", "lost-answer", "late-write", "late-insert"):
+        return False
     # The manual says that a late write tests nothing unless another replica can take over its job.
-    can_be_overtaken = case.has_lease and case.isolation != "serializable" and case.rate * case.period <= 2
+    can_be_overtaken = case.has_lease and case.isolation != "serializable"
     conditions = {
         "pause-in-lock": case.command == "script",
         "lost-answer": case.plan == "jobs",
@@ -206,14 +213,14 @@ def draw(seed: int, index: int, fixed: dict[str, Any]) -> Case:
     """Draws the dimensions that `fixed` leaves open."""
     generator = random.Random(f"{seed}/{index}")
 
-    def pick(name: str) -> Any:
-        return generator.choices(list(DIMENSIONS[name]), list(DIMENSIONS[name].values()))[0]
+    def pick(name: str, count: int) -> list[Any]:
+        return generator.choices(list(DIMENSIONS[name]), list(DIMENSIONS[name].values()), k=count)
 
     # Values with few combinations would be rare if each attempt drew them again, so these are kept while they can be.
-    kept = {name: pick(name) for name in ("mistake", "database", "command")}
+    kept = {name: pick(name, 1)[0] for name in ("mistake", "database", "command")}
     while True:
-        for _ in range(2000):
-            case = Case(**{name: pick(name) for name in DIMENSIONS} | kept | fixed)
+        for values in zip(*(pick(name, 2000) for name in DIMENSIONS), strict=True):
+            case = Case(**dict(zip(DIMENSIONS, values, strict=True)) | kept | fixed)
             if fits_database(case) and fits_mistake(case) and fits_plan(case) and fits_fault(case):
                 return case
         if not kept:

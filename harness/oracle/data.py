@@ -136,7 +136,7 @@ def schema(case: Case) -> str:
         "INSERT INTO balances VALUES " + ", ".join(f"({account}, 0, 0)" for account in first_accounts(case)),
         "CREATE TABLE receipts (position serial, account int, version int, turn int)",
         "CREATE TABLE settings AS SELECT 1 AS fee",
-        f"CREATE TABLE leases (id int PRIMARY KEY, owner text, expires timestamp(3))",
+        "CREATE TABLE leases (id int PRIMARY KEY, owner text, expires timestamp(3))",
         "INSERT INTO leases VALUES (1, '', '2000-01-01'), (2, '', '2000-01-01')",
     ]
     add = "INSERT INTO receipts (account, version, turn) VALUES (NEW.account, NEW.balance - 1, NEW.turn)"

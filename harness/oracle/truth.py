@@ -40,6 +40,10 @@ class Turn:
         request = self.last(step)
         return request.result if request else None
 
+    def has_read_in_lock(self) -> bool:
+        acquire, read = self.last("acquire"), self.last("read")
+        return bool(acquire and read and acquire.result and acquire.answered <= read.sent)
+
 
 @dataclass(frozen=True)
 class Harm:
@@ -62,7 +66,9 @@ class Run:
             for line in log.read_text().split("\n")[:-1]:
                 number, key, step, sent, answered, result = line.split()
                 turn = self.turns.setdefault(int(number), Turn(int(number), int(key)))
-                turn.requests.append(Request(step, int(sent), int(answered), None if result == "error" else int(result)))
+                value = None if result == "error" else int(result)
+                turn.requests.append(Request(step, int(sent), int(answered), value))
+        # The exit codes of the command that copies the receipts. It also runs before the first fault.
         copies = (folder / "copies").read_text().split() if (folder / "copies").exists() else []
         self.has_final_copy = len(copies) >= 2 and copies[-1] == "0"
         rows = (folder / "receipts").read_text().splitlines() if "0" in copies else []
@@ -106,7 +112,7 @@ class Run:
         return began, effect.answered if effect else math.inf
 
     def do_overlap(self, first: Turn, second: Turn) -> bool:
-        """The times in the logs are only bounds. A turn that has read the committed write of the other one was later."""
+        """The times in the logs are only bounds. A turn that has read the other's committed write was later."""
         (first_read, first_effect), (second_read, second_effect) = self.span(first), self.span(second)
         is_same_read = first.result("read") == second.result("read")
         is_possible = first_read < second_effect and second_read < first_effect
@@ -119,29 +125,21 @@ class Run:
             of_key[turn.key].append(turn)
         return sum(self.do_overlap(*pair) for turns in of_key.values() for pair in combinations(turns, 2))
 
-    def has_kept_the_rules(self, turn: Turn) -> bool:
-        """Whether a turn has got the common lock before it read, and has not released it before its write was sent."""
-        if not turn.result("acquire") or self.case.mistake == "own-lock":
-            return False
-        steps = [request.step for request in turn.requests]
-        locked = len(steps) - steps[::-1].index("acquire")
-        if "read" in steps[:locked] or self.case.mistake == "early-snapshot":
-            return False
-        return self.case.mistake not in ("release-before-write", "release-before-commit")
-
     def has_lost_its_lock(self, turn: Turn) -> bool:
-        """Whether the lease ran out, the server no longer had the lock, or the write was still under way."""
-        acquire, effect = turn.last("acquire"), self.effect(turn)
-        if acquire is None or effect is None:
+        """Whether the release of the lock has failed, or has followed a write that was still under way."""
+        if not turn.result("release"):
             return True
-        has_expired = self.case.has_lease and effect.answered - acquire.sent >= self.case.lease * 1e6
-        return has_expired or (turn.last("release") is not None and not turn.result("release"))
+        steps = [request.step for request in turn.requests]
+        last_step = "commit" if self.case.has_transactions else "write"
+        return self.effect(turn) is None and last_step in steps[: steps.index("release")]
 
     def is_excusable(self, harm: Harm) -> bool:
-        """Whether only fencing could have prevented a harm: a fault has ended a lock during a correct turn."""
-        if self.case.fault == "none" or self.case.work >= self.case.lease or harm.first == harm.second:
+        """Whether only fencing could have prevented a harm: both turns had the lock, and a fault has ended it.
+
+        The lock of a session cannot end before the write, which has the same connection.
+        """
+        case = self.case
+        if case.fault == "none" or not case.has_lease or case.mistake in ("own-lock", "short-lease"):
             return False
-        if harm.first not in self.turns or harm.second not in self.turns:
-            return False
-        turns = [self.turns[harm.first], self.turns[harm.second]]
-        return all(map(self.has_kept_the_rules, turns)) and any(map(self.has_lost_its_lock, turns))
+        turns = [self.turns[number] for number in {harm.first, harm.second} if number in self.turns]
+        return len(turns) == 2 and all(map(Turn.has_read_in_lock, turns)) and any(map(self.has_lost_its_lock, turns))

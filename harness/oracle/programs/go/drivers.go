@@ -150,7 +150,8 @@ func (c mongoConnection) send(request string) (int64, error) {
 		}
 		return int64(len(call.Documents)), err
 	}
-	result, err := collection.UpdateOne(background, call.Filter, call.Change, options.UpdateOne().SetUpsert(call.Upsert))
+	upsert := options.UpdateOne().SetUpsert(call.Upsert)
+	result, err := collection.UpdateOne(background, call.Filter, call.Change, upsert)
 	if err != nil {
 		return 0, err
 	}
