@@ -207,12 +207,12 @@ pub fn by_count(changed: u64, wanted: u64) -> Outcome {
     }
 }
 
-/// What the result of a function says, as text. One without a result returns the empty text.
+/// What the result of a function says, as text.
 pub fn by_result(text: &[u8]) -> Outcome {
     match text {
         b"f" | b"0" => Outcome::Fail,
         b"t" | b"OK" => Outcome::Ok,
-        _ if text.iter().all(u8::is_ascii_digit) => Outcome::Ok,
+        [_, ..] if text.iter().all(u8::is_ascii_digit) => Outcome::Ok,
         _ => Outcome::Undecided,
     }
 }

@@ -136,7 +136,7 @@ pub struct Snapshot {
     pub sent: u64,
     /// When it was answered. The snapshot has no later commit.
     pub answered: u64,
-    /// Whether the connection shows an isolation level that keeps the snapshot. Otherwise, the server's default decides.
+    /// Whether the connection shows an isolation level that keeps the snapshot. If not, the server's default decides.
     pub is_stated: bool,
 }
 

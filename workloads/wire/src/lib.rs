@@ -35,3 +35,4 @@ pub use batch::Batch;
 pub use connection::Connection;
 pub use event::{Direction, Event, Outcome, Protocol, Request, Settled, Snapshot, Unreadable};
 pub use mail::mail_line;
+pub use sql::is_one_query;

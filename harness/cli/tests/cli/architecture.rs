@@ -51,7 +51,7 @@ const CRATES: &[(&str, &str, bool, &[&str])] = &[
         "splitbrain-systems",
         "workloads/systems",
         false,
-        &[DEFINITIONS, DRIVERS, FRAME, NODE, VERSIONS],
+        &[DEFINITIONS, DRIVERS, FRAME, NODE, VERSIONS, "splitbrain-wire"],
     ),
     ("splitbrain-corpus", "workloads/corpus", true, &[]),
     ("splitbrain-wire", "workloads/wire", true, &[]),

@@ -99,10 +99,7 @@ fn has_matching_keys(signal: &Observe) -> bool {
 
 /// The server refuses each change in the transaction of a query, but a second statement could end this transaction.
 fn is_one_query(query: &str) -> bool {
-    let code = query.lines().map(str::trim).filter(|it| !it.starts_with("--"));
-    let code = Vec::from_iter(code).join(" ").to_ascii_uppercase();
-    let first = code.split(|c: char| !c.is_ascii_alphabetic()).find(|it| !it.is_empty());
-    matches!(first, Some("SELECT" | "WITH" | "TABLE" | "VALUES")) && !query.trim().trim_end_matches(';').contains(';')
+    splitbrain_wire::is_one_query(query.trim().trim_end_matches(';'))
 }
 
 fn problem_of(invariant: &Invariant, plan: &Model) -> Option<&'static str> {

@@ -1,6 +1,8 @@
 //! HTTP/1.0 and HTTP/1.1. The server answers in order, and the status and the body decide the outcome.
 
 mod answer;
+mod json;
+mod keys;
 mod request;
 
 use crate::compression::Compression;
@@ -9,6 +11,7 @@ use crate::decoder::{Access, Decoder, Ledger, MALFORMED, MAX_MESSAGE, Result};
 use crate::etcd::{Call, Message, Method};
 use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::{Line, MAX_LINE, name};
+use answer::Echoes;
 use httparse::{EMPTY_HEADER, Header, Status};
 use splitbrain_core::added::WriteChange;
 use std::collections::VecDeque;
@@ -80,12 +83,15 @@ enum Answer {
     Undecided,
     /// A part of a long body can refuse a row.
     OfBatch,
-    /// The request has a word of refusal, which the answer may only repeat.
-    MayEcho,
 }
 
 enum Expected {
-    Status(u64, Answer),
+    Status {
+        id: u64,
+        answer: Answer,
+        /// The words of refusal in the request. An answer with one of them may only repeat it.
+        echoes: Echoes,
+    },
     Etcd(Call),
 }
 
@@ -105,6 +111,8 @@ struct Download {
     expected: Expected,
     /// What the head says.
     outcome: Outcome,
+    /// Whether the status is 201. The body then describes the new record, whatever words it has.
+    is_created: bool,
     compression: Result<Option<Compression>>,
     body: Vec<u8>,
     ends_with_connection: bool,
@@ -126,10 +134,11 @@ impl Download {
                     ledger,
                 );
             }
-            Expected::Status(id, _) if self.outcome != Outcome::Ok => ledger.settle(id, self.outcome),
-            Expected::Status(id, kind) => {
-                let outcome = match (kind, body.as_deref().map(answer::outcome)) {
-                    (Answer::Undecided, _) | (Answer::MayEcho, Some(Outcome::Fail)) => Outcome::Undecided,
+            Expected::Status { id, .. } if self.outcome != Outcome::Ok => ledger.settle(id, self.outcome),
+            Expected::Status { id, answer, echoes } => {
+                let outcome = match (answer, body.map(|body| echoes.outcome(&body))) {
+                    (Answer::Undecided, _) => Outcome::Undecided,
+                    (_, Some(Outcome::Fail)) if self.is_created => Outcome::Undecided,
                     (Answer::OfBatch, None) if !is_complete => Outcome::Partial,
                     (_, None) if !is_complete => Outcome::Ok,
                     (_, outcome) => outcome.unwrap_or(Outcome::Undecided),
@@ -211,7 +220,7 @@ impl Http {
             _ => Answer::Ordinary,
         };
         let mut line = Line::of(format!("{kind}{path}"));
-        line.idempotency_key = request::key_in_head(path, request.headers);
+        line.idempotency_key = keys::in_head(path, request.headers);
         self.upload = Some(Upload {
             access: request::access(method, path, request.headers),
             answer,
@@ -256,12 +265,10 @@ impl Http {
             upload.access = request::access_with_body(upload.access, &body[..body.len().min(MAX_LINE)]);
             line.push(" ");
             let start = line.push_item(body).start;
-            line.idempotency_key = line.idempotency_key.or(request::key_in_body(&line.text()[start..]));
+            line.idempotency_key = line.idempotency_key.or_else(|| keys::in_body(line.text()));
             line.batches = request::batches(line.text(), start);
             if *answer == Answer::Ordinary && line.batches.iter().any(|it| crate::batch::length(it) > 1) {
                 *answer = Answer::OfBatch;
-            } else if *answer == Answer::Ordinary && answer::has_refusal(&line.text()[start..]) {
-                *answer = Answer::MayEcho;
             }
         }
         if line.idempotency_key.is_some() {
@@ -270,8 +277,13 @@ impl Http {
                 upload.access = Access::Write(Some(WriteChange::Overwrite));
             }
         }
+        let echoes = Echoes::of(line.text());
         let id = ledger.send(upload.line, upload.kind, upload.access)?;
-        self.expected.push_back(Expected::Status(id, upload.answer));
+        self.expected.push_back(Expected::Status {
+            id,
+            answer: upload.answer,
+            echoes,
+        });
         Ok(())
     }
 
@@ -287,17 +299,24 @@ impl Http {
             Some(status) => status,
         };
         self.server = match (status, self.expected.front()) {
-            (204 | 304, _) | (_, Some(Expected::Status(_, Answer::WithoutBody))) => Place::Head,
+            (204 | 304, _)
+            | (
+                _,
+                Some(Expected::Status {
+                    answer: Answer::WithoutBody,
+                    ..
+                }),
+            ) => Place::Head,
             _ => Place::after(response.headers)?.unwrap_or(Place::Body(u64::MAX)),
         };
-        let is_replay = |it: &Header| {
-            let name = it.name.to_ascii_lowercase();
-            name.contains("idempoten") && name.contains("replay") && it.value.eq_ignore_ascii_case(b"true")
-        };
+        let is_replay = response.headers.iter().any(|header| {
+            let name = header.name.to_ascii_lowercase();
+            name.contains("idempoten") && name.contains("replay") && header.value.eq_ignore_ascii_case(b"true")
+        });
         let mut outcome = match status {
-            _ if response.headers.iter().any(is_replay) => Outcome::Fail,
-            200..=206 => Outcome::Ok,
             301 | 304 | 307 | 308 | 400..=407 | 409..=498 | 501 => Outcome::Fail,
+            _ if is_replay => Outcome::Undecided,
+            200..=206 => Outcome::Ok,
             207..=399 => Outcome::Undecided,
             _ => Outcome::Info,
         };
@@ -315,9 +334,14 @@ impl Http {
             // The server closes an idle connection.
             return if status == 408 { Ok(length) } else { Err(MALFORMED) };
         };
+        // The answer is that of an earlier request, and this one has changed nothing.
+        if is_replay && let Expected::Status { id, .. } = expected {
+            ledger.note_changed(id, Outcome::Fail);
+        }
         let download = Download {
             expected,
             outcome,
+            is_created: status == 201,
             compression: compression(response.headers),
             body: Vec::new(),
             ends_with_connection: self.server == Place::Body(u64::MAX),

@@ -428,7 +428,7 @@ fn meaning_of_row(row: &[u8], binary: bool) -> Outcome {
     match (binary, row) {
         (true, _) if row.iter().all(|byte| *byte == 0) => Outcome::Fail,
         (true, [0, 0, 1] | [0, 0, .., 0]) => Outcome::Ok,
-        (false, [1..0xfb, text @ ..]) | (true, [0, 0, 1..0xfb, text @ ..]) if !text.is_empty() => by_result(text),
+        (false, [1..0xfb, text @ ..]) | (true, [0, 0, 1..0xfb, text @ ..]) => by_result(text),
         _ => Outcome::Undecided,
     }
 }

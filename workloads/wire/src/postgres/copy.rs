@@ -1,6 +1,7 @@
 //! Collects the rows of a `COPY FROM STDIN`, which follow their statement.
 
 use crate::line::{Line, MAX_LINE};
+use crate::sql::CopyFormat;
 
 pub struct CopyIn {
     pub id: u64,
@@ -34,18 +35,20 @@ impl CopyIn {
             return line;
         }
         line.is_partial = self.is_full();
-        let statement = self.statement.to_ascii_uppercase();
-        let options = statement.split_once("STDIN").unwrap_or_default().1;
-        let (is_csv, mut is_quoted) = (options.contains("CSV"), false);
-        let has_header = options.contains("HEADER") && !options.contains("HEADER FALSE");
-        let mut rows = Vec::from_iter(self.data.split(|byte| {
-            is_quoted ^= is_csv && *byte == b'"';
-            *byte == b'\n' && !is_quoted
-        }));
+        let format = CopyFormat::of(self.statement.as_bytes());
+        let mut is_quoted = false;
+        let mut is_escaped = false;
+        let ends_row = |byte: &u8| {
+            let was_escaped = std::mem::take(&mut is_escaped);
+            is_escaped = !was_escaped && format.escape == Some(*byte) && (is_quoted || format.quote.is_none());
+            is_quoted ^= !was_escaped && format.quote == Some(*byte);
+            *byte == b'\n' && !is_quoted && !was_escaped
+        };
+        let mut rows: Vec<_> = self.data.split(ends_row).collect();
         // The last row may be incomplete.
         rows.truncate(rows.len() - usize::from(line.is_partial));
         let (mut places, mut separator) = (Vec::new(), " ");
-        for row in rows.into_iter().skip(has_header.into()).map(<[u8]>::trim_ascii_end) {
+        for row in rows.into_iter().skip(format.header_rows).map(<[u8]>::trim_ascii_end) {
             if !row.is_empty() && row != b"\\." && !line.is_full() {
                 line.push(std::mem::replace(&mut separator, ", "));
                 places.push(line.push_item(row));

@@ -291,6 +291,8 @@ impl Postgres {
             b'D' if body.big(2)? == 1 => {
                 self.value = Some(match field(&mut body)? {
                     None => Outcome::Undecided,
+                    // A function that waits for its lock returns `void`.
+                    Some([]) if self.awaits_lock() => Outcome::Ok,
                     Some([0] | [0, 0] | [0, 0, 0, 0] | [0, 0, 0, 0, 0, 0, 0, 0]) => Outcome::Fail,
                     Some([1] | [0, _] | [0, _, _, _] | [0, _, _, _, _, _, _, _]) => Outcome::Ok,
                     Some(text) => by_result(text),
@@ -306,6 +308,10 @@ impl Postgres {
             _ => {}
         }
         Ok(())
+    }
+
+    fn awaits_lock(&self) -> bool {
+        matches!(self.expected.front(), Some(Expected::Statement { statement, .. }) if statement.is_lock_call())
     }
 
     /// Removes a prepared statement, unless a later one has taken its name.

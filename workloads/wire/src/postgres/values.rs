@@ -4,6 +4,8 @@ use crate::cursor::{Cursor, decimal, signed};
 use crate::decoder::{MALFORMED, Result};
 use crate::line::Line;
 use crate::sql::string;
+use jiff::SignedDuration;
+use jiff::civil::{DateTime, datetime};
 
 const BOOL: u32 = 16;
 const INT8: u32 = 20;
@@ -22,8 +24,8 @@ const JSONB: u32 = 3802;
 const ARRAYS: &[u32] = &[
     199, 1000, 1001, 1005, 1007, 1009, 1015, 1016, 1021, 1022, 1115, 1182, 1185, 1231, 2951, 3807,
 ];
-/// The start of the year 2000, from which PostgreSQL counts, in Unix seconds.
-const EPOCH: i64 = 946_684_800;
+/// The time from which PostgreSQL counts, in UTC.
+const EPOCH: DateTime = datetime(2000, 1, 1, 0, 0, 0, 0);
 
 pub struct Parameter<'a> {
     /// The type, or 0 if it is unknown.
@@ -60,11 +62,13 @@ fn binary(oid: u32, value: &[u8], line: &mut Line) -> Result<()> {
         (OID, 4) => line.show(cursor.big(4)?),
         (FLOAT4, 4) => line.show(f32::from_bits(cursor.big(4)? as u32)),
         (FLOAT8, 8) => line.show(f64::from_bits(cursor.big(8)?)),
-        (DATE, 4) => string(calendar(signed(cursor.big(4)?, 4) * 86_400)?.0.as_bytes(), line),
+        (DATE, 4) => {
+            let midnight = since_epoch(SignedDuration::from_hours(signed(cursor.big(4)?, 4) * 24))?;
+            line.show(format_args!("'{}'", midnight.date()));
+        }
         (TIMESTAMP | TIMESTAMPTZ, 8) => {
-            let micros = cursor.big(8)? as i64;
-            let (date, time) = calendar(micros.div_euclid(1_000_000))?;
-            line.show(format_args!("'{date} {time}.{:06}'", micros.rem_euclid(1_000_000)));
+            let moment = since_epoch(SignedDuration::from_micros(cursor.big(8)? as i64))?;
+            line.show(format_args!("'{} {:.6}'", moment.date(), moment.time()));
         }
         (NUMERIC, _) => line.push(numeric(cursor)?),
         (UUID, 16) => {
@@ -79,13 +83,9 @@ fn binary(oid: u32, value: &[u8], line: &mut Line) -> Result<()> {
     Ok(())
 }
 
-/// The date and the time of day in UTC.
-fn calendar(seconds: i64) -> Result<(String, String)> {
-    let text = bson::DateTime::from_millis((seconds + EPOCH) * 1000)
-        .try_to_rfc3339_string()
-        .or(Err(MALFORMED))?;
-    let (date, time) = text.trim_end_matches('Z').split_once('T').ok_or(MALFORMED)?;
-    Ok((date.into(), time.into()))
+/// Fails for `infinity`, and for a year of more than four digits.
+fn since_epoch(duration: SignedDuration) -> Result<DateTime> {
+    EPOCH.checked_add(duration).or(Err(MALFORMED))
 }
 
 /// A numeric has digits to the base 10,000. `weight` is the exponent of the first one.

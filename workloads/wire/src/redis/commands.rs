@@ -33,6 +33,11 @@ const CONDITIONAL: &str = "SETNX MSETNX HSETNX SADD RENAME RENAMENX COPY MOVE SM
     XREADGROUP XCLAIM XAUTOCLAIM";
 const OVERWRITING: &str = "SET SETEX PSETEX MSET GETSET GETEX SETBIT SETRANGE HSET HMSET LSET ZADD PFADD GEOADD \
     EXPIRE PEXPIRE EXPIREAT PEXPIREAT PERSIST";
+/// The commands that take effect whenever they have no option and no error.
+const CERTAIN: &str = "SET SETEX PSETEX MSET HSET HMSET LPUSH RPUSH XADD APPEND INCR INCRBY INCRBYFLOAT DECR DECRBY \
+    HINCRBY HINCRBYFLOAT ZINCRBY";
+/// The words with which a script can leave a command out, or hide its error.
+const BRANCHES: &str = "IF AND OR FOR WHILE FUNCTION PCALL UNPACK NX XX IFEQ IFNE IFDEQ IFDNE NOMKSTREAM";
 const OPTIONS: [&str; 12] = [
     "NX", "XX", "GT", "LT", "CH", "INCR", "GET", "IFEQ", "IFNE", "IFDEQ", "IFDNE", "REPLY",
 ];
@@ -58,7 +63,10 @@ pub enum Rule {
     /// The reply is the old value of the bit that is set to this one.
     Bit(i64),
     Undecidable,
-    Script,
+    /// The result decides, unless the text shows a change that has no condition.
+    Script {
+        always_changes: bool,
+    },
     Select(u32),
     Multi,
     Exec,
@@ -93,11 +101,11 @@ impl Rule {
     pub fn changed(self, reply: Value) -> Outcome {
         match (self, reply) {
             // A script is not rolled back.
-            (Self::Script | Self::Exec, Value::Error { before_start: false }) => Outcome::Info,
-            (_, Value::Error { .. }) | (Self::Script, Value::Integer(0)) => Outcome::Fail,
-            (Self::Script, Value::Integer(1..)) => Outcome::Ok,
-            (Self::Script, Value::Text(outcome)) => outcome,
-            (Self::Script | Self::Undecidable, _) => Outcome::Undecided,
+            (Self::Script { .. } | Self::Exec, Value::Error { before_start: false }) => Outcome::Info,
+            (_, Value::Error { .. }) | (Self::Script { always_changes: false }, Value::Integer(0)) => Outcome::Fail,
+            (Self::Script { always_changes: true }, _) | (Self::Script { .. }, Value::Integer(1..)) => Outcome::Ok,
+            (Self::Script { .. }, Value::Text(outcome)) => outcome,
+            (Self::Script { .. } | Self::Undecidable, _) => Outcome::Undecided,
             (Self::Always, _) | (Self::IfNil, Value::Nil) => Outcome::Ok,
             (Self::IfNil, _) | (_, Value::Nil | Value::List(0)) => Outcome::Fail,
             (
@@ -119,6 +127,7 @@ pub struct Command {
     options: Vec<&'static str>,
     /// What the text of a script shows.
     script: Option<WriteChange>,
+    always_changes: bool,
     /// Whether the next word after the number of keys of a script is a key.
     has_keys: bool,
     /// The last word, if it is a number.
@@ -140,6 +149,7 @@ impl Command {
         }
         if self.words == 1 && self.name == "EVAL" {
             self.script = change_of_script(word);
+            self.always_changes = always_changes(word);
         }
         self.note_detail(word);
         self.last_number = matches!(self.name.as_str(), "SELECT" | "SETBIT")
@@ -251,7 +261,9 @@ impl Command {
             "SADD" | "SREM" | "ZREM" | "HDEL" | "XDEL" => Rule::Counts(after_key),
             "DEL" | "UNLINK" => Rule::Counts(after_key + 1),
             "XACK" => Rule::Counts(after_key.saturating_sub(1)),
-            "EVAL" | "EVALSHA" | "FCALL" => Rule::Script,
+            "EVAL" | "EVALSHA" | "FCALL" => Rule::Script {
+                always_changes: self.always_changes,
+            },
             // These commands quote a script, and do not run it.
             "SCRIPT" | "FUNCTION" => Rule::Undecidable,
             "MULTI" => Rule::Multi,
@@ -293,6 +305,14 @@ fn changes_of_script(script: &[u8]) -> String {
         true => "script".into(),
         false => changes.join(" ").to_ascii_lowercase(),
     }
+}
+
+/// Whether a script that ends without an error has changed something, whatever it returns.
+fn always_changes(script: &[u8]) -> bool {
+    let script = String::from_utf8_lossy(script).to_ascii_uppercase();
+    let mut quoted = script.split(['\'', '"']).skip(1).step_by(2);
+    let mut words = script.split(|letter: char| !letter.is_alphanumeric());
+    quoted.any(|word| lists(CERTAIN, word)) && !words.any(|word| lists(BRANCHES, word))
 }
 
 /// A script that compares is conditional. Otherwise, the commands that it quotes decide.

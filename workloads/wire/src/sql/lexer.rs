@@ -67,6 +67,11 @@ pub fn tokens(mut rest: &[u8], dialect: Dialect) -> impl Iterator<Item = Token<'
     })
 }
 
+/// The tokens without spaces and semicolons.
+pub fn words(text: &[u8], dialect: Dialect) -> impl Iterator<Item = Token<'_>> {
+    tokens(text, dialect).filter(|token| token.class != Class::Space && !token.is(";"))
+}
+
 fn is_letter(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || *byte == b'_' || *byte >= 0x80
 }

@@ -1,6 +1,7 @@
 //! The text of SQL statements, for PostgreSQL and MySQL.
 
 mod change;
+mod copy;
 mod isolation;
 mod lexer;
 mod locks;
@@ -10,9 +11,10 @@ mod statement;
 
 use crate::line::Line;
 pub use change::Rewrite;
+pub use copy::CopyFormat;
 pub use isolation::Level;
 pub use lexer::Dialect;
-use lexer::{Class, tokens};
+use lexer::{Class, Token, tokens, words};
 use rows::Placed;
 pub use snapshots::Snapshots;
 pub use statement::{Action, Statement};
@@ -40,6 +42,24 @@ pub fn split(mut rest: &[u8], dialect: Dialect) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// Whether `text` is a query, and has no semicolon between its tokens. Servers and their modes differ in what they take
+/// for a string or a comment, so none of them may find one.
+pub fn is_one_query(text: &str) -> bool {
+    let modes = [false, true].map(|mysql| [false, true].map(|backslashes| Dialect { mysql, backslashes }));
+    let dialects = modes.as_flattened();
+    let is_query = |dialect: &Dialect| {
+        let verb = words(text.as_bytes(), *dialect).find(|token| !token.is("("));
+        verb.is_some_and(|verb| verb.is_any(&["SELECT", "WITH", "TABLE", "VALUES"]))
+    };
+    // MySQL executes some comments.
+    let is_code =
+        |token: &Token| token.class == Class::Symbol || (token.class == Class::Literal && token.text[0] == b'/');
+    let has_end = |dialect: &Dialect| {
+        tokens(text.as_bytes(), *dialect).any(|token| is_code(&token) && token.text.contains(&b';'))
+    };
+    dialects.iter().any(is_query) && !dialects.iter().any(has_end)
+}
+
 pub fn placeholders(text: &[u8], dialect: Dialect) -> usize {
     tokens(text, dialect)
         .filter(|token| matches!(token.class, Class::Parameter(_)))
@@ -49,7 +69,7 @@ pub fn placeholders(text: &[u8], dialect: Dialect) -> usize {
 /// The statement without comments and with single spaces. `show` appends the parameter of a placeholder.
 pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T, &mut Line)) -> Line {
     let (mut line, mut started, mut spaced) = (Line::default(), false, false);
-    let (mut words, mut places, mut changes) = (Vec::new(), Vec::new(), false);
+    let (mut kept, mut places, mut changes) = (Vec::new(), Vec::new(), false);
     for token in tokens(text, dialect) {
         if token.class == Class::Space {
             spaced = started;
@@ -70,12 +90,12 @@ pub fn line<T>(text: &[u8], dialect: Dialect, parameters: &[T], show: impl Fn(&T
             return line;
         }
         if changes {
-            words.push(token);
+            kept.push(token);
             places.push(start..line.text().len());
         }
     }
     let placed = Placed {
-        tokens: &words,
+        tokens: &kept,
         places: &places,
         line: line.text(),
     };

@@ -42,7 +42,7 @@ impl Snapshots {
         let snapshot = self.open.and_then(|open| {
             let (sent, answered) = open.fixed?;
             let reads_snapshot = match (statement.dialect.mysql, open.level) {
-                // With SERIALIZABLE, MySQL locks what it reads, and PostgreSQL refuses a write that rests on an old read.
+                // With SERIALIZABLE, MySQL locks what it reads, and PostgreSQL refuses a write after an old read.
                 (_, Some(Level::Committed | Level::Serializable)) => false,
                 (true, _) => statement.reading.is_consistent,
                 (false, _) => statement.action == Action::Query && !statement.reading.is_lock_call,

@@ -2,7 +2,7 @@
 
 use super::change::{CHANGES, Clause, Rewrite, changing_clauses, has_words};
 use super::isolation::Setting;
-use super::lexer::{Class, Dialect, Token, tokens};
+use super::lexer::{Class, Dialect, Token, words};
 use super::locks::Reading;
 use super::rows::{Lists, Proof};
 use crate::batch;
@@ -174,6 +174,11 @@ impl Statement {
         &self.kind
     }
 
+    /// Whether its result is that of a function that takes or releases a lock.
+    pub fn is_lock_call(&self) -> bool {
+        self.reading.is_lock_call
+    }
+
     /// The database that a `USE` selects.
     pub fn used_database(&self) -> Option<&String> {
         self.database.as_ref().filter(|_| self.kind == "USE")
@@ -229,7 +234,7 @@ impl Statement {
             _ if self.quotes => Outcome::Undecided,
             (Action::Query, _) | (_, Some(0)) if self.hides_changes => Outcome::Undecided,
             (Action::Query, _) if self.kind.starts_with("DO") => Outcome::Undecided,
-            (Action::Query, Some(1)) => value,
+            (Action::Query, Some(1)) | (Action::Call, _) => value,
             (Action::Query, Some(2..)) => Outcome::Undecided,
             (Action::Change | Action::Query | Action::Opaque, Some(rows)) => {
                 self.proof.outcome(rows, self.rows, &self.lists)
@@ -238,10 +243,6 @@ impl Statement {
             _ => Outcome::Ok,
         }
     }
-}
-
-fn words(text: &[u8], dialect: Dialect) -> impl Iterator<Item = Token<'_>> {
-    tokens(text, dialect).filter(|token| token.class != Class::Space && !token.is(";"))
 }
 
 /// Whether `token` starts a block of statements in the statement that begins with `verb`.

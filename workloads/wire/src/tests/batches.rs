@@ -87,6 +87,24 @@ fn the_rows_of_a_copy_follow_its_statement() {
 }
 
 #[test]
+fn the_options_of_a_copy_tell_its_rows_apart() {
+    for (options, data, count) in [
+        ("(FORMAT csv, HEADER off)", "a\nb\nc\n", 3),
+        ("(header 'FALSE')", "a\nb\nc\n", 3),
+        ("(HEADER 0)", "a\nb\nc\n", 3),
+        ("(HEADER match)", "a\nb\nc\n", 2),
+        ("(HEADER, FORMAT csv)", "a\nb\nc\n", 2),
+        ("(FORMAT csv, FORCE_NULL (header), NULL 'header')", "a\nb\nc\n", 3),
+        ("(NULL 'csv')", "\"a\nb\\\nc\n", 2),
+        ("CSV QUOTE AS ''''", "\"a\n'b\nc'\n", 2),
+        (r"(FORMAT 'csv', ESCAPE '\')", "\"a\\\"\nb\"\nc\n", 2),
+    ] {
+        let talk = postgres::copy(&format!("COPY t FROM STDIN {options}"), &[data]);
+        assert_eq!(rows(&talk).len(), count, "{options}");
+    }
+}
+
+#[test]
 fn other_protocols_have_rows_too() {
     let redis = |command| rows(&redis::talk(command, ""));
     assert_eq!(redis("RPUSH q a b"), ["RPUSH q a", "RPUSH q b"]);

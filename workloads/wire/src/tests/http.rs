@@ -89,7 +89,7 @@ pub fn talks() -> Vec<Talk> {
         sent().server(answer(303, "")).gives("Undecided"),
         sent()
             .server("HTTP/1.1 200 OK\r\nIdempotent-Replayed: true\r\n\r\n")
-            .gives("Fail"),
+            .gives("Undecided"),
         sent().server("HTTP/1.0 200 OK\r\n\r\nuntil the end").gives("Ok"),
         sent().server(answer(101, "")).gives("Info UnknownProtocol"),
         Talk { joined: true, ..sent() }.server(answer(200, "")).gives("Ok"),
@@ -140,6 +140,87 @@ fn a_body_can_have_the_idempotency_key() {
     assert!(seven.is_some() && seven != key(r#"{"idempotencyKey": "8"}"#));
     assert_eq!(seven, key("a=1&MessageDeduplicationId=7"));
     assert_eq!([key(r#"{"idempotency_key": null}"#), key("idempotent=1")], [None; 2]);
+}
+
+fn post_to(address: &str, body: &str) -> Talk {
+    let (host, path) = address.split_once('/').unwrap();
+    let length = body.len();
+    Talk::default().client(format!(
+        "POST /{path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}"
+    ))
+}
+
+#[test]
+fn a_key_has_many_spellings_and_places() {
+    const UUID: &str = "0b9e1c2d-face-4b1a-beef-5d1e7a9c3f00";
+    let key = |address: &str, body: &str| {
+        post_to(&address.replace('@', UUID), &body.replace('@', UUID)).requests()[0].idempotency_key
+    };
+    let expected = post(&format!("Idempotency-Key: {UUID}\r\n"), b"").requests()[0].idempotency_key;
+    for (address, body) in [
+        ("h/", r#"{"clientToken": "@"}"#),
+        ("h/", r#"{"a": "\"}", "clientRequestToken" : "@"}"#),
+        ("h/", r#"{"payment": {"idempotency_key": "@"}}"#),
+        ("h/", r#"{"Entries": [{"Id": "1", "MessageDeduplicationId": "@"}]}"#),
+        ("h/", "SendMessageBatchRequestEntry.1.MessageDeduplicationId=@"),
+        ("h/?requestId=@", ""),
+        ("h/?idempotency%5Fkey=0b9e1c2d%2Dface-4b1a-beef-5d1e7a9c3f00", ""),
+        ("run.googleapis.com/", r#"{"requestId": "@"}"#),
+    ] {
+        assert_eq!(key(address, body), expected, "{address} {body}");
+    }
+    for (address, body) in [
+        ("h/?request_id=7", ""),
+        ("h/", r#"{"requestId": "@", "client_token": "@"}"#),
+        ("h/", r#"{"metadata": {"idempotency_key": "@"}}"#),
+        ("h/", r#"[{"idempotency_key": "@"}, {}]"#),
+    ] {
+        assert_eq!(key(address, body), None, "{address} {body}");
+    }
+}
+
+#[test]
+fn each_entry_of_a_batch_has_its_own_key() {
+    let keys = |address, first: u8, second: u8| {
+        let entries = [first, second].map(|key| format!(r#"{{"MessageDeduplicationId": "{key}"}}"#));
+        let request = &post_to(address, &format!(r#"{{"Entries": [{}]}}"#, entries.join(", "))).requests()[0];
+        let of_rows = request.keyed_rows().map(|(_, key)| key.unwrap());
+        (request.idempotency_key.unwrap(), of_rows.collect::<Vec<_>>())
+    };
+    let (whole, rows) = keys("h/", 1, 2);
+    let (next_whole, next_rows) = keys("h/", 2, 3);
+    assert!(whole != next_whole && rows[0] != rows[1] && rows[1] == next_rows[0]);
+    let (whole, rows) = keys("h/?clientToken=7", 1, 2);
+    assert_eq!(rows, [whole; 2]);
+}
+
+#[test]
+fn a_word_that_can_describe_a_record_is_no_refusal() {
+    for (path, body, status, result, expected) in [
+        ("", "", 201, r#"{"status": "rejected"}"#, "Undecided"),
+        ("", "", 200, r#"{"status": "rejected"}"#, "Undecided"),
+        ("", "", 200, r#"{"accepted": false}"#, "Undecided"),
+        ("", "", 201, r#"{"status": "duplicate"}"#, "Undecided"),
+        ("mark-duplicate", "", 200, r#"{"status": "duplicate"}"#, "Undecided"),
+        (
+            "",
+            r#"["DUPLICATE", 1]"#,
+            200,
+            r#"{"status": "duplicate"}"#,
+            "Undecided",
+        ),
+        ("reject", "stale", 200, r#"{"duplicate": true}"#, "Fail"),
+        ("", "", 201, r#"{"status": "approved"}"#, "Ok"),
+    ] {
+        let talk = post_to(&format!("h/{path}"), body).server(answer(status, result));
+        assert_eq!(outcomes(&talk.events(9)), expected, "{path} {body} {status} {result}");
+    }
+}
+
+#[test]
+fn a_replayed_answer_changes_nothing() {
+    let talk = post("", b"a").server("HTTP/1.1 201 Created\r\nIdempotent-Replayed: true\r\n\r\n");
+    assert_eq!(talk.settled()[0].changed, crate::Outcome::Fail);
 }
 
 #[test]

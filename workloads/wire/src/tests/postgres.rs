@@ -12,13 +12,15 @@ fn message(tag: u8, body: impl AsRef<[u8]>) -> Vec<u8> {
     .concat()
 }
 
-/// Commas separate the messages. `W` is one inserted row, `!` an error, `=` a row, and `I`, `T`, `E` are ReadyForQuery.
+/// Commas separate the messages. `W` is one inserted row, `!` an error, and `I`, `T`, `E` are ReadyForQuery.
+/// `=` is a row with the next letter, and `==` one with `void`.
 fn answers(list: &str) -> Vec<u8> {
     let answer = |text: &str| match text.split_at(1) {
         ("I" | "T" | "E", "") => message(b'Z', text),
         ("W", "") => message(b'C', "INSERT 0 1\0"),
         (_, "") => message(text.as_bytes()[0], ""),
         ("!", code) => message(b'E', format!("SERROR\0C{code}\0\0")),
+        ("=", "=") => message(b'D', "\0\x01\0\0\0\0"),
         ("=", letter) => message(b'D', format!("\0\x01\0\0\0\x01{letter}")),
         _ => message(b'C', format!("{text}\0")),
     };
@@ -172,7 +174,13 @@ pub fn talks() -> Vec<Talk> {
             "W, I",
         )
         .gives("Partial"),
-        binary().sync("2, CALL, I").gives("Ok"),
+        binary().sync("2, CALL, I").gives("Undecided"),
+        query("CALL p(NULL); CALL p(NULL); DO ''", "=t, CALL, =f, CALL, DO, I").gives("Ok Fail Undecided"),
+        query(
+            "SELECT f(); SELECT pg_advisory_lock(1)",
+            "==, SELECT 1, ==, SELECT 1, I",
+        )
+        .gives("Undecided Ok"),
         joined()
             .query("BEGIN", "BEGIN, T")
             .query("@; END", "W, COMMIT, I")
@@ -207,6 +215,38 @@ fn binary_parameters_are_filled_in() {
     let expected = "CALL p('it''s', -2, '$1', -10002.05, '2000-01-01 00:00:01.500000', \
         'abababab-abab-abab-abab-abababababab', ARRAY[7, NULL])";
     assert_eq!(binary().lines(), [expected]);
+}
+
+#[test]
+fn a_binary_time_can_lie_before_the_year_2000() {
+    let types = [1082_u32, 1114].map(u32::to_be_bytes).concat();
+    let talk = start().client(message(b'P', [b"s\0SELECT $1, $2\0\0\x02", &types[..]].concat()));
+    let talk = talk.execute(&[&(-1_i32).to_be_bytes(), &(-1_i64).to_be_bytes()]);
+    assert_eq!(talk.lines(), ["SELECT '1999-12-31', '1999-12-31 23:59:59.999999'"]);
+}
+
+#[test]
+fn one_query_has_no_semicolon_that_any_server_would_find() {
+    for text in [
+        "/* why */ SELECT 1",
+        "-- a; b\nselect ';', \"a;b\"",
+        "# why\nSELECT 1",
+        "(SELECT 1) UNION (SELECT 2)",
+    ] {
+        assert!(crate::is_one_query(text), "{text}");
+    }
+    for text in [
+        "",
+        "/* SELECT */ DELETE FROM t",
+        "SELECT 1; COMMIT",
+        "SELECT (1; COMMIT",
+        r"SELECT '\'; COMMIT -- '",
+        r"SELECT '\''; COMMIT -- '",
+        "SELECT a #> b; COMMIT",
+        "SELECT 1 /*! ; COMMIT */",
+    ] {
+        assert!(!crate::is_one_query(text), "{text}");
+    }
 }
 
 #[test]
