@@ -2,7 +2,7 @@
 //!
 //! A grant is certain from its first event to the last report that confirmed it. Each server has its own grants, so the
 //! three members of an etcd cluster show one lock three times.
-use splitbrain_core::added::{AddedEvent, Demand, LockChange, LockEvent, WitnessReport};
+use splitbrain_core::added::{AddedEvent, DefaultReads, Demand, LockChange, LockEvent, WitnessReport};
 use splitbrain_core::event::Position;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Body, Name, Nanos};
@@ -74,6 +74,8 @@ pub struct Testimony {
     pub losses: Vec<Position>,
     /// Whether any report has said that the servers share their locks.
     pub is_replicated: bool,
+    /// What the transactions of a SQL server read by default, as last reported.
+    pub default_reads: Option<DefaultReads>,
 }
 
 /// The grants of a run.
@@ -137,9 +139,11 @@ impl GrantLog {
             contacts: Vec::new(),
             losses: Vec::new(),
             is_replicated: false,
+            default_reads: None,
         });
         witness.last.clone_from(report);
         witness.is_replicated |= report.replicated;
+        witness.default_reads = report.default_reads.or(witness.default_reads);
         if !report.contact {
             return self.lose_contact(server, at);
         }

@@ -241,7 +241,6 @@ impl Judge {
         of_jobs
             .into_iter()
             .for_each(|verdict| add_verdict(&mut verdicts, verdict));
-        crate::invariants::weigh(&mut verdicts, &self.state);
         // Whether a run has a lock server shows only in its history.
         if self.state.grants.witnesses().is_empty() {
             let unasked =

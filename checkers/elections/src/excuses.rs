@@ -97,11 +97,7 @@ impl<'a> Excuse<'a> {
 
     /// Names the faults, for example `fault 2 (pause c1)`.
     pub fn names(&self) -> String {
-        let name = |fault: &&LoggedFault| match fault.id {
-            Some(id) => format!("fault {id} ({:.MAX_CHARACTERS$})", fault.description),
-            None => fault.description.clone(),
-        };
-        let named = Vec::from_iter(self.faults.iter().take(MAX_NAMED).map(name)).join(" and ");
+        let named = Vec::from_iter(self.faults.iter().take(MAX_NAMED).copied().map(name_of)).join(" and ");
         match self.faults.len().saturating_sub(MAX_NAMED) {
             0 => named,
             more => format!("{named} and {more} more"),
@@ -120,6 +116,14 @@ impl<'a> Excuse<'a> {
                 candidates(state, guarantee).next()?.kind.display_name()
             ),
         })
+    }
+}
+
+/// Names a fault, for example `fault 2 (pause c1)`.
+pub(crate) fn name_of(fault: &LoggedFault) -> String {
+    match fault.id {
+        Some(id) => format!("fault {id} ({:.MAX_CHARACTERS$})", fault.description),
+        None => fault.description.clone(),
     }
 }
 

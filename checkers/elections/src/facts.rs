@@ -1,5 +1,6 @@
 //! What a checker states. A fact has its events, and knows no promise and no severity ([`crate::judgement`]).
 use crate::table::Kind;
+use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::Position;
 use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::verdict::OverlapActivity;
@@ -47,6 +48,12 @@ pub(crate) fn fact(
 impl Fact {
     pub fn of_kind(self, kind: Kind) -> Fact {
         Fact { kind, ..self }
+    }
+
+    /// Names the fault for which the checker has chosen a kind that is a hazard.
+    pub fn excused_by(mut self, fault: &LoggedFault) -> Fact {
+        self.title += &format!("; excused by {}", crate::excuses::name_of(fault));
+        self
     }
 
     pub fn lasting(self, from: Nanos, to: Nanos) -> Fact {

@@ -1,32 +1,31 @@
 //! Judges the checks of the invariants of a plan.
 //!
-//! A broken invariant is the harm itself. It has the severity of the overlap or the repetition that can explain it,
-//! and is otherwise a violation. An invariant that was not checked after the recovery is unknown.
+//! A broken invariant is the harm itself. It is a violation, unless the promise `invariants` of the plan names a fault
+//! that came before. An invariant that was not checked after the recovery is unknown.
 
 use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::{Check, State};
 use crate::table::Kind;
+use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Guarantee, Nanos, Severity, Verdict};
+use splitbrain_core::{Holds, Nanos, Verdict};
 
 pub(crate) const NAME: &str = OwnGuarantee::Invariants.name();
 
-/// Judges the invariants again, with what the other checkers have found.
-pub(crate) fn weigh(verdicts: &mut [Verdict], state: &State) {
-    let Some(own) = verdicts.iter().position(|verdict| verdict.checker == NAME) else {
-        return;
+/// Returns a fault from `since` to `until` that the plan accepts as an excuse.
+fn excuse(state: &State, since: Nanos, until: Nanos) -> Option<&LoggedFault> {
+    let Holds::Unless(kinds) = &state.header.plan.deploy.promises.get(&OwnGuarantee::Invariants)?.0 else {
+        return None;
     };
-    let can_harm = |it: &&Anomaly| {
-        use Guarantee::*;
-        matches!(it.guarantee, ExclusiveWork | ExactlyOnce | OrderedEffects)
-    };
-    let harms = Vec::from_iter(verdicts.iter().flat_map(|verdict| &verdict.anomalies).filter(can_harm));
-    verdicts[own] = judge(state, &harms);
+    let faults = state.fault_log.faults().iter();
+    faults
+        .filter(|fault| fault.id.is_some() && fault.is_active_in(since, until))
+        .find(|fault| kinds.iter().any(|kind| fault.kind.counts_as(*kind)))
 }
 
-pub(crate) fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
+pub(crate) fn judge(state: &State) -> Verdict {
     let (mut findings, mut doubt) = (Findings::default(), None);
     let healed = state.phases.get(&RunPhase::Recovery);
     for name in state.header.plan.deploy.invariants.keys() {
@@ -57,15 +56,11 @@ pub(crate) fn judge(state: &State, harms: &[&Anomaly]) -> Verdict {
         let mut story = vec![format!("{host} checked it {when} (#{}), and found:", at.index)];
         story.extend(check.rows.iter().cloned());
         let title = format!("the invariant '{name}' is broken {when}: {:.100}", check.rows[0]);
-        let causes = harms.iter().filter(|it| since <= it.to && it.from <= at.time);
-        let cause = causes.max_by_key(|it| it.severity);
-        story.extend(cause.map(|it| format!("This can follow from another finding: {}.", it.title)));
-        let kind = match cause.map(|it| it.severity) {
-            Some(Severity::Hazard) => Kind::ExplainedInvariant,
-            _ => Kind::BrokenInvariant,
-        };
-        let found = fact(OwnGuarantee::Invariants, title, story, &[*at], &[*host]);
-        findings.add(found.of_kind(kind).lasting(since, at.time));
+        let found = fact(OwnGuarantee::Invariants, title, story, &[*at], &[*host]).lasting(since, at.time);
+        findings.add(match excuse(state, since, at.time) {
+            Some(fault) => found.excused_by(fault).of_kind(Kind::ExcusedInvariant),
+            None => found,
+        });
     }
     let all = count(
         state.header.plan.deploy.invariants.len() as u64,

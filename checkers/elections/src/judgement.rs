@@ -120,6 +120,7 @@ impl Fact {
         let (_, weight, reach, _) = TABLE[self.kind as usize];
         match (self.guarantee, state.header.plan.deploy.promises.get(&self.guarantee)) {
             (OwnGuarantee::Released(_), _) | (_, None) => (weight, reach),
+            _ if self.kind == Kind::ExcusedInvariant => (weight, reach),
             (_, Some(holds)) if holds.0 == Holds::Never => (Weight::Hazard, Reach::None),
             (_, Some(_)) => (Weight::Violation, Reach::None),
         }

@@ -128,7 +128,7 @@ pub const CHECKERS: &[CheckerInfo] = &[
         name: invariants::NAME,
         about: "the invariants of the plan hold before the first fault and after the recovery",
         applies: |header| !header.plan.deploy.invariants.is_empty(),
-        new: || Box::new(checker::AtEnd(|state| invariants::judge(state, &[]))),
+        new: || Box::new(checker::AtEnd(invariants::judge)),
     },
     work::CHECKER,
     turns::PERIOD,

@@ -5,6 +5,7 @@ use crate::checker::{Checker, CheckerInfo};
 use crate::excuses::notice_time;
 use crate::facts::Fact;
 use crate::state::State;
+use crate::table::Kind;
 use splitbrain_analysis::steps::StepCatch;
 use splitbrain_core::added::Disturbance;
 use splitbrain_core::model::TypedEvent;
@@ -29,7 +30,7 @@ pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
     let is_of_work = matches!(
         fact.guarantee.nearest(),
         Exclusion | StepDown | ExclusiveWork | ExactlyOnce
-    );
+    ) && fact.kind != Kind::BrokenTurn;
     let explains = |catch: &StepCatch| {
         let ((host, caught, _), released) = (catch.caught.as_ref()?, catch.released?);
         let is_after = caught.time <= fact.to && fact.to <= released.time + notice_time(state);

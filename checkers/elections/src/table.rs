@@ -33,8 +33,8 @@ table! {
     /// a job runs on two hosts at once
     JobOverlap: Promised, Nearby, [ExclusiveWork];
     /// two turns overlap
-    BrokenTurn: Promised, Nearby, [ExclusiveWork];
-    /// a fault has delayed one of these turns for most of a lease
+    BrokenTurn: Promised, None, [ExclusiveWork];
+    /// the history shows that a fault has ended the lock of one of these turns
     LongTurn: Hazard, None, [ExclusiveWork];
     /// a turn comes after less than half of its period
     EarlyTurn: Violation, None, [Period];
@@ -42,8 +42,8 @@ table! {
     DisturbedTurn: Hazard, None, [Period];
     /// an invariant is broken
     BrokenInvariant: Violation, None, [Invariants];
-    /// an overlap or a repetition can explain this, and each one is a hazard
-    ExplainedInvariant: Hazard, None, [Invariants];
+    /// it held before a fault that the plan names in its promise
+    ExcusedInvariant: Hazard, None, [Invariants];
     /// two servers acknowledge writes that exclude each other
     RivalWrites: Promised, Nearby, [Exclusion];
     /// a replica works while another one holds the lock; the promise of `exclusive-work` applies
@@ -61,7 +61,7 @@ table! {
     SecondStart: Hazard, Nearby, [ExactlyOnce];
     /// after a fault, a write of a job is repeated that may be idempotent
     Retry: Hazard, Nearby, [ExactlyOnce];
-    /// a job is written again after the fault `lost-answer`
+    /// after the fault `lost-answer`, a write of a job is repeated that may be idempotent
     UnansweredRetry: Hazard, None, [ExactlyOnce];
 
     /// an epoch, a token or an id is shared, or decreases

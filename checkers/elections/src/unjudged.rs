@@ -10,7 +10,8 @@ use splitbrain_core::{Guarantee, Holds};
 pub fn check_promises(header: &TypedHeader) -> Result<(), String> {
     let promised = (header.plan.deploy.promises.iter()).filter(|(_, holds)| holds.0 != Holds::Never);
     for (&guarantee, holds) in promised {
-        if guarantee != guarantee.nearest().into() && holds.0 != Holds::Always {
+        let has_excuses = guarantee == guarantee.nearest().into() || guarantee == OwnGuarantee::Invariants;
+        if !has_excuses && holds.0 != Holds::Always {
             return Err(format!(
                 "no fault excuses a breach of {}: set this promise to always or never",
                 guarantee.name()

@@ -98,7 +98,9 @@ impl WriteFaults {
             return Outcome::NotTested(format!("{} sent no write of a job that was accepted", catch.host));
         };
         let retry = |outcome| with_rivals(catch).find(|(_, retry)| retry.write.outcome == outcome);
-        if let Some((lost, retry)) = retry(WriteOutcome::Ok) {
+        // Such a retry has the idempotency key of the first write.
+        let is_undecided = |(_, retry): &(_, &SeenWrite)| retry.write.undecided && !retry.write.adds();
+        if let Some((lost, retry)) = retry(WriteOutcome::Ok).or(with_rivals(catch).find(is_undecided)) {
             Outcome::Harm(Box::new(accepted_again(lost, retry).judge(state)))
         } else if retry(WriteOutcome::Info).is_some() {
             Outcome::NotTested("no answer shows what became of the retry".into())
@@ -155,11 +157,18 @@ fn accepted_again(lost: &SeenWrite, retry: &SeenWrite) -> Fact {
             "{} wrote the job again, and the resource accepted this too (#{}).",
             retry.host, retry.at.index
         ),
-        "The job was done twice, unless this write is idempotent.".to_string(),
+        match retry.write.has_added() {
+            true => "The job was done twice.".to_string(),
+            false => "The job was done twice, unless this write is idempotent.".to_string(),
+        },
     ];
     let title = format!("after a lost answer, the resource accepted {kind} twice for the job '{job}'");
     let (evidence, hosts) = ([lost.at, retry.at], [lost.host, retry.host]);
-    fact(Guarantee::ExactlyOnce, title, story, &evidence, &hosts).of_kind(Kind::UnansweredRetry)
+    let found = fact(Guarantee::ExactlyOnce, title, story, &evidence, &hosts);
+    match retry.write.has_added() {
+        true => found,
+        false => found.of_kind(Kind::UnansweredRetry),
+    }
 }
 
 impl Checker for WriteFaults {

@@ -1,16 +1,18 @@
 //! Records what the tap has seen and missed, and says whether the writes of a run can be judged.
 use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
-use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
-use splitbrain_core::{Guarantee, Name, Nanos};
+use splitbrain_core::{FaultKind, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 const QUOTED_KINDS: usize = 3;
 /// Time beyond the failure timeout for which a fault can still move the leadership.
 const REACTION: Nanos = Nanos::secs(1);
-const REMEDY: &str = "judge the data with [deploy.effects], or see `splitbrain man writes`";
+/// Time from the request for a kill to the end of the process.
+const KILL_TIME: Nanos = Nanos::millis(50);
+const REMEDY: &str = "judge the data with an invariant or [deploy.effects], or see `splitbrain man writes`";
 
 #[derive(Clone, Default)]
 pub(crate) struct WriteLog {
@@ -23,8 +25,10 @@ pub(crate) struct WriteLog {
     /// The first traffic that the tap cannot read, for each peer and sender.
     unread_peers: BTreeMap<String, BTreeMap<Name, UnreadTraffic>>,
     receivers: BTreeSet<Name>,
-    /// The writes of each pattern and job that were not refused.
-    attempts: BTreeMap<(usize, String), Vec<Attempt>>,
+    /// The writes of each job, pattern and database that were not refused.
+    attempts: BTreeMap<(String, usize, Option<String>), Vec<Attempt>>,
+    /// Whether a receiver has refused the write of a job that it had got before, as with a unique index.
+    refuses_repetitions: bool,
     /// Number of writes that were neither accepted nor refused.
     unjudged: u64,
     /// Time of the last event of a write of each host, whatever its outcome.
@@ -47,12 +51,25 @@ struct Matches {
 #[derive(Clone)]
 struct Attempt {
     host: Name,
+    to: Option<Name>,
+    change: Option<WriteChange>,
     sent: Nanos,
     ended: Nanos,
     adds: bool,
     is_undecided: bool,
     /// The kind of the write, unless it was accepted.
     unjudged_kind: Option<String>,
+}
+
+impl Attempt {
+    /// Returns `true` if the write was sent after the end of its receiver, and on a connection from before it.
+    fn went_to_dead_server(&self, faults: &FaultLog) -> bool {
+        faults.faults().iter().any(|fault| {
+            fault.kind.counts_as(FaultKind::Kill)
+                && self.to.is_some_and(|to| fault.action.hosts().contains(&to))
+                && (fault.from + KILL_TIME..fault.to + (fault.to - fault.from) + REACTION).contains(&self.sent)
+        })
+    }
 }
 
 fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
@@ -84,9 +101,17 @@ impl WriteLog {
         self.receivers.extend(write.to);
         let is_unjudged = write.outcome == WriteOutcome::Info;
         self.unjudged += if is_unjudged { write.count() } else { 0 };
-        if let Some(job) = write.job.as_ref().filter(|_| write.outcome != WriteOutcome::Fail) {
-            (self.attempts.entry((write.pattern, job.clone())).or_default()).push(Attempt {
+        let key = write
+            .job
+            .clone()
+            .map(|job| (job, write.pattern, write.database.clone()));
+        if write.outcome == WriteOutcome::Fail {
+            self.refuses_repetitions |= key.is_some_and(|key| self.attempts.contains_key(&key));
+        } else if let Some(key) = key {
+            self.attempts.entry(key).or_default().push(Attempt {
                 host,
+                to: write.to,
+                change: write.change,
                 sent: write.sent,
                 ended: write.ended,
                 adds: write.adds(),
@@ -133,17 +158,23 @@ impl WriteLog {
 
     fn doubtful_jobs(&self) -> impl Iterator<Item = (&str, &[Attempt])> {
         let accepted = |all: &[Attempt]| all.iter().filter(|it| it.unjudged_kind.is_none()).count();
-        let all = self.attempts.iter().map(|((_, job), all)| (job.as_str(), &all[..]));
+        let all = self.attempts.iter().map(|((job, ..), all)| (job.as_str(), &all[..]));
         all.filter(move |(_, all)| all.len() > 1 && accepted(all) < 2)
     }
 
-    /// Returns the reason why a job may have run twice. A fault explains that an answer is missing, and that a write
-    /// is repeated which adds nothing. Each correct program has these, so they are only caveats.
+    /// Returns the reason why a job may have run twice. A fault explains that a write is repeated which adds nothing,
+    /// or which its receiver is asked to ignore. Each correct program has these, so they are only caveats.
     pub fn doubt_about_jobs(&self, plan: &Model, faults: &FaultLog) -> Option<String> {
         let has_fault_before = |time| faults.faults().iter().any(|fault| fault.from <= time);
         let is_strict = plan.deploy.promises.contains_key(&Guarantee::ExactlyOnce.into());
         self.doubtful_jobs().find_map(|(job, all)| {
-            let counts = |it: &&Attempt| it.unjudged_kind.is_none() || it.is_undecided || !has_fault_before(it.ended);
+            let counts = |it: &&Attempt| {
+                let may_have_added = it.change == Some(WriteChange::Addition)
+                    && !self.refuses_repetitions
+                    && plan.deploy.invariants.is_empty()
+                    && !it.went_to_dead_server(faults);
+                it.unjudged_kind.is_none() || it.is_undecided || may_have_added || !has_fault_before(it.ended)
+            };
             Vec::from_iter(all.iter().filter(counts)).windows(2).find_map(|pair| {
                 let (from, to) = (pair[0].sent - REACTION, pair[1].ended);
                 let is_retry = !pair[1].adds && faults.faults().iter().any(|fault| fault.is_active_in(from, to));

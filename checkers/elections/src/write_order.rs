@@ -30,8 +30,8 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 /// Time by which the signal of an election can follow the first write of the new leader.
 const SIGNAL_LAG: Nanos = Nanos::secs(1);
 
-/// The key, the pattern and the receiver.
-type Resource = (Option<String>, usize, Option<Name>);
+/// The key, the pattern, the receiver and its database.
+type Resource = (Option<String>, usize, Option<Name>, Option<String>);
 
 #[derive(Default)]
 struct WriteOrder {
@@ -157,7 +157,7 @@ impl Checker for WriteOrder {
             let kind = self.kinds.get(write.kind.as_str()).cloned();
             let kind = kind.unwrap_or_else(|| write.kind.as_str().into());
             self.kinds.insert(kind.clone());
-            let resource = (write.key.clone(), write.pattern, write.to);
+            let resource = (write.key.clone(), write.pattern, write.to, write.database.clone());
             self.accepted.entry(resource).or_default().push(Write {
                 host,
                 at: event.position(),

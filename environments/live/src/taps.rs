@@ -3,7 +3,7 @@ use crate::clock::Clock;
 use crate::mailbox::{Item, Mailbox};
 use crate::samples::Samples;
 use anyhow::{Result, anyhow};
-use splitbrain_core::added::{AddedEvent, StepEvent, TurnBegin, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, StepEvent, WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Name, Nanos, WorldEvent};
 use splitbrain_host::backend::HostBackend;
@@ -28,6 +28,8 @@ pub struct Taps {
     pub begins: Option<String>,
     /// Whether the history gets the steps. A survey always has them.
     pub has_steps: bool,
+    /// Whether a connection can be older than the tap. It then does not show its database.
+    pub is_attached: bool,
 }
 
 impl Taps {
@@ -45,7 +47,8 @@ impl Taps {
                 clock: clock.clone(),
                 host,
                 first_uses: first_uses.clone(),
-                begins: self.begins.as_ref().map(|_| self.patterns.len()),
+                is_survey: patterns.is_empty(),
+                is_attached: self.is_attached,
             };
             let samples = patterns.is_empty().then(Samples::default);
             let post = move |finding| {
@@ -97,8 +100,8 @@ type FirstUses = Arc<Mutex<BTreeMap<u64, (Name, Nanos)>>>;
 struct Translator {
     host: Name,
     first_uses: FirstUses,
-    /// Position of the pattern `begins`.
-    begins: Option<usize>,
+    is_survey: bool,
+    is_attached: bool,
     names: BTreeMap<IpAddr, Name>,
     secrets: Secrets,
     clock: Clock,
@@ -106,22 +109,17 @@ struct Translator {
 
 impl Translator {
     fn masked(&self, mut write: WriteEvent) -> WriteEvent {
-        for text in write.key.iter_mut().chain(&mut write.job).chain([&mut write.kind]) {
+        let names = [&mut write.key, &mut write.job, &mut write.database];
+        for text in names.into_iter().flatten().chain([&mut write.kind]) {
             *text = self.secrets.mask(text);
         }
         write
     }
 
     fn wrote(&self, mut write: WriteEvent) -> Option<AddedEvent> {
-        (write.sent, write.ended) = self.clock.period_around(write.sent, write.ended);
-        if self.begins == Some(write.pattern) {
-            let write = self.masked(write);
-            return Some(AddedEvent::TurnBegan(TurnBegin {
-                key: write.key,
-                text: write.kind,
-                during: Some((write.sent, write.ended)),
-            }));
-        }
+        write
+            .database
+            .take_if(|_| self.is_attached && write.protocol == WriteProtocol::Postgres);
         // A write from before the history has no time in it. Only a job counts without one.
         (write.ended > Nanos::ZERO || write.job.is_some()).then_some(AddedEvent::Wrote(self.masked(write)))
     }
@@ -134,25 +132,55 @@ impl Translator {
         step
     }
 
-    fn event(&self, finding: Finding) -> Option<AddedEvent> {
+    /// Judges a write by whether its idempotency key is new.
+    fn compare_key(&self, key: u64, is_served: bool, write: &mut WriteEvent) {
+        let request = (self.host, write.ended);
+        let mut first_uses = self.first_uses.lock().unwrap_or_else(PoisonError::into_inner);
+        if *first_uses.entry(key).or_insert(request) != request {
+            // A real receiver gives the same answer, whether it honours the key or not.
+            write.outcome = if is_served {
+                WriteOutcome::Fail
+            } else {
+                WriteOutcome::Info
+            };
+            write.undecided = !is_served;
+            write.unacknowledged = false;
+        } else if write.kind.starts_with("POST ") && !self.is_survey {
+            write.change = Some(WriteChange::ConditionalAddition);
+        }
+    }
+
+    fn event(&self, mut finding: Finding) -> Option<AddedEvent> {
+        if let Finding::Keyed(key, to, write) = &mut finding {
+            self.compare_key(*key, to.is_none(), write);
+        }
+        if !matches!(finding, Finding::Step(..) | Finding::StepCaught(..)) {
+            let (earliest, latest) = finding.bounds();
+            for time in earliest {
+                *time = self.clock.period_around(*time, *time).0;
+            }
+            for time in latest {
+                *time = self.clock.period_around(*time, *time).1;
+            }
+        }
         match finding {
+            Finding::Began(to, mut begin) => {
+                for text in begin.key.iter_mut().chain([&mut begin.text]) {
+                    *text = self.secrets.mask(text);
+                }
+                if let Some(snapshot) = &mut begin.snapshot {
+                    snapshot.server = self.names.get(&to.ip()).copied();
+                }
+                Some(AddedEvent::TurnBegan(begin))
+            }
             Finding::Step(to, step) => Some(AddedEvent::Step(self.step(to, step))),
             Finding::StepCaught(to, step) => Some(AddedEvent::StepCaught(self.step(to, step))),
             Finding::Wrote(to, mut write) => {
                 write.to = self.names.get(&to.ip()).copied();
                 self.wrote(write)
             }
-            Finding::Keyed(key, to, mut write) => {
-                let request = (self.host, write.ended);
-                let mut first_uses = self.first_uses.lock().unwrap_or_else(PoisonError::into_inner);
-                let first = *first_uses.entry(key).or_insert(request);
+            Finding::Keyed(_, to, mut write) => {
                 write.to = to.and_then(|to| self.names.get(&to.ip()).copied());
-                if to.is_none() && first != request {
-                    (write.outcome, write.undecided, write.unacknowledged) = (WriteOutcome::Fail, false, false);
-                } else if first.0 != self.host {
-                    // A real receiver gives the same answer, whether it honours the key or not.
-                    (write.outcome, write.undecided, write.unacknowledged) = (WriteOutcome::Info, true, false);
-                }
                 self.wrote(write)
             }
             Finding::Resolved(name) => Some(AddedEvent::Resolved {

@@ -31,7 +31,7 @@ pub struct JobRun {
     pub line: String,
     /// Whether a write shows the run.
     pub is_write: bool,
-    /// Whether the fault `lost-answer` has hit this write.
+    /// Whether the fault `lost-answer` has hit this write, and its receiver may ignore a repetition.
     pub is_unacknowledged: bool,
     /// Whether it is a write that adds something each time.
     pub adds: bool,
@@ -54,8 +54,8 @@ struct Worker {
 pub struct JobLog {
     /// The starts, as [`LeaderShape::started_job`] selects them.
     pub runs: Runs,
-    /// The accepted writes of each pattern. A job may send one of each.
-    pub writes: BTreeMap<usize, Runs>,
+    /// The accepted writes of each pattern and database. A job may send one of each.
+    pub writes: BTreeMap<(usize, Option<String>), Runs>,
     /// Empty unless the plan has a schedule.
     pub ticks: TickLog,
     shape: LeaderShape,
@@ -208,7 +208,7 @@ impl JobLog {
                     host,
                     line: write.kind.clone(),
                     is_write: true,
-                    is_unacknowledged: write.unacknowledged,
+                    is_unacknowledged: write.unacknowledged && !write.has_added(),
                     adds: write.adds(),
                     started: Moment { at, earliest },
                     finished: None,
@@ -217,7 +217,7 @@ impl JobLog {
                 if self.shape.started_job(event).is_some() {
                     self.runs.entry(job.into()).or_default().push(run.clone());
                 }
-                let of_pattern = self.writes.entry(write.pattern).or_default();
+                let of_pattern = self.writes.entry((write.pattern, write.database.clone())).or_default();
                 of_pattern.entry(job.into()).or_default().push(run);
             }
             AddedEvent::JobFinished { key } => {

@@ -15,7 +15,7 @@ mod work;
 pub use jobs::{JobLog, JobRun, Runs};
 pub use missed_ticks::{KeyTicks, missing_rows};
 pub use rhythm::Rhythm;
-pub use turns::{Mark, Turn, TurnLog};
+pub use turns::{Change, Mark, Turn, TurnLog, TurnWrite};
 pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;

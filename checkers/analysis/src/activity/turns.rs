@@ -1,8 +1,8 @@
 //! Pairs the begins of turns with their ends.
 //!
 //! An *end* is a write of any outcome, or a line of work. It belongs to the last begin of its process and key that can
-//! precede it, unless an earlier end has used this begin. If the order is uncertain, the later begin counts, because a
-//! shorter turn proves less.
+//! precede it, unless an earlier end has taken effect with this begin.
+//! If the order is uncertain, the later begin counts, because a shorter turn proves less.
 //!
 //! Without the key `begins`, a turn begins with the grant of its *guard*: the lock that the replicas have taken last
 //! before most of these turns. Only a grant that has expired counts. Its holder can have released any other one
@@ -10,7 +10,7 @@
 
 use crate::grants::{Grant, GrantLog};
 use crate::steps::CaughtSteps;
-use splitbrain_core::added::{AddedEvent, Disturbance, LockChange};
+use splitbrain_core::added::{AddedEvent, Disturbance, LockChange, Snapshot, WriteChange, WriteOutcome, WriteProtocol};
 use splitbrain_core::event::Position;
 use splitbrain_core::model::{Model, TypedEvent, has_key_group};
 use splitbrain_core::{Body, Name, Nanos, SmallMap};
@@ -32,6 +32,29 @@ pub struct Mark {
     /// The line, the request without its values, or the name of the lock.
     pub text: String,
     pub is_line: bool,
+    /// Position of a request among those of its host.
+    order: Option<u64>,
+    /// Only for a read in a transaction.
+    pub snapshot: Option<Snapshot>,
+}
+
+/// The write that ends a turn.
+#[derive(Clone, Debug)]
+pub struct TurnWrite {
+    pub outcome: WriteOutcome,
+    pub change: Option<WriteChange>,
+    pub protocol: WriteProtocol,
+    pub to: Option<Name>,
+    pub database: Option<String>,
+}
+
+/// An accepted step that changes something, and is no work.
+#[derive(Clone, Debug)]
+pub struct Change {
+    pub at: Position,
+    pub sent: Nanos,
+    pub to: Option<Name>,
+    pub step: String,
 }
 
 /// One short use of a lock.
@@ -41,14 +64,30 @@ pub struct Turn {
     /// `None` if the run does not show the begin.
     pub begin: Option<Mark>,
     pub end: Mark,
-    /// Whether the end is a line, or a write that was accepted.
-    pub has_effect: bool,
+    /// `None` if the end is a line.
+    pub write: Option<TurnWrite>,
     /// Whether the end counts for the rhythm of the turns. One turn can send several kinds of write.
     pub is_beat: bool,
-    /// Earliest time of the commit, if the end is a write in a transaction.
-    pub commit: Option<Nanos>,
-    /// The estimated times at which such a write was sent, and at which its transaction ended.
+    /// Earliest time at which the host sent the write or, in a transaction, the commit.
+    pub sent: Nanos,
+    /// Stored histories can lack the time of a commit. It then follows from the times of the step of the write.
     step: Option<(Nanos, Nanos)>,
+    /// The time after which the host has taken the lock for this turn: the end of its previous turn of any key.
+    pub since: Nanos,
+    /// The same for its previous turn of this key.
+    pub since_of_key: Nanos,
+}
+
+impl Turn {
+    /// Returns the outcome of the write. A line is as good as an accepted one.
+    pub fn outcome(&self) -> WriteOutcome {
+        self.write.as_ref().map_or(WriteOutcome::Ok, |write| write.outcome)
+    }
+
+    /// Returns the earliest time at which others can have seen the end.
+    pub fn visible_from(&self) -> Nanos {
+        self.end.earliest.max(self.sent)
+    }
 }
 
 /// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
@@ -64,6 +103,9 @@ pub struct TurnLog {
     begins: BTreeMap<(String, Name), [Vec<Mark>; 2]>,
     ends: BTreeMap<String, Vec<Turn>>,
     starts: Vec<(Name, Nanos)>,
+    /// For each host, the latest times of its ends with an effect, in order.
+    end_times: BTreeMap<Name, Vec<Nanos>>,
+    changes: BTreeMap<Name, Vec<Change>>,
     /// The step of the next write of each host, as in [`Turn::step`].
     next_steps: BTreeMap<Name, (Nanos, Nanos)>,
     /// Maps the sender and the end of each commit to its sending. The times are estimates.
@@ -101,10 +143,17 @@ impl TurnLog {
             latest: during.unwrap_or(of_line).1,
             text: text.clone(),
             is_line: during.is_none(),
+            order: None,
+            snapshot: None,
         };
-        let (key, end, has_effect) = match added {
+        let (key, end, write) = match added {
             AddedEvent::TurnBegan(begin) => {
-                let (key, new) = (begin.key.clone().unwrap_or_default(), mark(&begin.text, begin.during));
+                let key = begin.key.clone().unwrap_or_default();
+                let new = Mark {
+                    order: begin.order,
+                    snapshot: begin.snapshot,
+                    ..mark(&begin.text, begin.during)
+                };
                 let own = &mut self.begins.entry((key, host)).or_default()[usize::from(new.is_line)];
                 return own.insert(own.partition_point(|it| it.earliest <= new.earliest), new);
             }
@@ -121,25 +170,49 @@ impl TurnLog {
                 }
                 return;
             }
-            AddedEvent::Job { key, line } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), true),
+            AddedEvent::Step(step) if !step.reads && step.outcome == WriteOutcome::Ok => {
+                return self.changes.entry(host).or_default().push(Change {
+                    at: event.position(),
+                    sent: step.sent,
+                    to: step.to,
+                    step: step.step.clone(),
+                });
+            }
+            AddedEvent::Job { key, line } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), None),
             AddedEvent::Wrote(write) => {
-                let end = mark(&write.kind, Some((write.sent, write.ended)));
-                (write.key.as_ref(), end, write.is_accepted())
+                let end = Mark {
+                    order: write.order,
+                    ..mark(&write.kind, Some((write.sent, write.ended)))
+                };
+                (write.key.as_ref(), end, Some(write))
             }
             _ => return,
         };
+        let committed = write.and_then(|write| write.committed);
         let step = (!end.is_line).then(|| self.next_steps.remove(&host)).flatten();
+        if write.is_none_or(|write| write.is_accepted()) {
+            let times = self.end_times.entry(host).or_default();
+            times.insert(times.partition_point(|time| *time <= end.latest), end.latest);
+        }
         self.ends
             .entry(key.cloned().unwrap_or_default())
             .or_default()
             .push(Turn {
                 host,
                 begin: None,
+                sent: committed.unwrap_or(end.earliest),
                 end,
-                has_effect,
+                write: write.map(|write| TurnWrite {
+                    outcome: write.outcome,
+                    change: write.change,
+                    protocol: write.protocol,
+                    to: write.to,
+                    database: write.database.clone(),
+                }),
                 is_beat: self.shape.started_job(added).is_some(),
-                commit: None,
-                step,
+                step: step.filter(|_| committed.is_none()),
+                since: Nanos::ZERO,
+                since_of_key: Nanos::ZERO,
             });
     }
 
@@ -156,13 +229,32 @@ impl TurnLog {
         let lists = self.begins.get(&(key.to_string(), *host))?;
         let can_precede = |begin: &Mark| match (begin.is_line, end.is_line) {
             (true, true) => begin.at < end.at,
-            (false, true) => begin.earliest <= end.latest,
-            (_, false) => begin.earliest <= end.earliest + TAP_ERROR,
+            (false, _) => begin.earliest <= end.latest,
+            (true, false) => begin.earliest <= end.earliest + TAP_ERROR,
+        };
+        let was_sent_before = |begin: &&Mark| match begin.order.zip(end.order) {
+            Some((begin, end)) => begin < end,
+            None => begin.is_line || end.is_line || begin.earliest <= end.earliest + TAP_ERROR,
         };
         let last = lists
             .iter()
-            .filter_map(|all| all[..all.partition_point(can_precede)].last());
+            .filter_map(|all| all[..all.partition_point(can_precede)].iter().rfind(was_sent_before));
         last.max_by_key(|begin| begin.latest).cloned()
+    }
+
+    /// Returns the last end with an effect of `host` before `time`.
+    fn end_before(&self, host: Name, time: Nanos) -> Nanos {
+        let times = self.end_times.get(&host).map_or(&[][..], Vec::as_slice);
+        let earlier = &times[..times.partition_point(|end| *end < time)];
+        earlier.last().copied().unwrap_or_default()
+    }
+
+    /// Returns the last change before the begin of `turn` that is no work. It can have taken a lock for this turn.
+    pub fn change_before(&self, turn: &Turn) -> Option<&Change> {
+        let began = turn.begin.as_ref().map_or(turn.end.earliest, |begin| begin.latest);
+        let own = self.changes.get(&turn.host)?.iter();
+        own.filter(|change| (turn.since..=began).contains(&change.sent))
+            .max_by_key(|change| change.sent)
     }
 
     /// Returns the turns of each key in the order of their ends, and whether the run could show a begin of them.
@@ -176,6 +268,8 @@ impl TurnLog {
             turns.sort_by_key(|turn| turn.end.earliest);
             let guard = guard(&turns, &held).filter(|_| !self.has_begins);
             let mut used = BTreeSet::new();
+            // For each host: when its latest turn began, when the one before has ended, and its last effect.
+            let mut latest = BTreeMap::<Name, [Nanos; 3]>::new();
             for turn in &mut turns {
                 let begin = match guard {
                     Some(guard) => expired_grant(turn, guard, &held),
@@ -185,9 +279,26 @@ impl TurnLog {
                     let mut starts = self.starts.iter().filter(|(host, _)| *host == turn.host);
                     !starts.any(|(_, at)| (begin.latest..=turn.end.latest).contains(at))
                 };
-                let begin = begin.filter(|it| used.insert(it.at) && has_one_process(it));
+                let is_whole = !self.has_begins || !latest.contains_key(&turn.host);
+                let begin = begin.filter(|begin| !used.contains(&begin.at) && has_one_process(begin));
+                let [began, previous, ended] = latest.entry(turn.host).or_default();
+                // Any other end without a begin is a further write of the latest turn.
+                if let Some(time) = begin
+                    .as_ref()
+                    .map(|begin| begin.earliest)
+                    .or(is_whole.then_some(turn.end.earliest))
+                {
+                    *began = time;
+                    *previous = time.min(*ended);
+                }
+                turn.since = self.end_before(turn.host, *began);
+                turn.since_of_key = *previous;
+                if turn.outcome() == WriteOutcome::Ok {
+                    used.extend(begin.as_ref().map(|begin| begin.at));
+                    *ended = turn.end.latest;
+                }
                 turn.begin = begin.filter(|_| !self.incomplete.contains(&turn.host));
-                turn.commit = self.commit_of(turn);
+                turn.sent = self.commit_of(turn).unwrap_or(turn.sent);
                 turn.end.earliest = turn.end.earliest.max(release_of(turn, caught).unwrap_or_default());
             }
             turns.sort_by_key(|turn| turn.end.earliest);
@@ -228,6 +339,8 @@ fn expired_grant(turn: &Turn, guard: &str, held: &BTreeMap<Name, Vec<&Grant>>) -
         latest: grant.from().time,
         text: guard.into(),
         is_line: false,
+        order: None,
+        snapshot: None,
     })
 }
 

@@ -83,6 +83,7 @@ fn choice(setting: &str, script: &str) -> String {
         .find(|it| setting.contains(it.name()))
         .unwrap();
     let report = WitnessReport {
+        default_reads: None,
         server,
         contact: true,
         replicated: server == LockServer::Etcd,

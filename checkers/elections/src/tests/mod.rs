@@ -50,6 +50,7 @@ mod storage;
 mod takeovers;
 mod tapped;
 mod ticks;
+mod turns;
 mod unjudged;
 mod without_epochs;
 mod witness;
@@ -340,6 +341,7 @@ fn parse_host(client: u32, host: Name, w: &mut Words) -> Parsed {
         word @ ("lock" | "witness") => note(witness::parse(host, word, w)),
         word @ ("works" | "matches" | "resembles" | "lists") => note(observed::parse(host, word, w)),
         word @ ("takes" | "drops" | "serves" | "lists-for" | "starts" | "finishes") => note(keys::parse(host, word, w)),
+        "event" => note(turns::parse(host, w)),
         word @ ("wrote" | "requested" | "unread") => note(tapped::parse(host, word, w)),
         word @ ("tick" | "skips") => note(ticks::parse(host, word, w)),
         "fatal" => note(Body::Fatal { host, line: w.rest() }),

@@ -136,11 +136,36 @@ fn each_key_has_its_own_writer() {
 }
 
 #[test]
+fn an_addition_without_an_answer_may_be_repeated_by_its_retry() {
+    let observe = json!({"writes": "SET (?P<job>.)"});
+    let text = |fault: &str, change: &str| {
+        let fields = format!("job=a to=n3 change={change}");
+        write("n1", 100, &format!("{fields} outcome=info")) + &write("n1", 200, &fields) + fault
+    };
+    let (before, during) = ("10..20 fault 1 kill n3", "101..102 fault 1 kill n3");
+    check(
+        &observe,
+        "exactly-once",
+        &text(during, "addition"),
+        Unknown,
+        "may have run twice",
+    );
+    check(&observe, "exactly-once", &text(before, "addition"), Valid, "");
+    check(
+        &observe,
+        "exactly-once",
+        &text(during, "conditional-addition"),
+        Valid,
+        "",
+    );
+}
+
+#[test]
 fn a_job_may_have_one_accepted_write_of_each_pattern() {
     let (once, mut observe) = ("exactly-once", json!({"writes": ["SET (?P<job>.)", "DEL (?P<job>.)"]}));
     let text = |fields| write("n1", 100, "job=a") + &write("n2", 200, fields);
     check(&observe, once, &text("job=a"), Invalid, "job a ran on n1 and n2");
-    for fields in ["job=b", "job=a outcome=fail", "job=a pattern=1"] {
+    for fields in ["job=b", "job=a outcome=fail", "job=a pattern=1", "job=a database=north"] {
         check(&observe, once, &text(fields), Valid, "0 of ");
     }
     let retried = |fields| text(fields) + "150..160 fault 1 kill n1";
@@ -205,7 +230,9 @@ fn a_write_without_a_known_outcome_proves_nothing_about_its_job() {
         "[deploy.effects]",
     );
     once("job=a undecided=yes change=overwrite", fault, Valid, note);
-    once("job=a change=addition", fault, Valid, note);
+    once("job=a change=addition", fault, Unknown, "may have run twice");
+    let refused = write("n3", 120, "job=a outcome=fail") + fault;
+    once("job=a change=addition", &refused, Valid, note);
     once("job=b undecided=yes", "", Valid, "; 1 write has no known outcome");
     once("job=b", "300 n2 unread encrypted", Valid, "traffic of n2 was not read");
     once("job=a undecided=yes", &write("n3", 300, "job=a"), Invalid, "");

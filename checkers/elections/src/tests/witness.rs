@@ -9,6 +9,7 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
     let first = w.next();
     if word == "witness" {
         let report = WitnessReport {
+            default_reads: None,
             server: LockServer::Redis,
             contact: first != "lost",
             replicated: first == "shared",

@@ -120,11 +120,13 @@ fn a_fellow_worker_is_no_successor() {
 }
 
 #[test]
-fn only_an_accepted_retry_of_the_same_job_is_a_hazard() {
+fn only_an_accepted_retry_of_the_same_job_is_a_finding() {
     use Validity::*;
     for (first, then, validity, words) in [
-        ("ok", "n1 ok job=a", ValidWithHazards, "twice for the job 'a'"),
-        ("ok", "n1 fail job=a; heal; n2 ok job=a", ValidWithHazards, "twice"),
+        ("ok", "n1 ok job=a", Invalid, "twice for the job 'a'"),
+        ("ok", "n1 ok job=a change=overwrite", ValidWithHazards, "twice"),
+        ("ok", "n1 ok job=a protocol=http", ValidWithHazards, "twice"),
+        ("ok", "n1 fail job=a; heal; n2 ok job=a", Invalid, "twice"),
         ("ok", "n1 fail job=a", Valid, "refused the retry"),
         ("ok", "n1 ok job=b; n1 ok job=a pattern=1", Valid, "nobody repeated"),
         ("ok", "n1 info job=a; n1 fail job=a", Unknown, "no answer"),

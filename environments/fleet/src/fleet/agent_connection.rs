@@ -95,15 +95,15 @@ pub(super) struct TapReceiver {
 impl TapReceiver {
     /// Returns `None` if the message is invalid.
     fn receive(&self, message: &[u8], clock: &ClockBounds) -> Option<()> {
-        let mut finding = serde_json::from_slice(message).ok()?;
-        let period = match &mut finding {
-            Finding::Wrote(_, write) | Finding::Keyed(_, _, write) => Some((&mut write.sent, &mut write.ended)),
-            Finding::Step(_, step) | Finding::StepCaught(_, step) => Some((&mut step.sent, &mut step.ended)),
-            _ => None,
-        };
-        if let Some((sent, ended)) = period.filter(|_| self.has_own_clock) {
-            let bounds = [clock.to_runner_time(*sent)?.min, clock.to_runner_time(*ended)?.max];
-            [*sent, *ended] = bounds.map(|time| Nanos(time.max(0).cast_unsigned()));
+        let mut finding: Finding = serde_json::from_slice(message).ok()?;
+        if self.has_own_clock {
+            let (earliest, latest) = finding.bounds();
+            for time in earliest {
+                *time = Nanos(clock.to_runner_time(*time)?.min.max(0).cast_unsigned());
+            }
+            for time in latest {
+                *time = Nanos(clock.to_runner_time(*time)?.max.max(0).cast_unsigned());
+            }
         }
         (self.sink)(finding);
         Some(())

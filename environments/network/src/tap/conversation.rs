@@ -3,8 +3,8 @@ use super::findings::Findings;
 use super::patterns::{Patterns, ProvenBy};
 use super::steps::Steps;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{Prey, Trap, WriteEvent, WriteOutcome};
-use splitbrain_wire::{Connection, Direction, Event, Outcome, Request, Unreadable};
+use splitbrain_core::added::{Prey, Snapshot, Trap, TurnBegin, WriteEvent, WriteOutcome};
+use splitbrain_wire::{Connection, Direction, Event, Outcome, Request, Settled, Unreadable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
@@ -25,8 +25,8 @@ pub struct Listener {
 struct Open {
     writes: Vec<(WriteEvent, ProvenBy)>,
     idempotency_key: Option<u64>,
-    /// Whether the request looks as if it changed no data.
-    reads: bool,
+    /// Whether the outcome `Fail` is a refusal.
+    can_refuse: bool,
 }
 
 /// The requests of one connection.
@@ -45,6 +45,22 @@ pub struct Conversation {
     /// Those that the latest packet has completed or committed.
     decided: BTreeSet<u64>,
     steps: Steps,
+}
+
+/// Returns `None` if the request that has matched `begins` got no answer.
+fn begin_of(request: WriteEvent, settled: &Settled) -> Option<TurnBegin> {
+    let answered = Nanos(settled.replied.or(settled.answered)?);
+    Some(TurnBegin {
+        key: request.key,
+        text: request.kind,
+        during: Some((request.sent, answered.max(request.sent))),
+        order: request.order,
+        snapshot: settled.snapshot.map(|snapshot| Snapshot {
+            during: (Nanos(snapshot.sent), Nanos(snapshot.answered)),
+            is_stated: snapshot.is_stated,
+            server: None,
+        }),
+    })
 }
 
 impl Conversation {
@@ -123,12 +139,12 @@ impl Conversation {
                         write.unacknowledged &= write.is_accepted();
                         write.sent = Nanos(settled.sent);
                         write.ended = settled.answered.map_or(now, Nanos).max(write.sent);
+                        write.committed = settled.committed.map(Nanos);
                         self.open_writes -= 1;
                         if patterns.is_begin(&write) {
-                            let begins = open.reads || settled.outcome != Outcome::Fail;
-                            if let Some(answered) = settled.replied.or(settled.answered).filter(|_| begins) {
-                                (write.outcome, write.ended) = (WriteOutcome::Ok, Nanos(answered).max(write.sent));
-                                findings.add_write(self.server, write);
+                            let is_refused = open.can_refuse && settled.outcome == Outcome::Fail;
+                            if let Some(begin) = begin_of(write, &settled).filter(|_| !is_refused) {
+                                findings.add_begin(self.server, begin);
                             }
                             continue;
                         }
@@ -155,7 +171,7 @@ impl Conversation {
     }
 
     fn add(&mut self, request: &Request, patterns: &Patterns, findings: &mut Findings) {
-        let writes = patterns.writes_of(request);
+        let mut writes = patterns.writes_of(request);
         if !patterns.is_survey() {
             let has_names = writes.iter().any(|(it, _)| it.job.is_some() || it.key.is_some());
             let is_cut = request.is_cut && (has_names || (writes.is_empty() && !request.read_only));
@@ -171,6 +187,12 @@ impl Conversation {
             };
             self.has_written = true;
         }
+        if patterns.has_begins() {
+            findings.turn_requests += 1;
+            for (write, _) in &mut writes {
+                write.order = Some(findings.turn_requests);
+            }
+        }
         self.open_writes += writes.len();
         // The kind has the name of the service.
         let with_service = |key| BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.kind, key));
@@ -180,7 +202,7 @@ impl Conversation {
             Open {
                 writes,
                 idempotency_key,
-                reads: request.read_only,
+                can_refuse: request.can_refuse,
             },
         );
     }

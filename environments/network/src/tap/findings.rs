@@ -1,7 +1,7 @@
 //! What a tap reports, and the limits that keep a busy program from flooding the history.
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{Disturbance, StepEvent, UnreadTraffic, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{Disturbance, StepEvent, TurnBegin, UnreadTraffic, WriteEvent};
 use splitbrain_wire::Unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 /// Most kinds of request of a host, and most reports about its connections.
 pub(super) const MAX_NOTES: usize = 200;
 /// Number of writes that a host can report at once. More would delay the other events of the run.
-pub(super) const MAX_CREDIT: u64 = 5_000;
+pub(super) const MAX_CREDIT: u64 = 50_000;
 /// Longest wait of a write for equal ones.
 const MERGE_PERIOD: Nanos = Nanos::millis(50);
 const MAX_MERGING: usize = 256;
@@ -23,6 +23,8 @@ pub enum Finding {
     /// This receiver, or the stand-in, has accepted a write with this hash of an idempotency key. Any host may have
     /// used the key before.
     Keyed(u64, Option<SocketAddr>, WriteEvent),
+    /// This receiver has answered a request that begins a turn.
+    Began(SocketAddr, TurnBegin),
     /// The host has asked for this outside name.
     Resolved(String),
     /// A fault holds this write.
@@ -41,6 +43,27 @@ impl Finding {
     pub(super) fn unread(to: Option<SocketAddr>, why: String, lost: bool) -> Finding {
         let peer = String::new();
         Finding::Unread(to, UnreadTraffic { peer, why, lost })
+    }
+
+    /// Returns the times of the finding that are lower bounds, and those that are upper bounds.
+    pub fn bounds(&mut self) -> (Vec<&mut Nanos>, Vec<&mut Nanos>) {
+        match self {
+            Finding::Wrote(_, write) | Finding::Keyed(_, _, write) => {
+                let earliest = [&mut write.sent].into_iter().chain(&mut write.committed);
+                (earliest.collect(), vec![&mut write.ended])
+            }
+            Finding::Began(_, begin) => {
+                let snapshot = begin.snapshot.as_mut().map(|snapshot| &mut snapshot.during);
+                begin
+                    .during
+                    .iter_mut()
+                    .chain(snapshot)
+                    .map(|(from, to)| (from, to))
+                    .unzip()
+            }
+            Finding::Step(_, step) | Finding::StepCaught(_, step) => (vec![&mut step.sent], vec![&mut step.ended]),
+            _ => Default::default(),
+        }
     }
 }
 
@@ -87,11 +110,13 @@ pub struct Findings {
     readings: BTreeMap<String, (bool, bool)>,
     names: usize,
     unread: BTreeSet<(Option<SocketAddr>, String, bool)>,
-    events: Credit<MAX_CREDIT, 1_000>,
+    events: Credit<MAX_CREDIT, 10_000>,
     /// Without this credit, equal writes are merged.
     unmerged: Credit<2_000, 200>,
     pub(super) lost_packets: u64,
     lost_writes: u64,
+    /// Number of the requests so far that were begins or writes of turns.
+    pub(super) turn_requests: u64,
     /// A frequent step must not hide the rare ones, so each name has its own credit.
     steps: BTreeMap<String, Credit<50, 40>>,
     all_steps: Credit<1_000, 200>,
@@ -171,9 +196,7 @@ impl Findings {
     }
 
     pub(super) fn add_caught_step(&mut self, fault: u32, how: Disturbance, to: SocketAddr, step: &StepEvent) {
-        // Only the commit decides a request in a transaction, and it cannot come before the answer.
-        let caught = self.caught.entry(fault).or_default();
-        (caught.open, caught.is_accepted) = (caught.open + 1, step.in_transaction && how.is_of_answer());
+        self.caught.entry(fault).or_default().open += 1;
         self.caught_steps.insert(fault, (how, to, step.clone()));
     }
 
@@ -182,12 +205,12 @@ impl Findings {
         (self.ready).extend(caught.map(|(_, to, step)| Finding::StepCaught(to, step)));
     }
 
-    pub(super) fn add_step(&mut self, to: SocketAddr, mut step: StepEvent) {
+    pub(super) fn add_step(&mut self, to: SocketAddr, mut step: StepEvent, is_refused: bool) {
         if let Some(fault) = step.fault
             && let Some((caught, (how, ..))) = self.caught.get_mut(&fault).zip(self.caught_steps.get(&fault))
         {
             caught.open -= 1;
-            caught.is_accepted |= step.reads || step.outcome != WriteOutcome::Fail;
+            caught.is_accepted |= !is_refused;
             // The gate delivers a refusal, and waits for the next request.
             if caught.is_accepted || !how.is_of_answer() {
                 return self.ready.push(Finding::Step(to, step));
@@ -221,16 +244,24 @@ impl Findings {
         }
     }
 
+    pub(super) fn add_begin(&mut self, to: SocketAddr, begin: TurnBegin) {
+        match self.events.spend() {
+            true => self.ready.push(Finding::Began(to, begin)),
+            false => self.lost_writes += 1,
+        }
+    }
+
     pub(super) fn add_write(&mut self, to: SocketAddr, write: WriteEvent) {
         if self.settle_caught(&write) {
             return self.ready.push(Finding::Wrote(to, write));
         }
-        // A slow write would blur the times of all that it is merged with.
+        // A slow write would blur the times of all that it is merged with. Each job and each turn needs its own times.
         let is_quick = write.ended <= write.sent + MERGE_PERIOD;
-        let merges = !self.unmerged.spend() && write.job.is_none() && is_quick;
+        let merges = !self.unmerged.spend() && write.job.is_none() && write.order.is_none() && is_quick;
         let mut earlier = self.merging.iter_mut();
         if merges && let Some((_, first)) = earlier.find(|it| it.0 == to && is_repeat(&it.1, &write)) {
             (first.sent, first.ended) = (first.sent.min(write.sent), first.ended.max(write.ended));
+            first.committed = first.committed.min(write.committed);
             first.repeats += 1;
         } else if !self.events.spend() {
             self.lost_writes += 1;
@@ -268,6 +299,6 @@ impl Findings {
 
 fn is_repeat(first: &WriteEvent, write: &WriteEvent) -> bool {
     (first.token, first.outcome, first.pattern) == (write.token, write.outcome, write.pattern)
-        && (&first.key, &first.kind) == (&write.key, &write.kind)
+        && (&first.key, &first.kind, &first.database) == (&write.key, &write.kind, &write.database)
         && write.sent <= first.sent + MERGE_PERIOD
 }

@@ -53,7 +53,12 @@ impl Patterns {
 
     /// Returns `true` if `write` has matched the pattern `begins`, and is no write.
     pub(super) fn is_begin(&self, write: &WriteEvent) -> bool {
-        (self.0.get(write.pattern)).is_some_and(|regex| regex.capture_names().any(|it| it == Some(BEGINS)))
+        self.0.get(write.pattern).is_some_and(is_of_begins)
+    }
+
+    /// Returns `true` if the plan has the key `begins`.
+    pub(super) fn has_begins(&self) -> bool {
+        self.0.last().is_some_and(is_of_begins)
     }
 
     /// Compiles the patterns.
@@ -128,6 +133,10 @@ impl Patterns {
     }
 }
 
+fn is_of_begins(regex: &Regex) -> bool {
+    regex.capture_names().any(|name| name == Some(BEGINS))
+}
+
 pub(super) fn protocol_of(request: &Request) -> WriteProtocol {
     match request.protocol {
         Protocol::Postgres => WriteProtocol::Postgres,
@@ -146,6 +155,9 @@ fn write(request: &Request, (pattern, [key, job, token]): Match) -> WriteEvent {
         kind: request.kind.clone(),
         protocol: protocol_of(request),
         to: None,
+        database: request.database.as_deref().map(stored),
+        committed: None,
+        order: None,
         change: request.change,
         pattern,
         outcome: WriteOutcome::Info,

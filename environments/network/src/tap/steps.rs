@@ -12,8 +12,8 @@ const MAX_OPEN: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Steps {
-    /// The steps without an outcome, by the ids of their requests.
-    open: BTreeMap<u64, StepEvent>,
+    /// The steps without an outcome, by the ids of their requests, and whether the server can refuse each.
+    open: BTreeMap<u64, (StepEvent, bool)>,
     /// Those that the latest packet has completed.
     completed: Vec<u64>,
     /// The last change of the open transaction. It gives the commit its name.
@@ -55,11 +55,11 @@ impl Steps {
             ended: now,
             fault: None,
         };
-        self.open.insert(request.id, event);
+        self.open.insert(request.id, (event, request.can_refuse));
     }
 
     pub fn settle(&mut self, settled: &Settled, server: SocketAddr, now: Nanos, findings: &mut Findings) {
-        let Some(mut step) = self.open.remove(&settled.id) else {
+        let Some((mut step, can_refuse)) = self.open.remove(&settled.id) else {
             return;
         };
         step.outcome = match settled.outcome {
@@ -69,7 +69,8 @@ impl Steps {
             Outcome::Undecided | Outcome::Info => WriteOutcome::Info,
         };
         step.ended = settled.answered.map_or(now, Nanos).max(step.sent);
-        findings.add_step(server, step);
+        let is_refused = can_refuse && step.outcome == WriteOutcome::Fail;
+        findings.add_step(server, step, is_refused);
     }
 
     pub fn begin_packet(&mut self) {
@@ -78,13 +79,18 @@ impl Steps {
 
     /// Marks a request with this name, if the latest packet has completed one. `*` is each request but the work.
     pub fn catch(&mut self, fault: u32, name: &str, how: Disturbance, server: SocketAddr, all: &mut Findings) -> bool {
-        let fits = |it: &StepEvent| it.step.eq_ignore_ascii_case(name) || (name == "*" && !it.is_work);
+        let fits =
+            |(step, _): &(StepEvent, bool)| step.step.eq_ignore_ascii_case(name) || (name == "*" && !step.is_work);
         let is_wanted = |id: &&u64| self.open.get(id).is_some_and(fits);
-        let Some(step) = (self.completed.iter().find(is_wanted)).and_then(|id| self.open.get_mut(id)) else {
+        let Some((step, can_refuse)) = (self.completed.iter().find(is_wanted)).and_then(|id| self.open.get_mut(id))
+        else {
             return false;
         };
         step.fault = Some(fault);
         all.add_caught_step(fault, how, server, step);
+        // Only the commit decides a request in a transaction, and it cannot come before the answer.
+        let is_lock_call = step.reads && *can_refuse;
+        all.caught.entry(fault).or_default().is_accepted = step.in_transaction && !is_lock_call && how.is_of_answer();
         true
     }
 }

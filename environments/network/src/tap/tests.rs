@@ -109,7 +109,7 @@ impl Link {
             Finding::Unread(_, traffic) if traffic.lost => Some(format!("lost: {}", traffic.why)),
             Finding::Unread(_, traffic) => Some(traffic.why),
             Finding::Requested(_) | Finding::Held(_) | Finding::Keyed(..) | Finding::Resolved(_) => None,
-            Finding::Step(..) | Finding::StepCaught(..) => None,
+            Finding::Step(..) | Finding::StepCaught(..) | Finding::Began(..) => None,
         };
         self.findings().into_iter().filter_map(text).collect()
     }
@@ -337,6 +337,25 @@ fn a_flood_of_equal_writes_is_merged_and_one_of_jobs_is_counted() {
         link.summary()[MAX_CREDIT as usize..],
         ["lost: 5 writes came faster than a history takes them"]
     );
+}
+
+#[test]
+fn each_of_many_turns_has_its_own_order_and_commit() {
+    let mut link = Link::new();
+    link.reader = Reader::new(Patterns::new(&["SET".into(), Patterns::of_begins("GET")]).unwrap());
+    link.connect();
+    for _ in 0..3000 {
+        link.ask("GET balance");
+        link.send(OUT, ACK, &["MULTI", "SET balance 1"].map(command).concat());
+        link.send(OUT, ACK, &command("EXEC"));
+        link.send(IN, ACK, "+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n");
+    }
+    let order = |finding| match finding {
+        Finding::Began(_, begin) => begin.order,
+        Finding::Wrote(_, write) => write.order.filter(|_| write.committed == Some(write.sent + Nanos(1))),
+        _ => None,
+    };
+    assert!(link.findings().into_iter().filter_map(order).eq(1..=6000));
 }
 
 #[test]

@@ -34,9 +34,11 @@ pub use ssh::SshKeys;
 #[doc(hidden)]
 pub use steps::{Disturbance, Prey, StepEvent, StepFault, Trap};
 #[doc(hidden)]
-pub use turns::{DONE_LINE, Invariant, InvariantCheck, InvariantKeys, TurnBegin, WorkShape};
+pub use turns::{DONE_LINE, Invariant, InvariantCheck, InvariantKeys, Snapshot, TurnBegin, WorkShape};
 #[doc(hidden)]
-pub use witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name};
+pub use witness::{
+    DefaultReads, Demand, LockChange, LockDemand, LockEvent, LockServer, Witness, WitnessReport, is_lock_name,
+};
 #[doc(hidden)]
 pub use writes::{
     SampledRequest, UnreadTraffic, WriteChange, WriteEvent, WriteFault, WriteOutcome, WritePatterns, WriteProtocol,

@@ -95,6 +95,38 @@ pub struct TurnBegin {
     /// Only for a request: a time before its sending, and one after its answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub during: Option<(Nanos, Nanos)>,
+    /// Only for a request: its position among the begins and the writes of the sender.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<u64>,
+    /// Only for a read that can be older than its request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Snapshot>,
+}
+
+impl TurnBegin {
+    /// Creates the begin that a log line shows.
+    pub fn of_line(key: Option<String>, text: String) -> TurnBegin {
+        TurnBegin {
+            key,
+            text,
+            during: None,
+            order: None,
+            snapshot: None,
+        }
+    }
+}
+
+/// The earlier request of a transaction that fixes what its reads see, if its isolation level says so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// A time before the sending of that request, and one after its answer.
+    pub during: (Nanos, Nanos),
+    /// Whether the connection has chosen such a level. Otherwise, the default of the server decides.
+    #[serde(default, skip_serializing_if = "crate::is_default")]
+    pub is_stated: bool,
+    /// The server, if it is a host of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<crate::Name>,
 }
 
 /// Line that follows the output of a program with the shape `once` that has exited with 0.

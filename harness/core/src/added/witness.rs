@@ -171,6 +171,21 @@ pub struct WitnessReport {
     /// Why the witness has no contact, or what it does not see.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
+    /// For a SQL server: what a transaction reads if its client states no isolation level. It can be a second late.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_reads: Option<DefaultReads>,
+}
+
+/// What the statements of a transaction read at the default isolation level of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DefaultReads {
+    /// Each sees the latest commits, or the level is `SERIALIZABLE`.
+    Latest,
+    /// All see the snapshot of the first one: `REPEATABLE READ`.
+    Snapshot,
+    /// The default depends on the database or the role, and those of the clients differ or are not known.
+    Mixed,
 }
 
 /// Returns `true` if `key` has a word that names locks.

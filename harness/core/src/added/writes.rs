@@ -97,6 +97,9 @@ pub struct WriteEvent {
     /// The receiver, if it is a host of the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Name>,
+    /// The database of the receiver, if it has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database: Option<String>,
     /// Position of the pattern in `writes`, counted from 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pattern: usize,
@@ -110,6 +113,12 @@ pub struct WriteEvent {
     pub undecided: bool,
     /// Time at or before which the request had not left the sender.
     pub sent: Nanos,
+    /// Only in a transaction: time at or before which its commit had not left the sender.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<Nanos>,
+    /// Only in a plan with `begins`: position among the begins and the writes of the sender.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<u64>,
     /// Time at which the receiver had answered, or at which the tap stopped waiting.
     pub ended: Nanos,
     /// Text of the group `key`.
@@ -153,6 +162,11 @@ impl WriteEvent {
         let verb = self.kind.split(' ').next().unwrap_or_default();
         let is_listed = || words.split(' ').any(|it| it.eq_ignore_ascii_case(verb)) && !self.kind.ends_with(')');
         self.change.map_or_else(is_listed, WriteChange::adds)
+    }
+
+    /// Returns `true` if the answer says that this write has added something. A service can ignore what it accepts.
+    pub fn has_added(&self) -> bool {
+        self.is_accepted() && self.adds() && !matches!(self.protocol, WriteProtocol::Http | WriteProtocol::Smtp)
     }
 
     /// Returns the job that the write has done.

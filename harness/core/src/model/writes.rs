@@ -51,10 +51,8 @@ impl Model {
 
     /// Returns `true` if the history gets the requests of the replicas, without their values.
     pub fn records_steps(&self) -> bool {
-        let is_wanted = self.awaits_takeover || self.has_episodes();
-        let has_step = self.script.iter().any(|entry| entry.step_fault().is_some());
         let is_survey = self.deploy.judged_signal().is_some_and(|it| it.survey);
-        (is_wanted || has_step) && !is_survey && self.obstacle_to_steps().is_none()
+        !is_survey && self.obstacle_to_steps().is_none()
     }
 
     /// Returns `true` if a run sees what the replicas say about their leadership, and nothing that they do.

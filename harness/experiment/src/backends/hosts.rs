@@ -138,6 +138,7 @@ impl Launch<'_> {
             patterns: self.plan.deploy.write_patterns().to_vec(),
             begins: self.plan.deploy.begin_pattern().map(String::from),
             has_steps: self.plan.records_steps(),
+            is_attached: self.plan.placement.is_attached(),
         };
         // The hosts of the clients have the role of candidates too.
         (taps.hosts).retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));

@@ -94,7 +94,11 @@ impl Worker {
             Shape::Once => after(agenda, TURN, Input::Apply(agenda.applied)),
             _ => {
                 let (key, text, during) = (None, "GET api.test".into(), Some((now - Nanos::millis(1), now)));
-                agenda.report(AddedEvent::TurnBegan(TurnBegin { key, text, during }));
+                let begin = TurnBegin {
+                    during,
+                    ..TurnBegin::of_line(key, text)
+                };
+                agenda.report(AddedEvent::TurnBegan(begin));
                 after(agenda, TURN, Input::Write(now));
             }
         }

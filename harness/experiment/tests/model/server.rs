@@ -118,6 +118,7 @@ impl Server {
             Input::Heartbeat => {
                 if !self.locks.is_empty() || self.reported == Nanos::ZERO {
                     agenda.report(AddedEvent::Witness(WitnessReport {
+                        default_reads: None,
                         server: match agenda.case.has(Mistake::SessionLock) {
                             true => LockServer::Postgres,
                             false => LockServer::Redis,

@@ -182,8 +182,8 @@ impl LineRules {
             return;
         }
         if let Some(key) = self.turns.begin_in(line) {
-            let (key, text, during) = (key.map(shortened), shortened(line), None);
-            leadership.report(AddedEvent::TurnBegan(TurnBegin { key, text, during }));
+            let begin = TurnBegin::of_line(key.map(shortened), shortened(line));
+            leadership.report(AddedEvent::TurnBegan(begin));
         } else if self.turns.completes_start(line) {
             leadership.report(AddedEvent::StartCompleted { line: shortened(line) });
         }

@@ -362,6 +362,7 @@ impl Witness {
     /// `replicated` is `None` without contact. An unchanged report is repeated only to confirm locks.
     fn report(&mut self, replicated: Option<bool>, note: &str) {
         let report = WitnessReport {
+            default_reads: None,
             server: self.server,
             contact: replicated.is_some(),
             replicated: replicated == Some(true),

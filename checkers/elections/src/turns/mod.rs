@@ -1,28 +1,27 @@
 //! Checks the turns of a lock without a leader: one at a time, and none much earlier than its period.
 //!
-//! **Overlap.** Two turns overlap if each certainly began before the other one took effect. A write without a known
-//! begin counts as a whole turn. A refused write harms nobody, so optimistic locking passes.
-//!
-//! No lease protects a turn that a fault has delayed for most of this lease. Such an overlap is a limit.
-//!
-//! A write in a transaction takes effect with its commit. Until then, it can block the writes of other replicas, so
-//! any fault can delay any turn. After a fault, an overlap that only a commit proves is therefore a limit too.
+//! [`overlaps`] finds the turns that overlap, and [`lost_locks`] their only excuse.
 //!
 //! **Period.** A turn is early if less than half of the period has certainly passed since the previous one. If a fault
 //! has delayed a replica or broken off the previous turn, the early one may be late work, or a retry. After a late
 //! turn, it may catch up with a fixed rate.
 
+mod lost_locks;
+mod overlaps;
+
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::excuses::{is_of_network, notice_time, touches};
-use crate::facts::{Fact, fact};
+use crate::excuses::{is_of_network, touches};
+use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_analysis::activity::{Mark, Turn};
+use lost_locks::LostLocks;
+use splitbrain_analysis::activity::Turn;
 use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::added::WriteOutcome;
 use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{FaultKind, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{FaultKind, Guarantee, Name, Nanos, Validity, Verdict};
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
@@ -38,13 +37,10 @@ pub(crate) const PERIOD: CheckerInfo = CheckerInfo {
     new: || Box::new(AtEnd(period)),
 };
 
-/// Returns the turns of each key that had an effect, and whether their overlaps can be judged.
+/// Returns the turns of each key, and whether their overlaps can be judged.
 fn turns_of(state: &State) -> impl Iterator<Item = (&str, Vec<Turn>, bool)> {
     let logs = state.activity.turns.iter();
-    (logs.flat_map(|log| log.turns(&state.caught_steps, &state.grants))).map(|(key, mut turns, is_judged)| {
-        turns.retain(|turn| turn.has_effect);
-        (key, turns, is_judged)
-    })
+    logs.flat_map(|log| log.turns(&state.caught_steps, &state.grants))
 }
 
 fn of_key(key: &str, title: String) -> String {
@@ -55,20 +51,14 @@ fn of_key(key: &str, title: String) -> String {
     }
 }
 
-fn tell_begin(host: Name, begin: &Mark, state: &State) -> String {
-    let (text, index) = (&begin.text, begin.at.index);
-    match state.header.plan.deploy.begin_pattern() {
-        None => format!("{host} got the lock '{text}' (#{index})."),
-        Some(_) if begin.is_line => format!("{host} began its turn with the line '{text}' (#{index})."),
-        Some(_) => format!(
-            "{host} began its turn with {text}, which was answered by {:#} (#{index}).",
-            begin.latest
-        ),
-    }
-}
-
-fn tell_end(Turn { host, end, .. }: &Turn) -> String {
+fn tell_end(turn @ Turn { host, end, .. }: &Turn) -> String {
     match end.is_line {
+        _ if turn.outcome() == WriteOutcome::Info => {
+            format!(
+                "{host} ran {}, and no answer shows its outcome (#{}).",
+                end.text, end.at.index
+            )
+        }
         true => format!("{host} logged '{}' (#{}).", end.text, end.at.index),
         false => format!("{host} ran {}, and it was accepted (#{}).", end.text, end.at.index),
     }
@@ -84,98 +74,28 @@ fn delays(host: Name, from: Nanos, to: Nanos, state: &State) -> impl Iterator<It
     })
 }
 
-/// Returns `true` if a fault can have made `turn` outlast its lease. The lock was taken after the previous turn of the
-/// host. The holds of steps and the pauses of a replica have their own rules.
-fn is_long(turn: &Turn, all: &[Turn], state: &State) -> bool {
-    let earlier = all[..all.partition_point(|it| it.end.earliest < turn.end.earliest)].iter();
-    let mut earlier = earlier.rev().filter(|it| it.host == turn.host);
-    if turn.begin.is_none() && state.header.plan.deploy.begin_pattern().is_some() {
-        // This is a further write of an earlier turn.
-        earlier.find(|it| it.begin.is_some());
-    }
-    let since = earlier.next();
-    let (from, to) = (since.map_or(Nanos::ZERO, |it| it.end.earliest), turn.end.latest);
-    let is_cause = |fault: &LoggedFault| {
-        let is_own_pause = fault.kind == FaultKind::Pause && fault.action.hosts().contains(&turn.host);
-        fault.action.step_fault().is_none()
-            && !is_own_pause
-            && to <= fault.to + (fault.to - fault.from) + notice_time(state)
-    };
-    (to - from) * 5 > state.header.failure_timeout() * 3 && delays(turn.host, from, to, state).any(is_cause)
-}
-
-/// Returns the overlap of `turn` with one whose end is not later.
-fn overlap(key: &str, turn: &Turn, all: &[Turn], state: &State) -> Option<Fact> {
-    let (begin, end) = (turn.begin.as_ref()?, &turn.end);
-    let later = all[all.partition_point(|it| it.end.earliest <= begin.latest)..].iter();
-    let other = later.take_while(|it| it.end.earliest <= end.earliest).find(|it| {
-        let began = it.begin.as_ref().map_or(Nanos::MAX, |begin| begin.latest);
-        it.host != turn.host && began.min(it.end.latest) < end.earliest
-    })?;
-    let (host, rival) = (turn.host, other.host);
-    let title = match end.is_line {
-        true => format!("{rival} worked during a turn of {host}"),
-        false => format!(
-            "{rival} ran {} during a turn of {host}, and both writes were accepted",
-            other.end.text
-        ),
-    };
-    let mut story = vec![tell_begin(host, begin, state)];
-    story.extend(other.begin.iter().map(|begin| tell_begin(rival, begin, state)));
-    story.extend([tell_end(other), tell_end(turn)]);
-    let marks = [begin, &other.end, end].into_iter().chain(&other.begin);
-    let evidence = Vec::from_iter(marks.map(|mark| mark.at));
-    let kind = match [turn, other].iter().any(|it| is_long(it, all, state)) {
-        true => Kind::LongTurn,
-        false => Kind::BrokenTurn,
-    };
-    let found = fact(
-        Guarantee::ExclusiveWork,
-        of_key(key, title),
-        story,
-        &evidence,
-        &[host, rival],
-    );
-    Some(
-        found
-            .of_kind(kind)
-            .lasting(begin.latest, end.latest.max(other.end.latest)),
-    )
-}
-
-/// Returns the overlaps of turns that last until their commits.
-fn overlaps_until_commit(key: &str, mut turns: Vec<Turn>, state: &State) -> Vec<Fact> {
-    for turn in &mut turns {
-        turn.end.earliest = turn.end.earliest.max(turn.commit.unwrap_or_default());
-    }
-    turns.sort_by_key(|turn| turn.end.earliest);
-    let overlaps = turns.iter().filter_map(|turn| {
-        let found = overlap(key, turn, &turns, state)?;
-        let is_calm = state.fault_log.faults().iter().all(|it| it.from > turn.end.latest);
-        Some(if is_calm { found } else { found.of_kind(Kind::LongTurn) })
-    });
-    overlaps.collect()
-}
-
 fn alone(state: &State) -> Verdict {
-    let (mut findings, mut judged, deploy) = (Findings::default(), 0, &state.header.plan.deploy);
+    let deploy = &state.header.plan.deploy;
+    let locks = LostLocks::of(state);
+    let mut found = overlaps::Found::default();
+    let mut judged = 0;
     for (key, turns, _) in turns_of(state).filter(|(.., is_judged)| *is_judged) {
-        judged += turns.len() as u64;
-        let mut overlaps = Vec::from_iter(turns.iter().filter_map(|turn| overlap(key, turn, &turns, state)));
-        if overlaps.is_empty() {
-            overlaps = overlaps_until_commit(key, turns, state);
-        }
-        overlaps.into_iter().for_each(|found| findings.add(found));
+        judged += turns.iter().filter(|turn| turn.outcome() == WriteOutcome::Ok).count() as u64;
+        found.search(key, &turns, &locks, state);
     }
     let has_other_checks = deploy.period.is_some() || !deploy.invariants.is_empty() || state.shape.has_jobs();
     let why = match deploy.begin_pattern() {
         _ if judged > 0 => {
-            let broken = findings.anomaly_count();
+            let broken = found.proven;
             let summary = format!(
                 "{broken} of {} overlapped with another one",
                 count(judged, "turn", "turns")
             );
-            let mut verdict = findings.verdict(ALONE.name, state, summary);
+            let mut verdict = found.findings.verdict(ALONE.name, state, summary);
+            if let Some(doubt) = found.doubt.filter(|_| verdict.validity != Validity::Invalid) {
+                verdict.validity = Validity::Unknown;
+                verdict.summary = doubt;
+            }
             verdict.measurements = vec![
                 figure("turns", judged as f64, ""),
                 figure("broken turns", broken as f64, ""),
@@ -207,7 +127,7 @@ fn period(state: &State) -> Verdict {
     let period = state.header.plan.deploy.period.unwrap_or_default();
     let (mut findings, mut gaps, mut of_one_host) = (Findings::default(), 0, 0);
     for (key, mut turns, _) in turns_of(state) {
-        turns.retain(|turn| turn.is_beat);
+        turns.retain(|turn| turn.is_beat && turn.outcome() == WriteOutcome::Ok);
         let mut lateness = Nanos::ZERO;
         for (first, next) in turns.iter().zip(turns.iter().skip(1)) {
             gaps += 1;
