@@ -15,7 +15,7 @@ from cases import Case
 ACCOUNTS = (1, 2, 1000, 1001, 1002)
 DUPLICATES = "SELECT account, version FROM receipts GROUP BY account, version HAVING count(*) > 1"
 SHELLS = {
-    "postgres": "psql -h postgres -U postgres -XAtq -F ' ' -v ON_ERROR_STOP=1",
+    "postgres": "$PSQL -h postgres -U postgres -XAtq -F ' ' -v ON_ERROR_STOP=1",
     "mariadb": "mariadb -h mariadb -u root -N app",
 }
 MONGO_SHELL = "/usr/bin/python3 /tools/python/mongo_shell.py"

@@ -67,6 +67,17 @@ def run_case(index: int, case: Case, installed: tools.Tools, options: argparse.N
     return judgement
 
 
+def run_cases(cases: dict[int, Case], options: argparse.Namespace) -> list[tuple[Case, Outcome]]:
+    folder = options.folder.resolve()
+    installed = tools.install(cases.values(), folder / "tools", folder / "servers", options.splitbrain.resolve())
+    pool = ThreadPoolExecutor(options.jobs)
+    try:
+        runs = {pool.submit(run_case, index, case, installed, options): case for index, case in cases.items()}
+        return [(runs[run], run.result().outcome) for run in as_completed(runs)]
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
 def print_totals(results: list[tuple[Case, Outcome]]) -> None:
     def print_row(title: str, outcomes: list[Outcome]) -> None:
         counts = Counter(outcomes)
@@ -86,13 +97,7 @@ def main() -> int:
     if options.list:
         print(*(f"{index:4} {case}" for index, case in cases.items()), sep="\n")
         return 0
-    installed = tools.install(cases.values(), options.folder.resolve() / "tools", options.splitbrain.resolve())
-    pool = ThreadPoolExecutor(options.jobs)
-    try:
-        runs = {pool.submit(run_case, index, case, installed, options): case for index, case in cases.items()}
-        results = [(runs[run], run.result().outcome) for run in as_completed(runs)]
-    finally:
-        pool.shutdown(cancel_futures=True)
+    results = run_cases(cases, options)
     print_totals(results)
     unknown = sum(outcome is Outcome.UNKNOWN for _, outcome in results)
     # Each selected case guards one rule, so it needs a verdict.

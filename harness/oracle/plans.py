@@ -91,6 +91,7 @@ def plan(case: Case, folder: Path, tools: Tools) -> dict[str, Any]:
         "command": COMMANDS[case.language] + " {name}.json",
         "files": ["c1.json", "c2.json", "schema", "copy-receipts"],
         "setup": f"{data.create_command(case)} && {new_folder}",
+        "env": {"PSQL": str(tools.wrappers / "psql")},
         "ready": "grep -q read /shared/run/{name}.turns.0",
         "observe": patterns(case),
     }
@@ -103,7 +104,7 @@ def plan(case: Case, folder: Path, tools: Tools) -> dict[str, Any]:
     }
     written: dict[str, Any] = {
         "candidates": 2,
-        "hosts": {"mounts": [f"{tools.folder}:/tools", f"{folder}/truth:/truth:rw"]},
+        "hosts": {"mounts": [*tools.mounts(), f"{folder}/truth:/truth:rw"]},
         "options": tools.options(case.database),
         "deploy": deploy if case.plan == "jobs" else deploy | {"shape": "turns"},
     }

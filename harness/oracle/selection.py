@@ -22,10 +22,10 @@ LINES = [
     "release-before-commit postgres run advisory read-committed update keys node 2000",
     # Only the snapshot shows it.
     "early-snapshot mariadb run advisory repeatable-read nowhere upsert python 8",
-    "early-snapshot postgres run advisory-in-transaction repeatable-read server insert node 8",
+    "early-snapshot postgres run advisory-in-transaction repeatable-read server insert keys node 8",
     # Turns overlap, but the server refuses one of their writes.
     "mistake=none postgres run lock=none autocommit optimistic python 8",
-    "mistake=none postgres run lock=none serializable transaction insert node 8",
+    "mistake=none postgres run lock=none serializable transaction insert turns node 8",
     "mistake=none postgres scenario lost-answer lock=none autocommit idempotency-key node 8",
     # A fault comes with the harm, but does not excuse it.
     "fails-open postgres script lock-server-is-down redis autocommit update python 8",

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+import servers
 from cases import Case
 
 PROGRAMS = Path(__file__).resolve().parent / "programs"
@@ -21,10 +22,17 @@ INSTALLERS = {
 @dataclass(frozen=True)
 class Tools:
     folder: Path
+    wrappers: Path
     mongod: str
 
     def options(self, database: str) -> dict[str, str]:
-        return {"mongod-bin": self.mongod} if database == "mongodb" else {}
+        """Returns the option that names the program of a server."""
+        if database == "mongodb":
+            return {"mongod-bin": self.mongod}
+        return {f"{database}-bin": str(self.wrappers / ("postgres" if database == "postgres" else "mariadbd"))}
+
+    def mounts(self) -> list[str]:
+        return [f"{self.folder}:/tools", f"{self.wrappers}:rw"]
 
 
 def install_program(language: str, folder: Path) -> None:
@@ -40,7 +48,7 @@ def install_program(language: str, folder: Path) -> None:
     stamp.write_text(digest)
 
 
-def install(cases: Iterable[Case], folder: Path, splitbrain: Path) -> Tools:
+def install(cases: Iterable[Case], folder: Path, wrappers: Path, splitbrain: Path) -> Tools:
     needed = {name for case in cases for name in (case.language, case.database)}
     mongod = ""
     if "mongodb" in needed:
@@ -49,4 +57,5 @@ def install(cases: Iterable[Case], folder: Path, splitbrain: Path) -> Tools:
         mongod = fetched.stdout.splitlines()[-1]
     for language in sorted(needed & INSTALLERS.keys()):
         install_program(language, folder / language)
-    return Tools(folder, mongod)
+    servers.wrap(wrappers)
+    return Tools(folder, wrappers, mongod)
