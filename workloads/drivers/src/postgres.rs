@@ -39,6 +39,7 @@ fn classify(error: tokio_postgres::Error) -> SqlError {
     SqlError {
         failure: Failure::of_reply(NOT_DONE.contains(&code), format!("{code} {}", reply.message())),
         lacks_table: code == UNDEFINED_TABLE,
+        repeats_column: false,
     }
 }
 

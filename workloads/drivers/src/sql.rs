@@ -4,6 +4,10 @@ use crate::connection::{Failure, Request, number};
 /// Text of each column, or `None` for NULL.
 pub type Row = Vec<Option<String>>;
 
+/// Selects the databases of MySQL that can have the tables of a program.
+pub(crate) const MYSQL_DATABASES: &str = "SELECT schema_name FROM information_schema.schemata \
+    WHERE schema_name NOT IN ('information_schema', 'mysql', 'performance_schema', 'sys') ORDER BY 1";
+
 /// Error of a statement.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{failure}")]
@@ -11,6 +15,8 @@ pub struct SqlError {
     /// Whether the statement may have had an effect.
     pub failure: Failure,
     pub(crate) lacks_table: bool,
+    /// Whether a derived table has two columns of one name, which only MySQL refuses.
+    pub(crate) repeats_column: bool,
 }
 
 impl<E: Into<Failure>> From<E> for SqlError {
@@ -18,6 +24,7 @@ impl<E: Into<Failure>> From<E> for SqlError {
         SqlError {
             failure: error.into(),
             lacks_table: false,
+            repeats_column: false,
         }
     }
 }

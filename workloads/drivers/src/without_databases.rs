@@ -7,7 +7,7 @@ use crate::url::{InvalidClient, Url};
 pub enum Session {}
 
 impl Session {
-    pub async fn open(_: &Url, _: usize) -> Result<Session, Failure> {
+    pub async fn open(_: &Url, _: usize, _: bool) -> Result<Session, Failure> {
         Err(missing())
     }
 

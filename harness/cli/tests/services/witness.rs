@@ -1,6 +1,6 @@
 //! Tests of the witnesses, of the checkers that read their grants, and of the fault `revoke`.
 use crate::common::{Bench, verdict};
-use splitbrain_core::added::{AddedEvent, LockChange, LockEvent};
+use splitbrain_core::added::{AddedEvent, DefaultReads, LockChange, LockEvent};
 use splitbrain_core::{Body, Name};
 
 const HOLDER: &str = include_str!("witness/holder.py");
@@ -88,5 +88,80 @@ fn each_misuse_of_a_lock_is_named() {
             "valid with hazards",
             "{checker}"
         );
+    }
+}
+
+#[test]
+fn a_lease_that_an_open_transaction_renews_has_not_expired() {
+    let check = |server: &str, left: &str, client: &str| {
+        let table = "CREATE TABLE IF NOT EXISTS leases AS SELECT 'a' AS name, \
+                     CAST('' AS char(9)) AS owner, localtimestamp(6) AS expires";
+        let plan = format!(
+            "candidates = 2\ntime-limit = '11s'
+             script = [{{ at = '6s', lasting = '4s', target = 'leader', fault = 'revoke' }}]
+             [deploy]\nservers = '{server}'\nfailure-timeout = '3s'
+             witness.query = 'SELECT name, trim(owner), {left} FROM leases'
+             witness.revoke = \"UPDATE leases SET owner = '', expires = now() WHERE name = {{key}}\"
+             [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']
+             setup = \"\"\"until {client} \"{table}\"; do sleep 0.3; done\"\"\"
+             [deploy.candidate.observe]\n{SIGNAL}"
+        );
+        let bench = Bench::new();
+        std::fs::write(bench.dir.path().join("app"), include_str!("witness/batches.py")).unwrap();
+        std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+        bench.run("run plan.toml --seed 1").exits(0);
+        assert_eq!(first_end(&bench, "a"), LockChange::Ended, "{server}");
+    };
+    let left = "extract(epoch FROM expires - localtimestamp)";
+    check("postgres", left, "psql -h postgres -U postgres -c");
+    let left = "timestampdiff(MICROSECOND, now(6), expires) / 1e6";
+    check("mariadb", left, "mariadb -h mariadb -u root app -e");
+}
+
+#[test]
+fn the_default_isolation_level_is_reported_when_it_changes() {
+    let postgres = "psql -h postgres -U postgres -c \"ALTER DATABASE postgres SET default_transaction_isolation = \
+                    'repeatable read'\"";
+    let mariadb = "mariadb -h mariadb -u root -e 'SET GLOBAL TRANSACTION ISOLATION LEVEL READ COMMITTED'";
+    for (server, change, expected) in [
+        ("postgres", postgres, DefaultReads::Snapshot),
+        ("mariadb", mariadb, DefaultReads::Latest),
+    ] {
+        let plan = format!(
+            "candidates = 1\ntime-limit = '4s'\n[deploy]\nservers = '{server}'\nfailure-timeout = '2s'
+             [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']
+             setup = \"\"\"sleep 2; {change} \"\"\"\n[deploy.candidate.observe]\n{SIGNAL}"
+        );
+        let bench = Bench::new();
+        std::fs::write(bench.dir.path().join("app"), HOLDER).unwrap();
+        std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+        bench.run("run plan.toml --faults none").exits(0);
+        let reads = |event: &splitbrain_core::Event| match event.body.added()? {
+            (_, AddedEvent::Witness(report)) => report.default_reads,
+            _ => None,
+        };
+        let reported: Vec<_> = bench.history("candidate").events.iter().filter_map(reads).collect();
+        assert_eq!(reported.last(), Some(&expected), "{server}");
+    }
+}
+
+#[test]
+fn an_invariant_finds_its_database_and_may_repeat_a_column() {
+    let table = "CREATE TABLE seats AS SELECT 41 AS id UNION SELECT 42";
+    let postgres = format!("psql -h postgres -U postgres -c 'CREATE DATABASE shop' -c '\\\\c shop' -c '{table}'");
+    let mariadb = format!("mariadb -h mariadb -u root app -e '{table}'");
+    for (server, setup) in [("postgres", postgres), ("mariadb", mariadb)] {
+        let plan = format!(
+            "candidates = 1\ntime-limit = '1s'\n[deploy]\nservers = '{server}'\nfailure-timeout = '2s'
+             invariants.single = 'SELECT a.id, b.id FROM seats a JOIN seats b ON a.id < b.id'
+             [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']
+             setup = \"{setup}\"\n[deploy.candidate.observe]\n{SIGNAL}"
+        );
+        let bench = Bench::new();
+        std::fs::write(bench.dir.path().join("app"), HOLDER).unwrap();
+        std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
+        bench.run("run plan.toml --faults none");
+        let events = format!("{:?}", bench.history("candidate").events);
+        assert!(events.contains("41 | 42"), "{}", bench.verdicts("candidate"));
     }
 }

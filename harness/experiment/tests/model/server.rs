@@ -126,6 +126,7 @@ impl Server {
                         contact: true,
                         replicated: false,
                         note: String::new(),
+                        default_reads: None,
                     }));
                     self.reported = agenda.now;
                 }

@@ -83,7 +83,7 @@ async fn select(query: &str, database: Option<&str>, port: u16, settings: &Obser
             .iter()
             .flat_map(|it| variables.fill(&it.replace("{name}:{port}", &address)))
         {
-            match read_rows(&login, query, MAX_ROWS).await {
+            match read_rows(&login, query, MAX_ROWS, database.is_none()).await {
                 Ok(rows) => {
                     return Ok(rows
                         .map_err(|it| it.to_string())?

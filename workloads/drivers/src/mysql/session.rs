@@ -12,7 +12,9 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
+const NO_DATABASE_SELECTED: u16 = 1046;
 const NO_SUCH_DATABASE: u16 = 1049;
+const DUPLICATE_COLUMN: u16 = 1060;
 const NO_SUCH_TABLE: u16 = 1146;
 /// Errors that arise before a statement is executed: a Galera node outside the primary component (1047), a missing
 /// privilege (1142), database or table, and a read-only server or transaction (1290, 1792, 1836). A deadlock (1213) is
@@ -35,7 +37,8 @@ fn classify(error: Error) -> SqlError {
     let code = reply.code;
     SqlError {
         failure: Failure::of_reply(NOT_DONE.contains(&code), format!("{code} {}", reply.message)),
-        lacks_table: [NO_SUCH_DATABASE, NO_SUCH_TABLE].contains(&code),
+        lacks_table: [NO_DATABASE_SELECTED, NO_SUCH_DATABASE, NO_SUCH_TABLE].contains(&code),
+        repeats_column: code == DUPLICATE_COLUMN,
     }
 }
 

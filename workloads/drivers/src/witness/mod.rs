@@ -23,7 +23,9 @@ mod zookeeper;
 use crate::connection::{Failure, Pending};
 use crate::url::Url;
 use splitbrain_core::Name;
-use splitbrain_core::added::{self, AddedEvent, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
+use splitbrain_core::added::{
+    self, AddedEvent, DefaultReads, LockChange, LockDemand, LockEvent, LockServer, WitnessReport,
+};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -34,6 +36,8 @@ use tokio::time::{sleep, sleep_until, timeout};
 /// Time between two reports after a grant. It then grows up to the heartbeat.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Time in which a server must end a lock. The row of a lease can be locked until its holder commits.
+const ENDING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shortest and longest time between two rounds of logins. A server logs each refused login.
 const RETRY: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
@@ -94,6 +98,11 @@ trait Source {
     /// Says what the witness does not see.
     fn note(&self) -> &'static str {
         ""
+    }
+
+    /// See [`WitnessReport::default_reads`].
+    fn default_reads(&self) -> Option<DefaultReads> {
+        None
     }
 }
 
@@ -180,8 +189,12 @@ impl Witness {
         }
     }
 
-    async fn in_time<T>(&self, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        let limit = TIMEOUT * self.patience;
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let limit = limit * self.patience;
         let late = || Failure::Unknown(format!("no answer within {limit:?}"));
         timeout(limit, request).await.unwrap_or_else(|_| Err(late()))
     }
@@ -240,7 +253,7 @@ impl Witness {
                 let mut source = self.connect(&url).await?;
                 source.read().await.map(|found| (source, found))
             };
-            match self.in_time(attempt).await {
+            match self.within(TIMEOUT, attempt).await {
                 Ok(connected) => {
                     self.urls = vec![url];
                     return Ok(connected);
@@ -286,7 +299,7 @@ impl Witness {
             if self.reports_demands {
                 self.publish_demands(source.demands());
             }
-            self.report(Some(source.is_replicated()), source.note());
+            self.report(Some(source.as_ref()), source.note());
             let revocation = match self.wait(source.as_mut(), revocations).await {
                 Ok(revocation) => revocation,
                 Err(failure) => return failure,
@@ -298,7 +311,7 @@ impl Witness {
                     return failure;
                 }
             }
-            events = match self.in_time(source.read()).await {
+            events = match self.within(TIMEOUT, source.read()).await {
                 Ok(events) => events,
                 Err(failure) => return failure,
             };
@@ -307,7 +320,7 @@ impl Witness {
 
     /// Reports the changes, and returns the name of the lock if `grant` still lasts.
     async fn lock_of(&mut self, source: &mut dyn Source, grant: u64) -> Result<Option<String>, Failure> {
-        let events = self.in_time(source.read()).await;
+        let events = self.within(TIMEOUT, source.read()).await;
         self.publish(events.map_err(|it| Failure::Unknown(it.to_string()))?);
         Ok((self.held.iter()).find_map(|(key, (id, _))| (*id == grant).then(|| key.clone())))
     }
@@ -317,7 +330,7 @@ impl Witness {
         let start = Instant::now();
         loop {
             let key = self.lock_of(source, grant).await?.ok_or_else(|| refused(CHANGED))?;
-            match self.in_time(source.end(&key)).await {
+            match self.within(ENDING_TIMEOUT, source.end(&key)).await {
                 // A renewal is a change too.
                 Err(failure) if failure == refused(CHANGED) && start.elapsed() < PATIENCE => sleep(RETRY[0]).await,
                 result => break result?,
@@ -359,14 +372,15 @@ impl Witness {
         }
     }
 
-    /// `replicated` is `None` without contact. An unchanged report is repeated only to confirm locks.
-    fn report(&mut self, replicated: Option<bool>, note: &str) {
+    /// `source` is `None` without contact. An unchanged report is repeated only to confirm locks.
+    fn report(&mut self, source: Option<&dyn Source>, note: &str) {
         let report = WitnessReport {
             default_reads: None,
             server: self.server,
-            contact: replicated.is_some(),
-            replicated: replicated == Some(true),
+            contact: source.is_some(),
+            replicated: source.is_some_and(|source| source.is_replicated()),
             note: note.to_string(),
+            default_reads: source.and_then(|source| source.default_reads()),
         };
         // A read shortly before the heartbeat replaces it.
         let gap = REPORT_INTERVAL.max(self.report_interval() / 2);

@@ -4,7 +4,7 @@
 use super::watch::{Notices, Watch};
 use super::{CHANGED, Source, refused, wait_until};
 use crate::connection::{Failure, Pending};
-use splitbrain_core::added::{Demand, LockChange, LockDemand, LockEvent, is_lock_name};
+use splitbrain_core::added::{DefaultReads, Demand, LockChange, LockDemand, LockEvent, is_lock_name};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -73,6 +73,11 @@ pub(super) trait Listing {
 
     /// Asks the server for a notice at each later change. Returns `None` if it cannot or will not send any.
     async fn watch(&self) -> Option<Notices> {
+        None
+    }
+
+    /// See [`Source::default_reads`].
+    fn default_reads(&self) -> Option<DefaultReads> {
         None
     }
 }
@@ -215,6 +220,10 @@ impl<L: Listing> Source for Polled<L> {
 
     fn is_replicated(&self) -> bool {
         L::IS_REPLICATED
+    }
+
+    fn default_reads(&self) -> Option<DefaultReads> {
+        self.0.default_reads()
     }
 }
 

@@ -2,16 +2,21 @@
 //!
 //! The address of a session names the holder of its lock. In a table, only a column can. The tables of known libraries
 //! are data, in `lease_tables.toml`.
+mod isolation;
+mod open_writes;
 mod revocation;
 mod zones;
 
 use super::polled::{self, Held, Listing};
 use super::{Scope, Source, refused};
 use crate::connection::Failure;
-use crate::sql::{Row, Sql};
+use crate::sql::{self, Row, Sql};
 use crate::url::Url;
+use isolation::Defaults;
+use open_writes::OpenWrites;
 use regex::Regex;
 use serde::Deserialize;
+use splitbrain_core::added::DefaultReads;
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -29,8 +34,12 @@ const ADVISORY_LOCKS: &str = "SELECT (SELECT datname FROM pg_database WHERE oid 
 const LOCK_NAMES: &str = "SELECT OBJECT_NAME FROM performance_schema.metadata_locks \
     WHERE OBJECT_TYPE = 'USER LEVEL LOCK'";
 const WAITING_STATEMENTS: &str = "SELECT INFO, HOST FROM information_schema.PROCESSLIST WHERE STATE = 'User lock'";
+/// A prepared statement shows `?` in place of the name, which only `performance_schema` has.
+const WAITING_SESSIONS: &str = "SELECT OBJECT_NAME, PROCESSLIST_HOST FROM performance_schema.metadata_locks \
+    JOIN performance_schema.threads ON THREAD_ID = OWNER_THREAD_ID \
+    WHERE OBJECT_TYPE = 'USER LEVEL LOCK' AND LOCK_STATUS = 'PENDING'";
 const MAX_NAMES: usize = 100;
-/// Number of lists after which the witness looks for new tables.
+/// Number of lists after which the witness looks for new tables, and asks for the isolation level.
 const TABLE_ROUNDS: u64 = 5;
 
 static GET_LOCK: LazyLock<Regex> =
@@ -80,7 +89,7 @@ struct Leases {
 }
 
 /// How a lock ends.
-#[derive(Default)]
+#[derive(Clone, Default)]
 enum Ending {
     /// With the session that has this id.
     Session(u64),
@@ -116,6 +125,13 @@ struct Database<S> {
     rounds: u64,
     /// Time of the last search for tables.
     searched: Instant,
+    /// Time at which the last list began.
+    listed: Instant,
+    /// Whether the session has no database yet in which the query of the plan finds its table.
+    seeks_database: bool,
+    open_writes: OpenWrites,
+    defaults: Defaults,
+    default_reads: Option<DefaultReads>,
 }
 
 pub(super) async fn postgres(url: &Url, scope: Scope) -> Result<Box<dyn Source>, Failure> {
@@ -126,7 +142,10 @@ pub(super) async fn postgres(url: &Url, scope: Scope) -> Result<Box<dyn Source>,
 #[cfg(feature = "openssl")]
 pub(super) async fn mysql(url: &Url, scope: Scope) -> Result<Box<dyn Source>, Failure> {
     let session = crate::mysql::Session::open(url, 0).await?;
-    Ok(polled::source(Database::new(session, Dialect::MySql, scope)))
+    Ok(polled::source(Database {
+        seeks_database: url.path.is_empty(),
+        ..Database::new(session, Dialect::MySql, scope)
+    }))
 }
 
 #[cfg(not(feature = "openssl"))]
@@ -167,6 +186,11 @@ impl<S: Sql> Database<S> {
             endings: BTreeMap::new(),
             rounds: 0,
             searched: Instant::now(),
+            listed: Instant::now(),
+            seeks_database: false,
+            open_writes: OpenWrites::default(),
+            defaults: Defaults::default(),
+            default_reads: None,
         }
     }
 
@@ -174,15 +198,43 @@ impl<S: Sql> Database<S> {
         self.session.run(sql).await.map_err(|error| error.failure)
     }
 
+    /// Selects the database in which `query` finds its table. An account of MySQL has no default one.
+    async fn seek_database(&mut self, query: &str) -> Result<(), Failure> {
+        let mut found = Vec::new();
+        for row in self.rows(sql::MYSQL_DATABASES).await? {
+            let name = self.dialect.identifier(column(&row, 0).unwrap_or_default());
+            let is_usable = self.rows(&format!("USE {name}")).await.is_ok();
+            if is_usable && !self.session.run(query).await.is_err_and(|error| error.lacks_table) {
+                found.push(name);
+            }
+        }
+        if found.len() > 1 {
+            return Err(refused(format!(
+                "the query in [deploy.witness] fits the databases {}: name one in url",
+                found.join(", ")
+            )));
+        } else if let Some(name) = found.first() {
+            self.rows(&format!("USE {name}")).await?;
+            self.seeks_database = false;
+        }
+        Ok(())
+    }
+
     /// Also fails on a replica, whose rows can be old.
     async fn find_tables(&mut self) -> Result<Vec<Leases>, Failure> {
         let is_replica = match self.dialect {
-            Dialect::Postgres => "SELECT 1 WHERE pg_is_in_recovery()",
-            Dialect::MySql => "SELECT 1 FROM DUAL WHERE @@read_only",
+            Dialect::Postgres => "SELECT pg_is_in_recovery()::int",
+            // Since MariaDB 12.0, the value is a word.
+            Dialect::MySql => "SELECT @@read_only",
         };
-        if !self.rows(is_replica).await?.is_empty() {
+        let is_replica = sql::select(&mut self.session, is_replica).await?;
+        if is_replica.is_some_and(|value| value != "0" && value != "OFF") {
             return Err(refused("the server is a replica"));
         } else if let Some(query) = self.scope.keys.query.clone() {
+            // A query that names its database needs none.
+            if self.seeks_database && self.session.run(&query).await.is_err_and(|error| error.lacks_table) {
+                self.seek_database(&query).await?;
+            }
             let revoke = self.scope.keys.revoke.clone().unwrap_or_default();
             return Ok(vec![Leases {
                 label: String::new(),
@@ -243,7 +295,12 @@ impl<S: Sql> Database<S> {
         self.lists_names |= !listed.is_empty();
         let waiting = self.rows(WAITING_STATEMENTS).await?;
         let waiter = |row: &Row| Some((GET_LOCK.captures(column(row, 0)?)?[1].to_string(), self.host_in(row, 1)));
-        let awaited = Vec::from_iter(waiting.iter().filter_map(waiter));
+        let mut awaited: Vec<_> = waiting.iter().filter_map(waiter).collect();
+        if awaited.len() < waiting.len() {
+            let pending = self.rows(WAITING_SESSIONS).await.unwrap_or_default();
+            let waiter = |row: &Row| Some((column(row, 0)?.to_string(), self.host_in(row, 1)));
+            awaited.extend(pending.iter().filter_map(waiter));
+        }
         let mut names = BTreeSet::from_iter(listed.iter().filter_map(|row| column(row, 0)));
         names.extend(awaited.iter().map(|(name, _)| name.as_str()));
         names.retain(|name| name.starts_with(self.scope.prefix()));
@@ -302,7 +359,12 @@ impl<S: Sql> Listing for Database<S> {
         }
     }
 
+    fn default_reads(&self) -> Option<DefaultReads> {
+        self.default_reads
+    }
+
     async fn list(&mut self) -> Result<Vec<Lock>, Failure> {
+        let began = Instant::now();
         let (searched, older) = (
             self.searched,
             Vec::from_iter(self.tables.iter().map(|it| it.path.clone())),
@@ -310,6 +372,8 @@ impl<S: Sql> Listing for Database<S> {
         if self.rounds.is_multiple_of(TABLE_ROUNDS) {
             self.searched = Instant::now();
             self.tables = self.find_tables().await?;
+            // A server that only speaks the protocol may lack these catalogs.
+            self.default_reads = self.ask_default_reads().await.unwrap_or_default();
         }
         self.rounds += 1;
         let known = self.names.clone();
@@ -328,6 +392,12 @@ impl<S: Sql> Listing for Database<S> {
             })
         };
         let mut locks = Vec::from_iter(held.iter().filter_map(of_session));
+        // The known libraries commit each write at once. The rows must be newer than the open writes.
+        let mut writes = match self.scope.keys.query.clone() {
+            Some(query) => self.ask_open_writes(&query).await,
+            None => Vec::new(),
+        };
+        self.listed = began;
         for table in &self.tables {
             let of_row = |row: &Row| {
                 let [key, holder] = [column(row, 0)?, column(row, 1)?].map(|text| self.dialect.literal(text));
@@ -345,6 +415,10 @@ impl<S: Sql> Listing for Database<S> {
                 Ok(rows) if table.has_local_time => {
                     let zones = self.zones.entry(table.path.clone()).or_default();
                     locks.extend(zones.correct(&rows, self.rounds == 1).iter().filter_map(of_row));
+                }
+                Ok(rows) if table.is_of_plan => {
+                    let committed = rows.iter().filter_map(of_row).collect();
+                    locks.extend(self.open_writes.complete(committed, &rows, std::mem::take(&mut writes)));
                 }
                 Ok(rows) => locks.extend(rows.iter().filter_map(of_row)),
                 // The program may create its table later, and a table with a known name can have other columns.
@@ -365,6 +439,49 @@ impl<S: Sql> Listing for Database<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sql::SqlError;
+    use splitbrain_core::added::Demand;
+
+    /// A server with one row for each statement that contains one of these texts.
+    struct Answers(Vec<(&'static str, Vec<&'static str>)>);
+
+    impl Sql for Answers {
+        const UPSERT: &str = "";
+
+        async fn run(&mut self, sql: &str) -> Result<Vec<Row>, SqlError> {
+            let rows = self.0.iter().filter(|(part, _)| sql.contains(part));
+            let row = |texts: &[&str]| texts.iter().map(|text| Some(text.to_string())).collect();
+            Ok(rows.map(|(_, texts)| row(texts)).collect())
+        }
+    }
+
+    fn mariadb(answers: Vec<(&'static str, Vec<&'static str>)>) -> Box<dyn Source> {
+        let scope = Scope {
+            keys: Default::default(),
+            host_of: std::rc::Rc::new(|name| name.parse().ok()),
+        };
+        polled::source(Database::new(Answers(answers), Dialect::MySql, scope))
+    }
+
+    #[tokio::test]
+    async fn a_replica_is_known_by_a_number_or_a_word() {
+        for (value, is_primary) in [("0", true), ("OFF", true), ("1", false), ("NO_LOCK_NO_ADMIN", false)] {
+            let mut source = mariadb(vec![("SELECT @@read_only", vec![value])]);
+            assert_eq!(source.read().await.is_ok(), is_primary, "{value}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_prepared_statement_that_waits_is_a_demand() {
+        let mut source = mariadb(vec![
+            ("'User lock'", vec!["SELECT GET_LOCK(?, 60)", "c2"]),
+            ("'PENDING'", vec!["leader", "c2"]),
+            ("IS_USED_LOCK", vec!["leader", "7", "c1"]),
+        ]);
+        source.read().await.unwrap();
+        let demand = source.demands().pop().unwrap();
+        assert_eq!((demand.by, demand.demand), ("c2".parse().ok(), Demand::Blocked));
+    }
 
     #[test]
     fn a_row_is_a_lease_while_it_has_a_holder_and_time() {
