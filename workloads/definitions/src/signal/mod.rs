@@ -18,6 +18,11 @@ pub use page::{Page, PageRule, Reading, json_fields};
 
 use splitbrain_core::added::ObserveKeys;
 use splitbrain_core::deploy::Observe;
+use std::sync::LazyLock;
+
+/// What each host replaces before it compiles a condition.
+static PLACEHOLDER: LazyLock<regex::Regex> =
+    LazyLock::new(|| regex::Regex::new(r"\{(name|ip|ip:[\w.-]+)\}").expect("the pattern is valid"));
 
 /// Compiles the regular expression in the value of `key`.
 ///
@@ -135,7 +140,7 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
     jobs::JobPatterns::new(keys)?;
     turns::TurnPatterns::new(keys)?;
     LinePatterns::new(observe)?;
-    PageRule::new(observe, str::to_string).map(drop)
+    PageRule::new(observe, |text| PLACEHOLDER.replace_all(text, "host").into_owned()).map(drop)
 }
 
 #[cfg(test)]
@@ -170,7 +175,12 @@ mod tests {
     #[test]
     fn keys_that_do_not_fit_are_refused_with_a_remedy() {
         let check = |text: &str| check(&toml::from_str(text).unwrap());
-        for valid in ["work = 'x'", "elected = 'x'\ndelay = '1s'", "lease = 'a/b'\nwork = 'x'"] {
+        for valid in [
+            "work = 'x'",
+            "elected = 'x'\ndelay = '1s'",
+            "lease = 'a/b'\nwork = 'x'",
+            "command = 'a'\nleader = { pointer = '/leader', matches = '^{name}:|^{ip}$|{ip:s1}' }",
+        ] {
             assert_eq!(check(valid), Ok(()), "{valid}");
         }
         for (text, expected) in [
