@@ -184,14 +184,34 @@ impl Ledger {
     }
 
     /// Returns `true` if `host` cannot get a fault of this kind. A held call does not prevent the faults that end or
-    /// stop its process.
-    pub(crate) fn is_occupied_for(&self, host: Name, kind: FaultKind) -> bool {
+    /// stop its process. With `joins_clock`, a clock fault does not either.
+    pub(crate) fn is_occupied_for(&self, host: Name, kind: FaultKind, joins_clock: bool) -> bool {
         let fits_point = matches!(
             kind,
             FaultKind::Kill | FaultKind::Pause | FaultKind::Disk | FaultKind::Terminate
         );
-        let conflicts = |effect: &OpenEffect| effect.affects(host) && !(fits_point && effect.kind == FaultKind::Point);
-        self.open.iter().any(|fault| conflicts(&fault.effect))
+        let fits = |open| (fits_point && open == FaultKind::Point) || (joins_clock && open == FaultKind::Clock);
+        (self.open.iter()).any(|fault| fault.effect.affects(host) && !fits(fault.effect.kind))
+    }
+
+    /// Returns `true` while a clock is being set, or is being healed, which can restart its host.
+    pub(crate) fn is_setting_clock(&self) -> bool {
+        let moves = |fault: &OpenFault| match fault.state {
+            State::Injecting | State::Healing => true,
+            State::ActiveUntil(_) => fault.healed > 0,
+            State::Failed => false,
+        };
+        (self.open.iter()).any(|fault| fault.effect.kind == FaultKind::Clock && moves(fault))
+    }
+
+    /// Returns `true` if `fault` has skewed the clock of a host that a later fault has stopped. Only a process that
+    /// runs can prove the skew, and the healing may restart it.
+    fn awaits_host(&self, fault: &OpenFault) -> bool {
+        let stops_host = |other: &OpenFault| {
+            let is_on_host = fault.effect.targets.iter().any(|host| other.effect.affects(*host));
+            is_on_host && other.number > fault.number && other.state != State::Failed
+        };
+        fault.effect.kind == FaultKind::Clock && self.open.iter().any(stops_host)
     }
 
     /// Returns `true` if an unhealed fault may prevent `host` from answering requests.
@@ -249,7 +269,7 @@ impl Ledger {
     pub(crate) fn next_due(&self) -> Nanos {
         let cutting = self.is_cutting();
         let due = |fault: &OpenFault| match fault.state {
-            _ if self.is_held(fault) => None,
+            _ if self.is_held(fault) || self.awaits_host(fault) => None,
             State::ActiveUntil(at) => Some(at).filter(|_| !(cutting && fault.effect.is_cut())),
             State::Injecting | State::Healing | State::Failed => None,
         };
@@ -262,6 +282,7 @@ impl Ledger {
         let is_due = |fault: &OpenFault| {
             matches!(fault.state, State::ActiveUntil(at) if at <= now)
                 && !self.is_held(fault)
+                && !self.awaits_host(fault)
                 && !(cutting && fault.effect.is_cut())
         };
         let at = self.open.iter().position(is_due)?;
@@ -274,6 +295,7 @@ impl Ledger {
         let cutting = self.is_cutting() && !force;
         let can_heal = |fault: &OpenFault| match fault.state {
             _ if cutting && fault.effect.is_cut() => false,
+            _ if self.awaits_host(fault) && !force => false,
             State::ActiveUntil(_) => fault.not_before <= now,
             State::Failed => !fault.last_try,
             // The removal of a server could otherwise take effect after its addition.

@@ -304,7 +304,8 @@ impl Nemesis {
             return NextCommand::Execute(Command::Invoke { host, lane, op });
         }
         let waits_for_cut = pending.scope().is_partition() && self.ledger.is_cutting();
-        if waits_for_cut || pending.is_blocked_upgrade(&self.ledger) || !pending.is_answered(now) {
+        let waits_for_clock = pending.joins_clock && self.ledger.is_setting_clock();
+        if waits_for_cut || waits_for_clock || pending.is_blocked_upgrade(&self.ledger) || !pending.is_answered(now) {
             return NextCommand::Wait(pending.next_due(now));
         }
         if let Some(until) = pending.wait_for_leader(now, &self.topology, &self.ledger, &self.leaders) {
@@ -326,15 +327,27 @@ impl Nemesis {
     fn begin(&mut self, mut planned: PlannedFault, now: Nanos, view: &RunView) {
         self.episodes.iter_mut().for_each(Episodes::disturb);
         let record = self.recorded.len();
-        let choice = *planned.entry.seed.get_or_insert(record as u32 + 1);
+        // A drawn fault has a seed or no position, and avoids a host with a clock fault. A written one must come, so it
+        // is recorded without a seed, and comes in the replay too.
+        let (kind, entry) = (planned.entry.fault, &mut planned.entry);
+        let joins_clock = matches!(kind, FaultKind::Kill | FaultKind::Pause | FaultKind::Terminate)
+            && (entry.seed.is_none() && !entry.upgrade && planned.position < PlannedFault::DERIVED)
+            && self.ledger.open_kinds().any(|open| open == FaultKind::Clock);
+        let choice = entry.seed.unwrap_or(record as u32 + 1);
+        entry.seed = (!joins_clock).then_some(choice);
         self.recorded.push((planned.entry.clone(), planned.position));
         let rng = fault_rng(self.seed, choice);
         let deadline = (now + self.leader_timeout).min(view.phase_start + self.offset + self.schedule.last());
         let mut pending = PendingFault::new(planned, record, rng, deadline);
+        pending.joins_clock = joins_clock;
         if pending.needs_queries() {
             let mut hosts = self.topology.observable(&pending.scope().candidates(&self.topology));
             hosts.retain(|&host| {
-                let is_excluded = pending.scope().exclusive && self.ledger.is_occupied(host);
+                let is_occupied = match joins_clock {
+                    true => self.ledger.is_occupied_for(host, kind, true),
+                    false => self.ledger.is_occupied(host),
+                };
+                let is_excluded = pending.scope().exclusive && is_occupied;
                 view.can_invoke(host, ClientKind::Nemesis) && !self.ledger.is_silenced(host) && !is_excluded
             });
             pending.query(hosts, now + QUERY_TIMEOUT);

@@ -43,6 +43,8 @@ pub(crate) struct PendingFault {
     leader_deadline: Nanos,
     /// Time at which the fault started to wait for a leader.
     waits_since: Option<Nanos>,
+    /// Whether the fault may stop a host that has a clock fault.
+    pub(crate) joins_clock: bool,
 }
 
 /// Queries that the nemesis sends to all candidates to determine the leader.
@@ -80,6 +82,7 @@ impl PendingFault {
             queries: Queries::default(),
             leader_deadline,
             waits_since: None,
+            joins_clock: false,
         }
     }
 
@@ -258,7 +261,8 @@ impl PendingFault {
     }
 
     fn without_occupied(&self, mut hosts: Vec<Name>, ledger: &Ledger) -> Vec<Name> {
-        hosts.retain(|&host| !(self.planned.scope.exclusive && ledger.is_occupied_for(host, self.planned.entry.fault)));
+        let is_occupied = |host| ledger.is_occupied_for(host, self.planned.entry.fault, self.joins_clock);
+        hosts.retain(|&host| !(self.planned.scope.exclusive && is_occupied(host)));
         hosts
     }
 

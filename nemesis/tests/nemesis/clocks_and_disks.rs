@@ -230,3 +230,31 @@ fn disk_faults_strike_only_hosts_that_keep_state() {
     }
     assert!(struck.iter().map(String::as_str).eq(["s1", "s2", "s3"]), "{struck:?}");
 }
+
+#[test]
+fn a_written_fault_stops_a_host_during_its_clock_fault_and_in_the_replay() {
+    let steps = |script: Vec<ScheduledFault>| {
+        let mut plan = plan(&[]);
+        plan.script = script;
+        let rig = Rig::run(&plan, 1, &members(3), Behaviour::default());
+        assert!(rig.is_clean());
+        let steps = rig.log.iter().filter_map(|event| match (&event.body, event.kind) {
+            (Body::Fault(step) | Body::Heal(step), Kind::Ok) => Some((step.kind, step.targets.clone())),
+            _ => None,
+        });
+        let mut steps: Vec<_> = steps.collect();
+        steps.dedup();
+        (steps, rig.nemesis.into_script())
+    };
+    for kind in [FaultKind::Terminate, FaultKind::Kill, FaultKind::Pause] {
+        for target in [Target::Leader, Target::Host(name("n1"))] {
+            let mut clock = scripted(5, FaultKind::Clock, None, Some(Target::Leader));
+            let mut stop = scripted(6, kind, None, Some(target));
+            (clock.lasting, stop.lasting) = (Nanos::secs(2), Nanos::secs(4));
+            let (first, recorded) = steps(vec![clock, stop]);
+            let expected = [FaultKind::Clock, kind, FaultKind::Clock].map(|kind| (kind, vec![name("n1")]));
+            assert_eq!(first, expected, "{target}");
+            assert_eq!(steps(recorded).0, expected, "{target}");
+        }
+    }
+}
