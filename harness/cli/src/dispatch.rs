@@ -9,8 +9,27 @@ use clap::CommandFactory;
 use std::io::Write;
 use std::process::ExitCode;
 
+/// glibc reserves 64 MB of address space for the heap of each thread. Under `ulimit -v`, a few threads would use up the
+/// limit before the run has any data.
+fn share_heap_if_limited() {
+    #[cfg(target_env = "gnu")]
+    {
+        let mut limit = libc::rlimit {
+            rlim_cur: libc::RLIM_INFINITY,
+            rlim_max: libc::RLIM_INFINITY,
+        };
+        // SAFETY: the pointer is valid during the call.
+        unsafe { libc::getrlimit(libc::RLIMIT_AS, &raw mut limit) };
+        if limit.rlim_cur != libc::RLIM_INFINITY {
+            // SAFETY: the call has no pointer arguments, and the process has only one thread.
+            unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
+        }
+    }
+}
+
 /// Executes the command line of this process. The process must have only one thread.
 pub fn main() -> ExitCode {
+    share_heap_if_limited();
     // The sandbox and the agent call fork, which is safe only in a process with a single thread.
     if let Some(code) = host_commands::run_internal_process() {
         return code;

@@ -5,7 +5,6 @@ use splitbrain_experiment::named_plans::NAMED_PLANS;
 use splitbrain_versions::Files;
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -151,10 +150,6 @@ fn folders_of(group: &str, files: &[(PathBuf, Vec<u8>)]) -> Result<Vec<String>, 
 /// Replaces a file or a symbolic link, but never the target of a link. A script becomes executable.
 fn replace(path: &Path, content: &[u8]) -> std::io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    if path.symlink_metadata().is_ok() {
-        fs::remove_file(path)?;
-    }
     let mode = if content.starts_with(b"#!") { 0o777 } else { 0o666 };
-    let mut file = fs::File::options().write(true).create_new(true).mode(mode).open(path)?;
-    file.write_all(content)
+    splitbrain_runner::run_store::replace(path, mode, |file| file.write_all(content))
 }

@@ -23,7 +23,6 @@ use splitbrain_linear::models::{self, Explanation, History, ModelKind, Partition
 use splitbrain_report::text::show_hidden_chars;
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -480,21 +479,27 @@ pub fn convert_history(args: &ConvertArgs) -> Result<ExitCode, Failure> {
     let target = args.output.as_deref();
     let name = target.map_or("standard output".to_string(), |path| path.display().to_string());
     let failed = |e: std::io::Error| Failure::harness_error(format!("failed to write {name}: {e}"));
-    let out: Box<dyn Write> = match target {
-        Some(path) => Box::new(File::create(path).map_err(failed)?),
-        None if std::io::stdout().is_terminal() => Box::new(Terminal),
-        None => Box::new(std::io::stdout()),
-    };
-    let mut writer = Writer::new(BufWriter::new(out), args.to);
-    let mut written = Ok(());
-    for event in reader {
-        let event = event.map_err(|e| malformed_file_error(&args.path, &e))?;
-        written = writer.write(&event);
-        if written.is_err() {
-            break;
+    let mut malformed = None;
+    let convert = |out: &mut dyn Write| {
+        let mut writer = Writer::new(BufWriter::new(out), args.to);
+        for event in reader {
+            let event = event.map_err(|error| {
+                malformed = Some(malformed_file_error(&args.path, &error));
+                std::io::ErrorKind::InvalidData
+            });
+            writer.write(&event?)?;
         }
+        writer.finish()?.flush()
+    };
+    let written = match target {
+        Some(path) => splitbrain_runner::run_store::write_output_with(path, |file| convert(file)),
+        None if std::io::stdout().is_terminal() => convert(&mut Terminal),
+        None => convert(&mut std::io::stdout()),
+    };
+    if let Some(failure) = malformed {
+        return Err(failure);
     }
-    match written.and_then(|()| writer.finish()?.flush()) {
+    match written {
         // A closed pipe is not an error, because a reader such as `head` may exit early.
         Err(e) if e.kind() != std::io::ErrorKind::BrokenPipe => Err(failed(e)),
         _ => Ok(ExitCode::SUCCESS),

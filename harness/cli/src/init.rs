@@ -345,7 +345,7 @@ fn file_of(discovery: &Discovery, main: &Path) -> PathBuf {
 
 /// Prints the plan if it cannot be written, so that it is not lost.
 fn write(file: &Path, text: &str) -> Result<(), Failure> {
-    std::fs::write(file, text).or_else(|error| {
+    splitbrain_runner::run_store::write_output(file, text).or_else(|error| {
         print(text)?;
         Err(Failure::harness_error(format!(
             "failed to write {}: {error}",

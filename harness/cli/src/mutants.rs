@@ -134,8 +134,11 @@ fn print_result(rows: &[Row], args: &MutantsArgs) -> Result<bool, Failure> {
             search: values(&row.search),
             random: row.random.as_ref().map_or(Vec::new(), values),
         });
-        std::fs::write(path, mutants_page(plotted.collect(), &format!("The {conclusion}.")))
-            .map_err(|e| Failure::harness_error(format!("failed to write {}: {e}", path.display())))?;
+        splitbrain_runner::run_store::write_output(
+            path,
+            &mutants_page(plotted.collect(), &format!("The {conclusion}.")),
+        )
+        .map_err(|e| Failure::harness_error(format!("failed to write {}: {e}", path.display())))?;
     }
     Ok(caught == all)
 }

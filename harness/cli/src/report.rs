@@ -27,7 +27,7 @@ pub fn write_report(args: &ReportArgs) -> Result<ExitCode, Failure> {
     };
     match args.model {
         Some(model) => foreign::write_model_report(&args.path, model, args.memory, &target)?,
-        None => std::fs::write(&target, page(args)?)
+        None => run_store::write_output(&target, &page(args)?)
             .map_err(|e| Failure::harness_error(format!("failed to write {file}: {e}", file = target.display())))?,
     }
     print(&format!("{}\n", target.display()))?;

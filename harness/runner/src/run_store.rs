@@ -122,17 +122,8 @@ impl RunDir {
     /// Atomically writes a file in the folder of the run.
     pub fn write(&self, name: &str, content: &str) -> Result<(), String> {
         let target = self.file_path(name);
-        let draft = self.file_path(&format!(".{name}.draft"));
-        let write = || -> std::io::Result<()> {
-            let mut file = File::create(&draft)?;
-            file.write_all(content.as_bytes())?;
-            file.sync_data()?;
-            fs::rename(&draft, &target)
-        };
-        write().map_err(|e| {
-            let _ = fs::remove_file(&draft);
-            format!("failed to write {file}: {e}", file = target.display())
-        })
+        let written = replace(&target, 0o666, |file| file.write_all(content.as_bytes()));
+        written.map_err(|e| format!("failed to write {file}: {e}", file = target.display()))
     }
 
     /// Compresses the history, compares the compressed file with the original, and then deletes the original.
@@ -172,13 +163,44 @@ impl RunDir {
     }
 }
 
-/// Writes a file that only its owner can read, like the folder of a run. An old file is removed first, because it would
-/// keep its mode and its readers.
+/// Writes a new file with `mode` beside `path`, and then renames it. After an error, the old file is unchanged.
+pub fn replace(path: &Path, mode: u32, write: impl FnOnce(&mut File) -> std::io::Result<()>) -> std::io::Result<()> {
+    let name = path.file_name().unwrap_or_default().display();
+    let draft = path.with_file_name(format!(".{name}.draft"));
+    let _ = fs::remove_file(&draft);
+    let mut file = File::options().write(true).create_new(true).mode(mode).open(&draft)?;
+    let written = write(&mut file).and_then(|()| file.sync_data());
+    (written.and_then(|()| fs::rename(&draft, path))).inspect_err(|_| drop(fs::remove_file(&draft)))
+}
+
+/// Writes a file that only its owner can read, like the folder of a run.
 #[doc(hidden)]
 pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> std::io::Result<()> {
-    let _ = fs::remove_file(path);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(content.as_ref())
+    replace(path, 0o600, |file| file.write_all(content.as_ref()))
+}
+
+/// Writes a file that the user has named. An old file keeps its mode and its links, and after an error its content.
+pub fn write_output_with(path: &Path, write: impl FnOnce(&mut File) -> std::io::Result<()>) -> std::io::Result<()> {
+    let Ok(old) = path.metadata() else {
+        return replace(path, 0o666, write);
+    };
+    // Such a name stands for a descriptor of the caller.
+    let is_descriptor = ["/dev/stdout", "/dev/fd", "/proc"]
+        .iter()
+        .any(|start| path.starts_with(start));
+    if is_descriptor || !old.is_file() {
+        return write(&mut File::create(path)?);
+    }
+    // A rename would also replace a file that is read-only.
+    File::options().write(true).open(path)?;
+    replace(&path.canonicalize()?, 0o600, |draft| {
+        draft.set_permissions(old.permissions()).and_then(|()| write(draft))
+    })
+}
+
+/// Like [`write_output_with`], for a text.
+pub fn write_output(path: &Path, content: &str) -> std::io::Result<()> {
+    write_output_with(path, |file| file.write_all(content.as_bytes()))
 }
 
 /// Returns the folders that `mkdir -p` would have to create for `path`. The deepest folder is first.
@@ -355,6 +377,20 @@ mod tests {
             "19700101T000000.045Z"
         );
         assert_eq!(format_timestamp(UNIX_EPOCH - Duration::from_secs(1)), at(0));
+    }
+
+    #[test]
+    fn an_output_keeps_its_link_and_after_an_error_its_content() {
+        let dir = tempfile::tempdir().unwrap();
+        let [path, link] = ["file", "link"].map(|name| dir.path().join(name));
+        write_output(&path, "older").unwrap();
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        let fill_disk = |file: &mut File| file.write_all(b"ne").and(Err(std::io::ErrorKind::StorageFull.into()));
+        assert!(write_output_with(&link, fill_disk).is_err());
+        assert_eq!(fs::read_to_string(&path).unwrap(), "older");
+        write_output(&link, "new").unwrap();
+        assert_eq!(fs::read_to_string(&path).unwrap(), "new");
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 2);
     }
 
     #[test]

@@ -46,6 +46,6 @@ impl LinearizationPage<'_> {
             call: &call,
         });
         let failed = |e| Failure::usage_error(format!("failed to write {}: {e}", target.display()));
-        std::fs::write(target, html).map_err(failed)
+        splitbrain_runner::run_store::write_output(target, &html).map_err(failed)
     }
 }

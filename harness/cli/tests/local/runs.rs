@@ -353,6 +353,25 @@ fn run_needs_no_root() {
     nothing_is_left(bench.dir.path());
 }
 
+fn full_disk_leaves_the_old_report() {
+    let bench = Bench::new();
+    bench.run("run --env sim --seed 1").exits(0);
+    let script = "mkdir disk && mount -t tmpfs -o size=64k tmpfs disk && echo older >disk/page.html && \
+                  ! \"$0\" report store/raft/latest --output disk/page.html && ls -A disk && cat disk/page.html";
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "sh", "-c", script, PROGRAM]);
+    let ran = Ran::of(command.current_dir(&bench.dir).output().unwrap()).exits(0);
+    assert!(ran.err.contains("No space left"), "{}", ran.err);
+    assert_eq!(ran.out, "page.html\nolder\n");
+}
+
+fn run_fits_into_a_gigabyte_of_address_space() {
+    let (bench, mut shell) = (Bench::new(), std::process::Command::new("sh"));
+    let script = "ulimit -v 1000000 && exec \"$0\" run --env local --faults none --time-limit 1s";
+    shell.args(["-c", script, PROGRAM]).current_dir(&bench.dir);
+    Ran::of(shell.output().unwrap()).exits(0);
+}
+
 fn full_disk_fails_the_run_with_a_clear_error() {
     let bench = Bench::new();
     let store = bench.store();
@@ -482,6 +501,8 @@ pub fn trials() -> Vec<Trial> {
         violation_is_reported_at_once_and_ends_the_run,
         run_needs_no_root,
         full_disk_fails_the_run_with_a_clear_error,
+        full_disk_leaves_the_old_report,
+        run_fits_into_a_gigabyte_of_address_space,
         json_output_is_one_object_without_progress,
     )
 }

@@ -20,7 +20,7 @@ pub type MutantBaselineEntry = (String, MutantSearchResults);
 /// Writes a baseline file.
 pub fn write_mutant_baseline(path: &Path, entries: &[MutantBaselineEntry]) -> Result<(), Error> {
     let line = |entry| serde_json::to_string(entry).expect("serialization to JSON cannot fail") + "\n";
-    std::fs::write(path, String::from_iter(entries.iter().map(line)))
+    splitbrain_runner::run_store::write_output(path, &entries.iter().map(line).collect::<String>())
         .map_err(|e| Error::harness_error(format!("failed to write {}: {e}", path.display())))
 }
 
