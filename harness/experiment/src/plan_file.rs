@@ -13,6 +13,7 @@ pub use crate::plans::written_plan::{MISSING_KINDS, WrittenPlan};
 use crate::plans::{compose_plan, definition_file, machine_plan, named_plans, project_folder, run_mounts, uploads};
 use splitbrain_core::deploy::Deploy;
 use splitbrain_core::model::{self, Model};
+use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Holds, Nanos, Plan};
 use splitbrain_systems::versions;
 use std::path::Path;
@@ -70,10 +71,7 @@ pub fn complete_model(plan: &Plan) -> Result<Model, Error> {
     });
     validate_plan(&plan).map_err(Error::usage_error)?;
     splitbrain_systems::custom::complete_clients(&mut plan);
-    plan.unmask(|name| {
-        let missing = |_| format!("the plan does not contain the secret {name}: set the environment variable {name}");
-        std::env::var(name).map_err(missing).map_err(Error::usage_error)
-    })?;
+    (plan.unmask(|name| std::env::var(name).ok())).map_err(Error::usage_error)?;
     // A stored plan is read from another folder.
     let absolute = |file: String| std::path::absolute(expand_home(&file)).map_or(file, |it| it.display().to_string());
     plan.edit_ssh(|ssh| ssh.inventory = ssh.inventory.take().map(absolute));
@@ -181,6 +179,17 @@ pub(crate) fn command_of_run(plan: &Model, seed: u64, run: Option<&Path>) -> Str
     }
     words.push(format!("--seed {seed}"));
     words.join(" ")
+}
+
+/// Masks the secrets in the words of a command line, and quotes them again.
+pub(crate) fn masked_command(command: &str, secrets: &PlanSecrets) -> String {
+    let words = shlex::split(command).unwrap_or_default();
+    let masked: Vec<String> = words.iter().map(|word| secrets.mask(word)).collect();
+    if masked == words {
+        return secrets.mask(command);
+    }
+    let quoted: Vec<String> = masked.iter().map(|word| shell_quote(word)).collect();
+    quoted.join(" ")
 }
 
 /// Quotes a word for a shell if necessary.

@@ -12,6 +12,20 @@ const SHOWN_CHARACTERS: usize = 60;
 #[derive(Default)]
 pub(super) struct Command(FaultCommands);
 
+/// Returns the first words of a line. A part of a password could not be masked, so no word and no quotation is cut.
+fn start_of(line: &str) -> &str {
+    let ends = line.match_indices(' ').map(|(at, _)| at).chain([line.len()]);
+    let is_whole = |start: &&str| {
+        ['\'', '"']
+            .iter()
+            .all(|quote| start.matches(*quote).count().is_multiple_of(2))
+    };
+    let mut starts = ends.map(|end| &line[..end]).filter(is_whole);
+    let first = starts.next().unwrap_or(line);
+    let fitting = starts.take_while(|start| start.chars().count() <= SHOWN_CHARACTERS);
+    fitting.last().unwrap_or(first)
+}
+
 impl Fault for Command {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
         vec![FaultScope {
@@ -37,7 +51,7 @@ impl Fault for Command {
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
         let line = self.0.inject.trim().lines().next().unwrap_or_default();
-        let what = format!("command on {}: {line:.SHOWN_CHARACTERS$}", strike.names());
+        let what = format!("command on {}: {}", strike.names(), start_of(line));
         Some(impair(what, &strike, Impairment::Command(self.0.clone())))
     }
 

@@ -36,6 +36,7 @@ mod requests;
 mod revoke;
 mod schemas;
 mod scorecard;
+mod secrets;
 mod servers;
 mod shape_scorecards;
 mod shapes;

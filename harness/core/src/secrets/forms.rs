@@ -3,6 +3,8 @@
 //! Encoders disagree about the characters that they escape: one writes `/` as `%2F`, one as `%2f`, one as `\/`, and one
 //! leaves it. Each character is therefore matched by itself, as it is or as one of its escapes. Base64 and hexadecimal
 //! change all characters, so they are further texts to look for.
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use std::collections::BTreeMap;
 
 /// An escape can be escaped again, as in JSON inside of a form.
@@ -14,21 +16,18 @@ const SYNTAX: &str = "\\%&#;{}+ ";
 pub(super) fn encodings(secret: &[u8]) -> Vec<String> {
     let hex = String::from_iter(secret.iter().map(|byte| format!("{byte:02x}")));
     let mut all = vec![hex.to_ascii_uppercase(), hex];
-    for skipped in [0, 2, 4] {
-        let text = base64(secret, skipped);
+    for preceding in 0..3 {
+        let text = base64(secret, preceding);
         all.extend([text.replace('+', "-").replace('/', "_"), text]);
     }
     all
 }
 
-/// Returns the digits that depend only on `secret`, if its first bits share a digit with the text before it. In basic
-/// authentication, for example, a user name of any length precedes the password.
-fn base64(secret: &[u8], skipped_bits: usize) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let bits = (secret.iter()).flat_map(|byte| (0..8).rev().map(move |bit| usize::from(byte >> bit & 1)));
-    let digit = |bits: &[usize]| char::from(DIGITS[bits.iter().fold(0, |value, bit| value * 2 + bit)]);
-    let bits = Vec::from_iter(bits.skip(skipped_bits));
-    bits.chunks_exact(6).map(digit).collect()
+/// Returns the digits that depend only on `secret`, if other bytes precede it. In basic authentication, for example, a
+/// user name of any length precedes the password.
+fn base64(secret: &[u8], preceding: usize) -> String {
+    let bytes = [&[0; 2][..preceding], secret].concat();
+    STANDARD_NO_PAD.encode(&bytes)[(preceding * 8).div_ceil(6)..bytes.len() * 8 / 6].to_string()
 }
 
 /// Returns the escapes of a character in URLs, JSON, SQL, HTML and the strings of programming languages.
@@ -71,23 +70,24 @@ fn escapes_of(letter: char) -> Vec<String> {
 /// Texts to look for, with the escapes of their characters.
 #[derive(Clone, Default)]
 pub(super) struct Forms {
-    texts: Vec<String>,
+    /// Each text with its replacement.
+    texts: BTreeMap<String, String>,
     /// No encoder escapes the letters and digits of ASCII, so they have no entry.
     escapes: BTreeMap<char, Vec<String>>,
 }
 
 /// What stands at the start of some bytes.
 #[derive(Default)]
-pub(super) struct Match {
-    /// Length of the longest secret.
-    pub length: Option<usize>,
+pub(super) struct Match<'a> {
+    /// The length and the replacement of the longest secret.
+    pub secret: Option<(usize, &'a str)>,
     /// Whether the bytes end inside of what can be a secret.
     pub needs_more: bool,
 }
 
 impl Forms {
-    pub fn new(texts: Vec<String>) -> Forms {
-        let letters = texts.iter().flat_map(|text| text.chars()).chain(SYNTAX.chars());
+    pub fn new(texts: BTreeMap<String, String>) -> Forms {
+        let letters = texts.keys().flat_map(|text| text.chars()).chain(SYNTAX.chars());
         let mut escapes = BTreeMap::new();
         for letter in letters.filter(|letter| !letter.is_ascii_alphanumeric()) {
             escapes.entry(letter).or_insert_with(|| escapes_of(letter));
@@ -99,16 +99,17 @@ impl Forms {
         self.texts.is_empty()
     }
 
-    pub fn at_start(&self, bytes: &[u8]) -> Match {
+    pub fn at_start(&self, bytes: &[u8]) -> Match<'_> {
         let mut reader = Reader {
             escapes: &self.escapes,
             bytes,
             needs_more: false,
         };
-        let texts = self.texts.iter().filter(|text| can_begin(text, bytes.first()));
-        let length = texts.flat_map(|text| reader.ends(text, 0, LAYERS)).max();
+        let texts = self.texts.iter().filter(|(text, _)| can_begin(text, bytes.first()));
+        let found = texts.filter_map(|(text, mask)| Some((reader.ends(text, 0, LAYERS).pop()?, mask.as_str())));
+        let secret = found.max();
         let needs_more = reader.needs_more;
-        Match { length, needs_more }
+        Match { secret, needs_more }
     }
 }
 

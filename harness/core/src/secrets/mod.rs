@@ -1,16 +1,20 @@
 //! Masks the secrets of a plan in stored files.
 //!
-//! A *secret* is the value of an environment variable with a name such as `DB_PASSWORD`, in the section `[deploy]`.
-//! Stored plans contain [`SECRET_PLACEHOLDER`] instead of the value. Logs and histories contain [`SECRET_PLACEHOLDER`]
-//! where a program printed or sent the value, also in one of the usual encodings.
+//! A *secret* is the value of an environment variable with a name such as `DB_PASSWORD`, or a credential of a URL or a
+//! connection string in any key. Stored plans contain a placeholder instead of the value ([`PlanSecrets`]). Logs and
+//! histories contain [`SECRET_PLACEHOLDER`] where a program printed or sent the value, also in one of the usual
+//! encodings.
 //!
-//! Caveats: a compressed value is not recognised, nor is base64 across a line break. Values with fewer than four bytes
-//! are masked only in plans, because such short strings also occur in ordinary output.
+//! Caveats: a compressed value is not recognised, nor is base64 across a line break. Variables with fewer than four
+//! bytes are masked only in plans, because such short strings also occur in ordinary output.
+mod credentials;
 mod forms;
+mod plans;
 
 use crate::Plan;
 use forms::Forms;
-use std::collections::BTreeSet;
+pub use plans::{PlanSecrets, masked_plan, unmasked_plan};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Text that replaces a secret.
 pub const SECRET_PLACEHOLDER: &str = "<secret>";
@@ -36,17 +40,10 @@ pub fn is_secret_name(name: &str) -> bool {
         && !ends_with(&["FENCING_TOKEN", "ELECTION_KEY", "LEADER_KEY", "LEASE_KEY", "LOCK_KEY"]))
 }
 
-/// Returns the names and values of the secrets in a plan.
+/// Returns the names and values of the secret variables in a plan.
 pub fn plan_secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut String)> {
     let variables = plan.deploy.programs_mut().flat_map(|(_, program)| &mut program.env);
     (variables.chain(&mut plan.compose.env)).filter(|(name, _)| is_secret_name(name))
-}
-
-/// Returns a copy of the plan in which all secrets are masked.
-pub fn masked_plan(plan: &Plan) -> Plan {
-    let mut masked = plan.clone();
-    plan_secrets_mut(&mut masked).for_each(|(_, value)| *value = SECRET_PLACEHOLDER.to_string());
-    masked
 }
 
 /// Secret values that must be masked in the output of programs.
@@ -56,12 +53,23 @@ pub struct Secrets(Forms);
 impl Secrets {
     /// Collects the secrets of a plan.
     pub fn from_plan(plan: &Plan) -> Secrets {
-        Secrets::new(plan_secrets_mut(&mut plan.clone()).map(|(_, value)| value.clone()))
+        let found = PlanSecrets::of(plan);
+        let mut texts = Secrets::texts_of(found.declared.into_iter().chain(found.distinct));
+        for (before, credential, after) in found.common {
+            let mask = format!("{before}{SECRET_PLACEHOLDER}{after}");
+            texts.insert(format!("{before}{credential}{after}"), mask);
+        }
+        Secrets(Forms::new(texts))
     }
 
     /// Creates a set of secrets. Each line of a secret is masked separately. Escaped forms, base64 and hexadecimal are
     /// masked too.
     pub fn new(secrets: impl IntoIterator<Item = String>) -> Secrets {
+        Secrets(Forms::new(Secrets::texts_of(secrets)))
+    }
+
+    /// Returns each text that stands for one of the secrets, with its replacement.
+    fn texts_of(secrets: impl IntoIterator<Item = String>) -> BTreeMap<String, String> {
         let is_distinct = |text: &&str| text.len() >= MIN_BYTES && !["true", "false"].contains(text);
         let mut texts = BTreeSet::new();
         for secret in secrets {
@@ -76,7 +84,8 @@ impl Secrets {
         if texts.iter().any(|text| SECRET_PLACEHOLDER.contains(text.as_str())) {
             texts.insert(SECRET_PLACEHOLDER.into());
         }
-        Secrets(Forms::new(Vec::from_iter(texts)))
+        let masks = texts.into_iter().map(|text| (text, SECRET_PLACEHOLDER.to_string()));
+        masks.collect()
     }
 
     /// Returns a copy of `text` with all secrets masked.
@@ -104,13 +113,13 @@ impl Secrets {
         while let Some(first) = rest.first() {
             let found = self.0.at_start(rest);
             let is_cut = found.needs_more && rest.len() >= MIN_CUT_BYTES;
-            let length = if is_cut { Some(rest.len()) } else { found.length };
-            match length {
+            let secret = is_cut.then_some((rest.len(), SECRET_PLACEHOLDER)).or(found.secret);
+            match secret {
                 _ if found.needs_more && !is_complete => break,
-                Some(_) => masked.extend_from_slice(SECRET_PLACEHOLDER.as_bytes()),
+                Some((_, mask)) => masked.extend_from_slice(mask.as_bytes()),
                 None => masked.push(*first),
             }
-            rest = &rest[length.unwrap_or(1)..];
+            rest = &rest[secret.map_or(1, |(length, _)| length)..];
         }
         (masked, rest)
     }

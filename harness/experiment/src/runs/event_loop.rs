@@ -21,7 +21,7 @@ pub fn create_history_header(plan: &Model, seed: u64, system: &dyn System) -> Ty
         plan: masked.released().clone(),
         hosts: system.hosts_for(plan),
         promises: promises_of_model(system, plan, &Default::default()),
-        belief_source: system.belief_source_for(plan),
+        belief_source: system.belief_source_for(&masked),
         versions: Default::default(),
     };
     TypedHeader::new(header, masked)

@@ -21,7 +21,7 @@ use splitbrain_core::event::{Body, Event, Kind};
 use splitbrain_core::history::Header;
 use splitbrain_core::model::{Model, Placement, TypedEvent, TypedHeader};
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::secrets::Secrets;
+use splitbrain_core::secrets::{PlanSecrets, Secrets};
 use splitbrain_core::{FaultBypass, Generator, Plan, World};
 use splitbrain_elections::Judge;
 use splitbrain_nemesis::Nemesis;
@@ -272,7 +272,7 @@ impl Experiment<'_> {
             (self.reports_progress || self.reports_waits) && self.resolved.plan.placement != Placement::Simulator;
         let on_wait = reports_waits.then_some(&report as _);
         let (run, log) = debug_log::capture(debug_log::LONG_WAIT, on_wait, || self.record(folder, is_finished));
-        let run = run?;
+        let run = run.map_err(|error| Error::new(error.kind(), secrets.mask(error.message())))?;
         if run.failure().is_some() || !run.file_errors.is_empty() {
             // The run has a failure to report already, and a full disk would only repeat it.
             let _ = folder.dir.write(debug_log::FILE, &secrets.mask(&log));
@@ -320,7 +320,8 @@ impl Experiment<'_> {
             },
         };
         let ended = recording.record(world, &mut nemesis, recorder);
-        let ended = match (ended, write_schedule(dir, &header, nemesis.into_script())) {
+        let script = PlanSecrets::of(&plan).mask_all(&nemesis.into_script());
+        let ended = match (ended, write_schedule(dir, &header, script)) {
             (RunOutcome::Failed(why), _) | (_, Err(why)) => RunOutcome::Failed(why),
             (ended, Ok(())) => ended,
         };
@@ -440,7 +441,8 @@ impl Recording<'_> {
             false => reason.borrow().clone(),
             true => Some("interrupted".to_string()),
         };
-        let sink = &mut |event| sink(&event);
+        let secrets = PlanSecrets::of(plan);
+        let sink = &mut |event| sink(&secrets.mask_event(&event));
         let faults: &mut dyn Generator = match self.orders {
             Some(orders) => &mut Steered::new(nemesis, orders),
             None => {

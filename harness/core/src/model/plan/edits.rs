@@ -1,7 +1,7 @@
 //! Changes a model. Afterwards, it equals what its released plan decodes to.
 use super::{Compose, Deploy, LeaderShape, Model, Placement, Speed, Ssh, Subject};
 use crate::Plan;
-use crate::secrets::{SECRET_PLACEHOLDER, is_secret_name, plan_secrets_mut};
+use crate::secrets::{masked_plan, unmasked_plan};
 
 impl Model {
     /// Changes the fields that the model shares with the released plan.
@@ -65,26 +65,21 @@ impl Model {
 
     /// Returns a copy in which all secrets are masked.
     pub fn masked(&self) -> Model {
-        let mut masked = self.clone();
-        masked
-            .secrets_mut()
-            .for_each(|(_, value)| *value = SECRET_PLACEHOLDER.into());
-        masked
+        match masked_plan(&self.released) {
+            masked if masked == self.released => self.clone(),
+            masked => Model::of(&masked),
+        }
     }
 
     /// Replaces each masked secret with the value of its name.
-    pub fn unmask<E>(&mut self, value_of: impl Fn(&str) -> Result<String, E>) -> Result<(), E> {
-        for (name, value) in self.secrets_mut().filter(|(_, value)| *value == SECRET_PLACEHOLDER) {
-            *value = value_of(name)?;
+    ///
+    /// # Errors
+    /// See [`unmasked_plan`].
+    pub fn unmask(&mut self, value_of: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+        if let Some(plan) = unmasked_plan(&self.released, value_of)? {
+            *self = Model::decode(&plan)?;
         }
         Ok(())
-    }
-
-    /// Returns the secrets of both forms.
-    fn secrets_mut(&mut self) -> impl Iterator<Item = (&String, &mut String)> {
-        let variables = self.deploy.programs_mut().flat_map(|program| &mut program.env);
-        let own = (variables.chain(&mut self.compose.env)).filter(|(name, _)| is_secret_name(name));
-        own.chain(plan_secrets_mut(&mut self.released))
     }
 
     fn derive(&mut self) {
@@ -112,7 +107,7 @@ mod tests {
             |plan| plan.edit_deploy(|it| it.candidate.env = [("PASSWORD".into(), "a".into())].into()),
             |plan| plan.edit_compose(|it| it.env = [("TOKEN".into(), "b".into())].into()),
             |plan| *plan = plan.masked(),
-            |plan| plan.unmask(|name| Ok::<_, ()>(name.into())).unwrap(),
+            |plan| plan.unmask(|name| Some(name.into())).unwrap(),
         ];
         let mut plan = Model::new("candidate", Environment::Local);
         for (number, change) in changes.into_iter().enumerate() {

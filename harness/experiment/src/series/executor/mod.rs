@@ -42,7 +42,8 @@ use child::ChildRun;
 use scheduler::{Queue, Room, schedule};
 use scratch::TempStore;
 use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{Environment, Plan, Validity, secrets};
+use splitbrain_core::secrets::PlanSecrets;
+use splitbrain_core::{Environment, Plan, Validity};
 use splitbrain_host::load::{MachineUsage, is_crowded};
 use splitbrain_runner::run_store::RunDir;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -274,6 +275,8 @@ impl<'a> RunExecutor<'a> {
         let mut run = match analyze_stored_run(self.harness, &path, was_overloaded) {
             Ok(mut run) => {
                 run.observation.failure = failure;
+                // Further plans are made of these faults, and the stored ones lack their secrets.
+                run.observation.script = PlanSecrets::of(plan).unmask_all(run.observation.script);
                 run
             }
             Err(error) => FinishedRun::failed(failure.unwrap_or_else(|| error.message().to_string())),
@@ -294,9 +297,9 @@ impl<'a> RunExecutor<'a> {
     /// Like [`RunExecutor::run_in_thread`], but executes `splitbrain run`. Fails if the process cannot start.
     fn run_in_child(&self, plan: &Plan, folder: &TempStore, stop: &Cancellation) -> anyhow::Result<Option<Error>> {
         let [file, stdout, stderr] = ["plan.toml", "result.json", "errors"].map(|name| folder.path().join(name));
-        std::fs::write(&file, plan_file::to_toml(&secrets::masked_plan(plan)))?;
-        let owned = |(name, value): (&String, &mut String)| (name.clone(), value.clone());
-        let variables = Vec::from_iter(secrets::plan_secrets_mut(&mut plan.clone()).map(owned));
+        let secrets = PlanSecrets::of(plan);
+        std::fs::write(&file, plan_file::to_toml(&secrets.mask_plan(plan)))?;
+        let variables = secrets.variables().into_iter().collect();
         let child = ChildRun {
             arguments: vec!["run".to_string(), file.display().to_string()],
             variables,

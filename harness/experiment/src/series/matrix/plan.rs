@@ -14,6 +14,7 @@ use crate::series::executor::admission::{CpuDemand, cpu_demand};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
+use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Nanos, Plan, secrets};
 use splitbrain_systems::System;
 use std::path::{Path, PathBuf};
@@ -87,6 +88,9 @@ pub struct PlannedCell {
     /// Plan without the seed, if the run needs entries that a program has added to the registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<Box<Plan>>,
+    /// What `args` and `plan` lack. A stored matrix reads it from the environment.
+    #[serde(skip)]
+    pub secrets: PlanSecrets,
 }
 
 /// Opens a file in the folder of a matrix. The folder may come from another machine and is not trusted, so symbolic
@@ -217,7 +221,9 @@ pub fn create_plan(registry: &Registry, args: &MatrixOptions) -> Result<MatrixPl
         cell.id = format!("{:03}-{}", number + 1, cell.id);
     }
     Ok(MatrixPlan {
-        command: args.command.clone(),
+        command: (cells.iter()).fold(args.command.clone(), |command, cell| {
+            plan_file::masked_command(&command, &cell.secrets)
+        }),
         seed,
         working_dir: std::env::current_dir()
             .map_err(|e| Error::harness_error(format!("failed to find the current folder: {e}")))?,
@@ -344,18 +350,20 @@ fn template(
     let limit = args
         .cell_limit
         .map_or_else(|| Nanos::secs(OVERHEAD_SECS).0 + 2 * plan.time_limit.0, |limit| limit.0);
+    let secrets = PlanSecrets::of(&plan);
     let cell = PlannedCell {
         id,
         system: variant.map_or(name.to_string(), |variant| format!("{name} {}", variant.label)),
         faults: faults.to_string(),
         workload: workload.name().to_string(),
         seed,
-        args: words,
+        args: words.iter().map(|word| secrets.mask(word)).collect(),
         time_limit_secs: limit.div_ceil(1_000_000_000),
         cpu_demand: cpu_demand(&plan, system),
         max_delay_ms: header.map_or(0, |header| header.max_scheduling_delay().0 / 1_000_000),
         skip_reason: left_out,
         plan: registry.has_additions().then(|| stored_plan(plan)).transpose()?,
+        secrets,
     };
     Ok(Template { cell, seed_at })
 }

@@ -71,7 +71,7 @@ impl<'a> Cells<'a> {
             Some(plan) => {
                 let plan = Plan {
                     seed: Some(cell.seed),
-                    ..Plan::clone(plan)
+                    ..cell.secrets.unmask_all(Plan::clone(plan))
                 };
                 self.run_in_thread(&plan, store, stdout, limit)?
             }
@@ -80,7 +80,7 @@ impl<'a> Cells<'a> {
                 let working_dir = Some(self.plan.working_dir.as_path()).filter(|folder| folder.is_dir());
                 let child = ChildRun {
                     arguments: cell.args.clone(),
-                    variables: Vec::new(),
+                    variables: cell.secrets.variables().into_iter().collect(),
                     working_dir: working_dir.unwrap_or(Path::new(".")),
                     store,
                     stdout,

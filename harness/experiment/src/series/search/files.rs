@@ -7,6 +7,7 @@ use crate::error::Error;
 use crate::harness::shard::Shard;
 use crate::plan_file;
 use splitbrain_core::model::Model;
+use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{FaultKind, Plan, seed};
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_search::Corpus;
@@ -21,6 +22,8 @@ pub struct CorpusFiles {
     /// are only read.
     earlier_prefix: String,
     shard: Option<Shard>,
+    /// The commands of a fault can have secrets.
+    secrets: PlanSecrets,
 }
 
 impl CorpusFiles {
@@ -41,6 +44,7 @@ impl CorpusFiles {
             prefix,
             earlier_prefix: prefix_of(&settings),
             shard,
+            secrets: PlanSecrets::of(plan),
         }
     }
 
@@ -62,7 +66,7 @@ impl CorpusFiles {
                 )
             };
             match read {
-                Ok(other) => corpus.merge(other),
+                Ok(other) => corpus.merge(self.secrets.unmask_all(other)),
                 // A file on a network file system can be unreadable while it is replaced. The next exchange reads it.
                 Err(_) if self.shard.is_some() => {}
                 Err(e) => return Err(Error::usage_error(invalid(e))),
@@ -79,7 +83,7 @@ impl CorpusFiles {
             &self
                 .folder
                 .join(format!("{}{}json", self.prefix, shard.unwrap_or_default())),
-            corpus,
+            &self.secrets.mask_all(corpus),
         )?;
         self.shard.map_or(Ok(()), |_| self.read_into(corpus))
     }

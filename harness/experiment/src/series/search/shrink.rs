@@ -8,6 +8,7 @@ use crate::runs::run;
 use crate::series::executor::scratch::TempStore;
 use crate::series::executor::{FreshRuns, RunExecutor, Tally, analyze_stored_run};
 use serde::{Deserialize, Serialize};
+use splitbrain_core::secrets::{self, PlanSecrets};
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_runner::run_store::RunDir;
@@ -107,7 +108,11 @@ impl Harness {
         };
         let mut original = stored.map(Path::to_path_buf);
         let mut observation = match stored.filter(|dir| dir.join(run::SCHEDULE_FILE).exists()) {
-            Some(dir) => Some(analyze_stored_run(self, dir, false)?.observation),
+            Some(dir) => {
+                let mut stored = analyze_stored_run(self, dir, false)?.observation;
+                stored.script = PlanSecrets::of(&plan).unmask_all(stored.script);
+                Some(stored)
+            }
             None => None,
         };
         let tries = if plan.environment == Environment::Sim {
@@ -213,7 +218,7 @@ pub fn shrink_and_save(
     let anomaly = verdict.and_then(|verdict| verdict.anomalies.iter().find(|found| found.severity == kind.severity));
     let stored = Plan {
         deploy: example.history.header.plan.deploy.clone(),
-        ..minimal.plan.clone()
+        ..secrets::masked_plan(&minimal.plan)
     };
     let comment = format!(
         "# Minimal schedule for this anomaly: {kind}\n# Reproduction rate: {}\n",

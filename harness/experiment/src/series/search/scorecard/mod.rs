@@ -33,6 +33,7 @@ use crate::series::executor::FinishedRun;
 use rows::{Attempt, Charges};
 use sharing::Family;
 use splitbrain_core::model::Model;
+use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::causes::{CauseKind, Diagnosis};
 use splitbrain_report::scorecard::{Change, Row, Scorecard};
@@ -403,7 +404,8 @@ impl<'a> Card<'a> {
     pub fn record(&mut self, index: usize, plan: &Plan, run: &FinishedRun, setting: &Setting) -> bool {
         self.seconds = self.began.elapsed().as_secs_f64();
         let seed = plan.seed.unwrap_or(0);
-        let (command, names) = (&self.options.command, shell_quote(&self.names[&seed]));
+        let command = crate::plan_file::masked_command(&self.options.command, &PlanSecrets::of(plan));
+        let names = shell_quote(&self.names[&seed]);
         let mut attempt = match Attempt::of(
             plan,
             run,
