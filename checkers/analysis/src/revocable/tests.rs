@@ -88,7 +88,6 @@ fn choice(setting: &str, script: &str) -> String {
         contact: true,
         replicated: server == LockServer::Etcd,
         note: String::new(),
-        default_reads: None,
     };
     let mut steps = Vec::from_iter(script.split(';').map(|step| Vec::from_iter(step.split_whitespace())));
     let time = |words: &[&str]| Nanos::secs(words[0].parse().unwrap());

@@ -14,7 +14,6 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
             contact: first != "lost",
             replicated: first == "shared",
             note: "refused".into(),
-            default_reads: None,
         };
         return AddedEvent::Witness(report).into_body(host);
     }

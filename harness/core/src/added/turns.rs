@@ -42,7 +42,7 @@ pub struct InvariantKeys {
     /// Host that checks the invariant. Default: each database server for a query, and the first replica for a command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on: Option<String>,
-    /// Database of the query. Default: that of the account.
+    /// Database of the query. Default: that of the account, or else the only one with the tables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
 }

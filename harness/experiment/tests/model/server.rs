@@ -126,7 +126,6 @@ impl Server {
                         contact: true,
                         replicated: false,
                         note: String::new(),
-                        default_reads: None,
                     }));
                     self.reported = agenda.now;
                 }
