@@ -375,7 +375,6 @@ impl Witness {
     /// `source` is `None` without contact. An unchanged report is repeated only to confirm locks.
     fn report(&mut self, source: Option<&dyn Source>, note: &str) {
         let report = WitnessReport {
-            default_reads: None,
             server: self.server,
             contact: source.is_some(),
             replicated: source.is_some_and(|source| source.is_replicated()),
