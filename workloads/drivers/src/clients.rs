@@ -2,6 +2,9 @@
 //!
 //! Each address has writers and readers with connections of their own, so that a write that hangs delays no read.
 //!
+//! A write to the register replaces the evidence of a loss. Without a set, each writer therefore reads the register
+//! directly before it writes.
+//!
 //! Caveat: a kill of the host also ends its clients. Their operations of the last 50 ms are then not reported, and
 //! count as unknown.
 use crate::client::Client;
@@ -29,6 +32,8 @@ const BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKLOG: Duration = Duration::from_millis(10);
 /// Time after which a request of the runner is answered with "still running". The runner then repeats it.
 const PATIENCE: Duration = Duration::from_millis(1200);
+/// Time for which the reads of the register must be refused before a write goes without one.
+const REFUSAL_TIME: Duration = Duration::from_secs(2);
 const PROBES_PER_CLIENT: u64 = 50_000;
 
 /// A client that runs during the faults.
@@ -39,6 +44,8 @@ struct Worker {
     cycle: Vec<OperationKind>,
     /// Place of the worker among all workers of the run, from 0 to 1. It spreads their operations over time.
     share: f64,
+    /// Start of the current series of refused reads of a writer.
+    refused_since: Option<Instant>,
 }
 
 /// A client that reads the set and removes the data at the end.
@@ -104,6 +111,7 @@ impl Clients {
                         number,
                         cycle,
                         share,
+                        refused_since: None,
                     });
                 }
             }
@@ -227,47 +235,74 @@ async fn run_all(workers: Vec<Worker>, interval: Duration, recorder: Rc<Recorder
 }
 
 impl Worker {
+    /// Executes and records one operation. `value` is that of a write. Returns `true` on success.
+    async fn perform(&mut self, kind: OperationKind, mut value: u64, recorder: &Recorder) -> bool {
+        let request = match kind {
+            OperationKind::Add => Request::Add(value),
+            OperationKind::Peek => Request::Peek,
+            OperationKind::Set => Request::Set(value),
+            OperationKind::Get => Request::Get,
+        };
+        let begin = recorder.now();
+        let mut result = self.client.execute(request, self.client.timeout).await;
+        match (kind, result.as_deref()) {
+            (OperationKind::Get, Ok([read])) => value = *read,
+            (OperationKind::Get, Ok([_, _, ..])) => {
+                result = Err(Failure::NotDone("get returned several numbers".into()))
+            }
+            _ => {}
+        }
+        recorder.record(Completed {
+            client: self.number,
+            server: self.client.server,
+            kind,
+            value,
+            begin,
+            failure: result.as_ref().err(),
+        });
+        result.is_ok()
+    }
+
+    /// Reads the register that the next write replaces. Returns `true` if this write may follow.
+    ///
+    /// Some systems refuse to read a register that does not exist, so a write also follows a series of refusals.
+    /// A read that hangs is no refusal.
+    async fn read_before_write(&mut self, recorder: &Recorder) -> bool {
+        let started = Instant::now();
+        let has_read = self.perform(OperationKind::Get, 0, recorder).await;
+        if has_read || started.elapsed() > self.client.timeout / 2 {
+            self.refused_since = None;
+            return has_read;
+        }
+        self.refused_since.get_or_insert(started);
+        self.refused_since
+            .take_if(|since| since.elapsed() >= REFUSAL_TIME)
+            .is_some()
+    }
+
     async fn run(mut self, mut interval: Duration, recorder: Rc<Recorder>, is_stopping: Rc<Cell<bool>>) {
         if self.cycle == [OperationKind::Peek] {
             interval = interval.max(PEEK_INTERVAL);
         }
+        let has_only_register = self.cycle == [OperationKind::Set];
         let mut values = self.number * VALUES_PER_CLIENT + 1..(self.number + 1) * VALUES_PER_CLIENT;
         let mut due = Instant::now() + interval.min(BACKOFF).mul_f64(self.share);
-        for &kind in self.cycle.iter().cycle() {
+        for kind in self.cycle.clone().into_iter().cycle() {
             while due > Instant::now() && !is_stopping.get() {
                 sleep_until(due.min(Instant::now() + BACKOFF)).await;
             }
-            let value = if kind.is_write() { values.next() } else { Some(0) };
-            let Some(mut value) = value.filter(|_| !is_stopping.get()) else {
+            if is_stopping.get() || values.is_empty() {
                 return;
-            };
-            let request = match kind {
-                OperationKind::Add => Request::Add(value),
-                OperationKind::Peek => Request::Peek,
-                OperationKind::Set => Request::Set(value),
-                OperationKind::Get => Request::Get,
-            };
-            let (started, begin) = (Instant::now(), recorder.now());
-            let mut result = self.client.execute(request, self.client.timeout).await;
-            match (kind, result.as_deref()) {
-                (OperationKind::Get, Ok([read])) => value = *read,
-                (OperationKind::Get, Ok([_, _, ..])) => {
-                    result = Err(Failure::NotDone("get returned several numbers".into()))
-                }
-                _ => {}
             }
-            let (client, server, failure) = (self.number, self.client.server, result.as_ref().err());
-            recorder.record(Completed {
-                client,
-                server,
-                kind,
-                value,
-                begin,
-                failure,
-            });
-            due = match failure {
-                None => (due + interval).max(started.checked_sub(MAX_BACKLOG).unwrap_or(started)),
-                Some(_) => started + interval.max(BACKOFF),
+            let started = Instant::now();
+            let mut has_succeeded = false;
+            if !has_only_register || self.read_before_write(&recorder).await {
+                let value = if kind.is_write() { values.next() } else { None };
+                has_succeeded = self.perform(kind, value.unwrap_or(0), &recorder).await;
+            }
+            due = match has_succeeded {
+                true => (due + interval).max(started.checked_sub(MAX_BACKLOG).unwrap_or(started)),
+                false => started + interval.max(BACKOFF),
             };
         }
     }

@@ -9,8 +9,10 @@
 //! | `release` | remove the data of the run |
 //!
 //! The final phase repeats `scan` until all servers have every acknowledged write, or until their contents have
-//! stopped changing.
+//! stopped changing. Clients without a set instead go on until they have written and read their register.
 use splitbrain_analysis::clients::ClientLog;
+use splitbrain_core::clients::OperationKind;
+use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::{Model, Subject, TypedEvent};
 use splitbrain_core::{Body, ClientKind, Command, Kind, Name, Nanos, NextCommand, Op, RunView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +35,7 @@ struct Activity {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    Confirm,
     Stop,
     Scan,
     Remove,
@@ -52,6 +55,10 @@ pub(crate) struct Clients {
     /// End of the newest reported write. Silence counts up to this time, so that late reports depose no leader.
     reported: Nanos,
     next_request: BTreeMap<(Name, ClientKind), Nanos>,
+    /// Start of the recovery phase.
+    healed: Nanos,
+    /// Time from which the limits of the final requests count.
+    stopped: Nanos,
     stage: Stage,
     /// Hosts that have completed the request of the current stage.
     completed: BTreeSet<Name>,
@@ -71,7 +78,9 @@ impl Clients {
             servers: BTreeMap::new(),
             reported: Nanos::ZERO,
             next_request: BTreeMap::new(),
-            stage: Stage::Stop,
+            healed: Nanos::ZERO,
+            stopped: Nanos::ZERO,
+            stage: Stage::Confirm,
             completed: BTreeSet::new(),
             round: Nanos::ZERO,
         })
@@ -90,6 +99,12 @@ impl Clients {
             }
         }
         match (&event.body, event.kind, self.stage) {
+            (
+                Body::Phase {
+                    phase: RunPhase::Recovery,
+                },
+                ..,
+            ) => self.healed = event.time,
             (Body::Digest { host }, Kind::Ok, Stage::Stop)
             | (Body::Scan { host }, Kind::Ok, Stage::Scan)
             | (Body::Release { host }, Kind::Ok | Kind::Fail, Stage::Remove) => drop(self.completed.insert(*host)),
@@ -147,14 +162,31 @@ impl Clients {
                 && log.contents().all(|read| log.is_stable(read, self.recovery)))
     }
 
+    /// Returns `true` if a write to the register has followed the healing, and a read has followed this write.
+    fn has_used_register(&self) -> bool {
+        let writes = self.log.successes(OperationKind::Set);
+        let written = writes
+            .filter(|write| write.begin > self.healed)
+            .map(|write| write.end)
+            .min();
+        written.is_some_and(|written| self.log.successes(OperationKind::Get).any(|read| read.begin > written))
+    }
+
     /// Returns the next request of the final phase.
     pub(crate) fn next_at_end(&mut self, now: Nanos, view: &RunView) -> NextCommand {
-        let waited = now - view.phase_start;
+        if self.stage == Stage::Confirm {
+            if !self.uses_set && now < self.healed + self.recovery && !self.has_used_register() {
+                return NextCommand::Wait(now + TICK);
+            }
+            self.stage = Stage::Stop;
+            self.stopped = if self.uses_set { view.phase_start } else { now };
+        }
+        let waited = now - self.stopped;
         loop {
             let is_open = |host: &Name| view.ready_hosts.contains(host) && !self.completed.contains(host);
             let open = Vec::from_iter(self.log.hosts().filter(is_open));
             let (op, is_late) = match self.stage {
-                Stage::Stop => (Op::Digest, waited > SCAN_TIME),
+                Stage::Confirm | Stage::Stop => (Op::Digest, waited > SCAN_TIME),
                 Stage::Scan => (Op::Scan, waited > self.recovery + SCAN_TIME),
                 Stage::Remove => (Op::Release, false),
                 Stage::Done => return NextCommand::Done,
@@ -170,7 +202,7 @@ impl Clients {
             (self.stage, self.round) = match self.stage {
                 Stage::Stop if self.uses_set => (Stage::Scan, now),
                 Stage::Scan if !is_late && !self.has_settled(waited) => (Stage::Scan, now + SCAN_INTERVAL),
-                Stage::Stop | Stage::Scan => (Stage::Remove, now),
+                Stage::Confirm | Stage::Stop | Stage::Scan => (Stage::Remove, now),
                 Stage::Remove | Stage::Done => (Stage::Done, now),
             };
             if self.round > now {

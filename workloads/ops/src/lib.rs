@@ -130,6 +130,26 @@ impl Workload {
         self
     }
 
+    /// Sends the last operations of the source to a leader, one after the other.
+    fn close(&mut self, view: &RunView) -> NextCommand {
+        let lane = ClientKind::Register;
+        let mut leaders = view
+            .ready_hosts
+            .iter()
+            .copied()
+            .filter(|host| view.is_active_leader(*host));
+        let Some(host) = leaders.next().filter(|_| self.source.client_kinds().contains(&lane)) else {
+            return NextCommand::Done;
+        };
+        if !view.can_invoke(host, lane) {
+            return NextCommand::Wait(Nanos::MAX);
+        }
+        let op = self.source.closing_op();
+        op.map_or(NextCommand::Done, |op| {
+            NextCommand::Execute(Command::Invoke { host, lane, op })
+        })
+    }
+
     #[cold]
     fn find_active_clients(&mut self, now: Nanos, phase: RunPhase, view: &RunView) {
         self.active.clear();
@@ -172,11 +192,11 @@ impl Generator for Workload {
             return NextCommand::Wait(Nanos::MAX);
         };
         if phase == RunPhase::Final {
-            let next = match (
-                self.schedule.final_observation(view),
-                &mut self.digests,
-                &mut self.scans,
-            ) {
+            let next = match self.schedule.final_observation(view) {
+                NextCommand::Done => self.close(view),
+                next => next,
+            };
+            let next = match (next, &mut self.digests, &mut self.scans) {
                 (NextCommand::Done, Some(digests), _) => digests.next(now, view),
                 (NextCommand::Done, _, Some(scans)) => scans.next(now, view),
                 (next, ..) => next,

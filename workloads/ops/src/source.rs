@@ -21,6 +21,11 @@ pub(crate) trait OperationSource {
     /// Returns the next operation of the client that `slot` describes.
     fn choose_op(&mut self, slot: &Slot, rng: &mut Rng) -> Op;
 
+    /// Returns the next of the operations that end the run. The previous one has completed.
+    fn closing_op(&mut self) -> Option<Op> {
+        None
+    }
+
     /// Informs the workload about a new event in the history.
     fn notify(&mut self, _: &Event) {}
 }
@@ -56,6 +61,11 @@ pub(crate) struct Values(u64);
 impl Values {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 += 1;
+        self.0
+    }
+
+    /// Returns the newest value, or 0.
+    pub(crate) fn last(&self) -> u64 {
         self.0
     }
 }

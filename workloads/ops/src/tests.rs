@@ -303,6 +303,31 @@ fn all_hosts_use_the_register() {
     }
 }
 
+#[test]
+fn after_an_election_no_write_replaces_a_value_without_comparing_it() {
+    let mut workload = workload(plan::Workload::Register);
+    let leader = hosts()[1].name;
+    let run = |workload: &mut Workload, phase, seconds, outcome| {
+        let complete = |workload: &mut Workload, _: &mut RunView, (now, host, _, op): Invoked| {
+            if let Op::Cas { from, to } = op {
+                workload.notify(&event(now, outcome, Body::Cas { host, from, to }, None));
+            }
+        };
+        ask(workload, &mut view(phase, &[2]), Nanos::secs(seconds), complete)
+    };
+    workload.notify(&elected(leader));
+    let refused = run(&mut workload, RunPhase::Faults, 2, Kind::Fail);
+    assert!(count(&refused, "set") == 0 && count(&refused, "cas") > 0);
+    assert!(count(&run(&mut workload, RunPhase::Faults, 4, Kind::Ok), "set") > 0);
+    workload.notify(&elected(leader));
+    let closing = run(&mut workload, RunPhase::Final, 1, Kind::Ok);
+    let names = closing
+        .iter()
+        .map(|(.., op)| op.name())
+        .filter(|name| *name != "observe");
+    assert_eq!(names.collect::<Vec<_>>(), ["get", "cas"]);
+}
+
 /// Returns the number of requests to each host from 10 s to 20 s, after `bodies` at the start.
 fn requests_after(bodies: Vec<Body>, paused: Option<Name>) -> Vec<usize> {
     let mut plan = Plan::new("candidate", Environment::Local);

@@ -134,15 +134,37 @@ impl ClientFigures {
     }
 }
 
+/// Returns the id of the last fault that had begun by `time`.
+fn last_fault(faults: &FaultLog, time: Nanos) -> Option<u32> {
+    let mut injected = faults.faults().iter().filter(|fault| fault.id.is_some());
+    injected.rfind(|fault| fault.from <= time)?.id
+}
+
 impl Loss<'_> {
     /// Returns the id of the fault to which this loss belongs.
     pub fn fault(&self, faults: &FaultLog) -> Option<u32> {
-        let mut injected = faults.faults().iter().filter(|fault| fault.id.is_some());
-        injected.rfind(|fault| fault.from <= self.period().1 + LOSS_LEAD)?.id
+        last_fault(faults, self.period().1 + LOSS_LEAD)
     }
 }
 
+/// The id of a fault, and writes that it has lost in the order of their acknowledgements.
+type ChargedLoss<'a> = (Option<u32>, Vec<&'a Operation>);
+
 impl ClientLog {
+    /// Returns the losses of the set, or without one those of the register. `None` if the run cannot tell.
+    fn charged_losses(&self, header: &TypedHeader, faults: &FaultLog) -> Option<Vec<ChargedLoss<'_>>> {
+        if header.plan.clients_use_set() {
+            let losses = self.proven_losses(header)?.into_iter();
+            return Some(losses.map(|loss| (loss.fault(faults), loss.writes)).collect());
+        }
+        let losses = self.register_losses(header, faults).ok()?.into_iter();
+        Some(
+            losses
+                .map(|loss| (last_fault(faults, loss.read.begin), loss.writes))
+                .collect(),
+        )
+    }
+
     /// Returns the losses, or `None` if no server accepts writes at the end, or if a loss may still be repaired.
     pub fn proven_losses(&self, header: &TypedHeader) -> Option<Vec<Loss<'_>>> {
         let recovery = header.guarantee_time_bound(Guarantee::Recovery).unwrap_or_default();
@@ -176,10 +198,12 @@ impl ClientLog {
     }
 
     fn fault_figures(&self, header: &TypedHeader, fault_log: &FaultLog) -> Vec<FaultFigures> {
-        let losses = self.proven_losses(header);
-        let lost = BTreeSet::from_iter(losses.iter().flatten().flat_map(|loss| &loss.writes).map(|it| it.value));
+        let losses = self.charged_losses(header, fault_log);
+        let lost_writes = losses.iter().flatten().flat_map(|(_, writes)| writes);
+        let lost: BTreeSet<u64> = lost_writes.clone().map(|write| write.value).collect();
+        let lost_kind = lost_writes.map(|write| write.kind).next();
         let writes = self.gaps(|it| it.kind.is_write());
-        let durable = self.gaps(|it| it.kind == OperationKind::Add && !lost.contains(&it.value));
+        let durable = self.gaps(|write| Some(write.kind) == lost_kind && !lost.contains(&write.value));
         let has_reads = self.operations.iter().any(|it| !it.kind.is_write());
         let reads = has_reads.then(|| self.gaps(|it| !it.kind.is_write()));
         let faults = Vec::from_iter(fault_log.faults().iter().filter(|fault| fault.id.is_some()));
@@ -199,7 +223,8 @@ impl ClientLog {
         let figures = |fault: Option<&LoggedFault>| {
             let (id, from) = fault.map_or((None, Nanos::ZERO), |fault| (fault.id, fault.from));
             let longest = |gaps: &BTreeMap<Option<u32>, Gap>| gaps.get(&id).copied().unwrap_or_default();
-            let own = Vec::from_iter(losses.iter().flatten().filter(|loss| loss.fault(fault_log) == id));
+            let own = losses.iter().flatten().filter(|(fault, _)| *fault == id);
+            let own: Vec<_> = own.map(|(_, writes)| writes).collect();
             FaultFigures {
                 fault: id,
                 description: fault.map_or("no fault".into(), |fault| fault.description.clone()),
@@ -209,8 +234,12 @@ impl ClientLog {
                 read_outage: reads.as_ref().map(longest),
                 lost_writes: losses
                     .as_ref()
-                    .map(|_| own.iter().map(|loss| loss.writes.len() as u64).sum()),
-                lost_span: covered_time(own.iter().map(|loss| loss.period()).collect()),
+                    .map(|_| own.iter().map(|writes| writes.len() as u64).sum()),
+                lost_span: covered_time(
+                    own.iter()
+                        .map(|writes| (writes[0].end, writes[writes.len() - 1].end))
+                        .collect(),
+                ),
             }
         };
         let periods = std::iter::once(None).chain(faults.iter().copied().map(Some));
@@ -220,21 +249,16 @@ impl ClientLog {
     /// Returns the part of `gap` in which a client tried to write. Each attempt also covers the `pause` after it, and
     /// counts for at most `longest`, because the host of the client may have been paused.
     pub fn attempted_time(&self, gap: Gap, pause: Nanos, longest: Nanos) -> Nanos {
-        let attempts = self.operations.iter().filter(|it| it.kind.is_write());
         let period = |it: &Operation| {
             let begin = it.end - it.latency.min(longest);
             (begin.max(gap.from), (it.end + pause).min(gap.from + gap.duration))
         };
-        covered_time(attempts.map(period).filter(|(from, to)| from < to).collect())
+        covered_time(self.attempts().map(period).filter(|(from, to)| from < to).collect())
     }
 
     /// Returns the reads that began after a write had ended which began after the write of their result had ended.
     pub fn stale_reads<'a>(&'a self) -> Vec<StaleRead<'a>> {
-        let from = self.judged_from.unwrap_or(Nanos::MAX);
-        let ok = |kind| {
-            (self.operations.iter()).filter(move |it| it.kind == kind && it.outcome == Kind::Ok && it.begin > from)
-        };
-        let mut writes = Vec::from_iter(ok(OperationKind::Set));
+        let mut writes: Vec<_> = self.successes(OperationKind::Set).collect();
         writes.sort_by_key(|write| write.begin);
         // For each write, the write that ends first among this one and those that begin later.
         let mut first_ended = writes.clone();
@@ -252,7 +276,7 @@ impl ClientLog {
             let replaced_by = *first_ended.get(writes.partition_point(|write| write.begin <= written))?;
             (replaced_by.end < begin).then_some(StaleRead { read, replaced_by })
         };
-        ok(OperationKind::Get).filter_map(stale).collect()
+        self.successes(OperationKind::Get).filter_map(stale).collect()
     }
 }
 

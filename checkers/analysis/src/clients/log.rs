@@ -17,6 +17,8 @@ const MIN_STABILITY: Nanos = Nanos::secs(10);
 /// Where a group of operations comes from.
 #[derive(Clone, Debug)]
 pub struct Source {
+    /// Number of the client.
+    pub client: u64,
     /// Host of the client.
     pub host: Name,
     /// Host of the server, if the client knows it.
@@ -165,6 +167,7 @@ impl ClientLog {
             }
             self.routes.extend(group.error.is_none().then_some((host, server)));
             self.sources.push(Source {
+                client: group.client,
                 host,
                 server,
                 error: group.error.clone(),
@@ -211,11 +214,25 @@ impl ClientLog {
         }
     }
 
+    /// Returns the successful operations of one kind that began after the setup.
+    pub fn successes(&self, kind: OperationKind) -> impl Iterator<Item = &Operation> + Clone {
+        let from = self.judged_from.unwrap_or(Nanos::MAX);
+        let operations = self.operations.iter();
+        operations
+            .filter(move |operation| operation.kind == kind && operation.outcome == Kind::Ok && operation.begin > from)
+    }
+
     /// Returns the acknowledged additions to the set that must survive.
     pub fn additions(&self) -> impl Iterator<Item = &Operation> {
-        let from = self.judged_from.unwrap_or(Nanos::MAX);
-        (self.operations.iter())
-            .filter(move |it| it.kind == OperationKind::Add && it.is_acknowledged() && it.begin > from)
+        self.successes(OperationKind::Add)
+    }
+
+    /// Returns the writes, and the reads with which a writer prepares them.
+    pub fn attempts(&self) -> impl DoubleEndedIterator<Item = &Operation> + Clone {
+        self.operations.iter().filter(|operation| {
+            let writer = self.writers.get(&self.source(operation).client);
+            writer.is_some_and(|writer| !writer.writes.is_empty())
+        })
     }
 
     /// Returns the newest final reads that have a result.

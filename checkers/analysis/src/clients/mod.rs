@@ -6,8 +6,10 @@ mod contents;
 mod figures;
 mod log;
 mod operation;
+mod register;
 
 pub use contents::{Contents, Loss};
 pub use figures::{ClientFigures, FaultFigures, Gap, HostFigures, StaleRead};
 pub use log::{ClientLog, Origin, Source};
 pub use operation::Operation;
+pub use register::{RegisterDoubt, RegisterLoss};

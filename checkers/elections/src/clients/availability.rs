@@ -43,9 +43,8 @@ fn attempted_time(state: &State, gap: Gap) -> Nanos {
 fn describe(state: &State, gap: Gap, guarantee: OwnGuarantee, title: String) -> Fact {
     let (log, to) = (&state.clients, gap.from + gap.duration);
     let attempts = log
-        .operations
-        .iter()
-        .filter(|it| it.kind.is_write() && it.end > gap.from && it.begin < to);
+        .attempts()
+        .filter(|attempt| attempt.end > gap.from && attempt.begin < to);
     let event = |it: Option<&Operation>| it.map(|it| log.source(it).event);
     let evidence = Vec::from_iter(
         event(attempts.clone().next())

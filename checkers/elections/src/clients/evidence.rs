@@ -41,7 +41,8 @@ fn judge(state: &State) -> Verdict {
     if let Some(defect) = &log.defect {
         return Verdict::unknown(CLIENTS.name, defect.clone());
     } else if writes == 0 {
-        let errors = frequent_errors(log, of_kind(true));
+        // A writer of the register sends nothing while its reads hang.
+        let errors = frequent_errors(log, of_kind(of_kind(true).next().is_some()));
         return Verdict::unknown(
             CLIENTS.name,
             format!("no write was acknowledged; {errors}: check the address and the account"),

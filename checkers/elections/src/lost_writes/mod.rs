@@ -1,9 +1,10 @@
 //! Checks that a failover loses no acknowledged write, like the `set` test of Jepsen.
 //!
-//! The writes are those of the [`clients`] of a plan, or else the inserts of observers, which end with [`scans`]. The
-//! verdict is unknown if too few writes were acknowledged to show a loss.
+//! The writes are those of the [`clients`] of a plan to their set or their [`register`], or else the inserts of
+//! observers, which end with [`scans`]. The verdict is unknown if too few writes were acknowledged to show a loss.
 mod clients;
 mod evidence;
+mod register;
 mod scans;
 
 pub(crate) use clients::judge_exclusion;
@@ -20,7 +21,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::DurableWrites.name(),
     about: "each server that leads or accepts writes at the end has every acknowledged write",
     applies: |header| match header.plan.deploy.has_clients() {
-        true => header.plan.clients_use_set(),
+        true => header.plan.clients_use_set() || crate::is_declared(header, Guarantee::DurableWrites),
         false => {
             let inserts = header.plan.workload == Workload::Leadership && header.plan.rate > 0.0;
             inserts && crate::is_declared(header, Guarantee::DurableWrites)
@@ -48,6 +49,7 @@ impl Checker for DurableWrites {
     fn finish(&mut self, state: &State) -> Verdict {
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::DurableWrites, why);
         let evidence = match state.header.plan.deploy.has_clients() {
+            true if has_only_register(state) => register::evidence(state),
             true => clients::evidence(state),
             false => self.scans.evidence(state),
         };
@@ -81,6 +83,11 @@ impl Checker for DurableWrites {
     }
 }
 
+/// A register keeps only its last write, so more writes do not make a loss more likely to show.
+fn has_only_register(state: &State) -> bool {
+    state.header.plan.deploy.has_clients() && !state.header.plan.clients_use_set()
+}
+
 /// Returns why a run in which no row was lost proves nothing. `times` are those of the acknowledgements.
 fn lack_of_evidence(times: &[Nanos], state: &State) -> Option<String> {
     let (rows, margin) = (times.len(), state.header.failure_timeout());
@@ -90,7 +97,7 @@ fn lack_of_evidence(times: &[Nanos], state: &State) -> Option<String> {
         Some("no insert was acknowledged".into())
     } else if faults.clone().next().is_none() {
         None
-    } else if rows < MIN_ROWS {
+    } else if rows < MIN_ROWS && !has_only_register(state) {
         let rows = count(rows as u64, "row was", "rows were");
         Some(format!(
             "only {rows} acknowledged, which is too few to show a loss: increase --rate or --time-limit until \

@@ -353,3 +353,65 @@ fn a_database_must_acknowledge_a_write_after_the_faults() {
         );
     }
 }
+
+/// Returns a story with only a register on `servers` hosts. The client of `n1` has written two values, and has read the
+/// first one. `n1` has then been killed and has restarted.
+fn restarted_register(servers: usize) -> (Story, [u64; 2]) {
+    let mut header = client_header(serde_json::json!({}));
+    let deploy = serde_json::json!({"workload": {"set": "a", "get": "b"}, "server": {"observe": {}}});
+    header.plan.deploy = serde_json::from_value(deploy).unwrap();
+    header.hosts.truncate(servers);
+    let (mut story, _) = Story::new(header);
+    let first = story.write(1, Set, Kind::Ok);
+    story.operation(1, Get, Kind::Ok, first);
+    let second = story.write(1, Set, Kind::Ok);
+    story.now += 10;
+    for event in history("1..1 fault 1 kill n1; 1..1 heal 1 resume n1") {
+        story.push(event.kind, event.body);
+    }
+    let host = name("n1");
+    story.push(Kind::Info, Body::Started { host, incarnation: 2 });
+    (story, [first, second])
+}
+
+#[test]
+fn a_register_is_lost_only_if_no_other_copy_can_be_newer() {
+    use Validity::{Invalid, Unknown, Valid};
+    for (servers, kept, validity, words) in [
+        (1, 2, Valid, "the 2 acknowledged writes"),
+        (1, 1, Invalid, "1 write that n1 acknowledged got lost"),
+        (1, 0, Invalid, "2 writes that n1 acknowledged got lost"),
+        (2, 2, Valid, "the 2 acknowledged writes"),
+        (2, 1, Unknown, "lost or late"),
+    ] {
+        let (mut story, [first, second]) = restarted_register(servers);
+        story.expect("durable-writes", Unknown, "no read of the register");
+        story.operation(1, Get, Kind::Ok, [0, first, second][kept]);
+        let unanswered = story.write(1, Set, Kind::Info);
+        story.operation(1, Get, Kind::Ok, unanswered);
+        story.expect("durable-writes", validity, words);
+        let lost = (validity != Unknown).then_some(2 - kept as u64);
+        assert_eq!(story.figures().faults[1].lost_writes, lost);
+    }
+}
+
+#[test]
+fn an_old_value_that_nobody_replaces_is_no_loss() {
+    for servers in [1, 2] {
+        let (mut story, [first, second]) = restarted_register(servers);
+        story.operation(1, Get, Kind::Ok, first);
+        story.write(1, Set, Kind::Fail);
+        story.operation(1, Get, Kind::Ok, second);
+        story.write(1, Set, Kind::Ok);
+        story.expect("durable-writes", Validity::Valid, "the 3 acknowledged writes");
+    }
+}
+
+#[test]
+fn a_write_without_a_read_can_hide_a_loss() {
+    let (mut story, _) = restarted_register(1);
+    story.operation(1, Get, Kind::Info, 0);
+    let blind = story.write(1, Set, Kind::Ok);
+    story.operation(1, Get, Kind::Ok, blind);
+    story.expect("durable-writes", Validity::Unknown, "had not read");
+}

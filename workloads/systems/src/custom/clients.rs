@@ -229,7 +229,7 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     for (guarantee, is_judged, holds, reason) in [
         (
             DurableWrites,
-            uses_set,
+            true,
             Holds::Always,
             "the database has acknowledged each write",
         ),
