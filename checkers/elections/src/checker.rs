@@ -241,6 +241,7 @@ impl Judge {
         of_jobs
             .into_iter()
             .for_each(|verdict| add_verdict(&mut verdicts, verdict));
+        crate::overload::doubt_after_stall(&mut verdicts, &self.state);
         // Whether a run has a lock server shows only in its history.
         if self.state.grants.witnesses().is_empty() {
             let unasked =

@@ -63,6 +63,7 @@ mod lost_writes;
 pub mod native_format;
 mod observers;
 mod overlap_activity;
+mod overload;
 mod progress;
 mod quiet_periods;
 mod rate;

@@ -3,7 +3,7 @@ use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::text::{plural, show_hidden_chars};
 use splitbrain_core::added::WriteFault;
 use splitbrain_core::model::{Model, OwnGuarantee, TypedHeader};
-use splitbrain_core::verdict::{OverlapActivity, SCHEDULING_DELAY, worst_validity};
+use splitbrain_core::verdict::{OverlapActivity, worst_validity};
 use splitbrain_core::{Anomaly, Epoch, Guarantee, Severity, Validity, Verdict, deploy};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,9 +101,6 @@ pub fn run_summary(header: &TypedHeader, verdicts: &[Verdict]) -> String {
     if header.plan.fault_kinds().is_empty() {
         summary += " No fault was injected.";
     }
-    if can_overload_explain(header, verdicts) {
-        summary += " The machine was overloaded, which can cause such a violation: repeat the run on an idle machine.";
-    }
     for verdict in verdicts.iter().filter(|it| it.validity == Validity::Valid) {
         if verdict.checker.parse::<WriteFault>().is_ok() {
             summary += &format!(" After the fault, {}.", show_hidden_chars(&verdict.summary));
@@ -126,17 +123,6 @@ pub fn run_summary(header: &TypedHeader, verdicts: &[Verdict]) -> String {
     let unchecked = unchecked_work(&header.plan).filter(|_| worst_validity(verdicts) != Validity::Unknown);
     summary.extend(unchecked.map(|sentence| format!(" {sentence}")));
     summary
-}
-
-/// Returns `true` if the machine was overloaded, and the run has violations that all depend on time.
-fn can_overload_explain(header: &TypedHeader, verdicts: &[Verdict]) -> bool {
-    let limit = header.max_scheduling_delay().as_secs_f64();
-    let mut measurements = verdicts.iter().flat_map(|verdict| &verdict.measurements);
-    let anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-    let mut violations = anomalies.filter(|it| it.severity == Severity::Violation).peekable();
-    measurements.any(|it| it.name == SCHEDULING_DELAY && it.value > limit)
-        && violations.peek().is_some()
-        && violations.all(|it| header.depends_on_time(it.guarantee))
 }
 
 /// Returns a sentence for a plan that cannot see a replica which works after its step-down.
@@ -320,24 +306,6 @@ mod tests {
         assert!(run_summary(&header, &overlap(900)).ends_with("(exclusion)."));
         header.plan.faults.kinds.clear();
         assert!(run_summary(&header, &overlap(900)).ends_with("(exclusion). No fault was injected."));
-    }
-
-    #[test]
-    fn summary_names_an_overload_that_can_explain_all_violations() {
-        let warns = |delay: f64, broken: &[Guarantee]| {
-            let found = broken.iter().map(|it| anomaly(Severity::Violation, *it));
-            let mut verdict = Verdict::new("x", String::new(), found.collect());
-            verdict.measurements.push(splitbrain_core::verdict::Measurement {
-                name: SCHEDULING_DELAY.into(),
-                value: delay,
-                unit: "s".into(),
-            });
-            run_summary(&header(), &[verdict]).contains("overloaded")
-        };
-        assert!(warns(60.0, &[Guarantee::FinalAgreement]));
-        assert!(!warns(0.0, &[Guarantee::FinalAgreement]));
-        assert!(!warns(60.0, &[Guarantee::FinalAgreement, Guarantee::LeaderPerEpoch]));
-        assert!(!warns(60.0, &[]));
     }
 
     #[test]

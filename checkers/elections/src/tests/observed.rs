@@ -293,3 +293,27 @@ fn an_exit_after_the_loss_of_the_leadership_is_no_crash() {
         );
     }
 }
+
+#[test]
+fn a_stall_of_the_machine_explains_only_double_work_of_its_size() {
+    for (stall, end, validity) in [
+        (40, 2000, Validity::Invalid),
+        (200, 2000, Validity::Unknown),
+        (200, 9000, Validity::Invalid),
+    ] {
+        let lines = working("n1", 100, end) + &working("n2", 1050, end);
+        let mut events = history(&format!(
+            "50 n1 elected 0/1; 900 n1 deposed 1; 1000 n2 elected 0/1; {lines}"
+        ));
+        let mut last = events[events.len() - 1].clone();
+        last.index += 1;
+        last.kind = Kind::Info;
+        last.body = Body::SchedulingDelay {
+            duration: Nanos::millis(stall),
+        };
+        events.push(last);
+        let verdicts = crate::judge(&observed_header(), &events);
+        let found = verdicts.iter().find(|verdict| verdict.checker == WORK).unwrap();
+        assert_eq!(found.validity, validity, "{found:#?}");
+    }
+}
