@@ -15,4 +15,5 @@ pub mod revocable;
 pub mod speed;
 pub mod steps;
 pub mod ticks;
+pub mod unread;
 pub mod writers;

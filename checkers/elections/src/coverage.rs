@@ -8,6 +8,7 @@
 //! - A fault disabled the leader for longer than the promised failover time, but no election followed. With
 //!   `await-takeover`, [`crate::takeovers`] judges this.
 //! - A scenario has moved the clocks of the lock servers ahead, and the witnesses show that this has ended no lock.
+//! - The lock may be on a server that the replicas reach with TLS, and that its witness has never reached.
 //! - A fault failed or has no recorded outcome.
 //! - A helper process exited, or a host violated the candidate protocol.
 //!
@@ -19,6 +20,7 @@ use crate::rate::RateMeter;
 use crate::state::State;
 use crate::witness::idle_clock_jump;
 use splitbrain_core::action::Reconfiguration;
+use splitbrain_core::added::UnreadTraffic;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{RunPhase, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
@@ -127,6 +129,7 @@ impl Coverage {
             ));
         }
         why.extend(missing_election(state).filter(|_| shows_elections && !state.header.plan.awaits_takeover));
+        why.extend(hidden_lock(state).filter(|_| shows_elections));
         if let Some((fault, what)) = self.pending.first_key_value() {
             why.push(format!("the history contains no outcome of fault {fault} ({what})"));
         }
@@ -141,6 +144,23 @@ impl Coverage {
 fn elections(state: &State) -> usize {
     let reigns = state.beliefs.reigns().len() * usize::from(state.shape.has_leaders());
     state.key_elections.map_or(reigns, |elections| elections as usize)
+}
+
+/// Describes an encrypted connection to a lock server whose witness has never had contact.
+fn hidden_lock(state: &State) -> Option<String> {
+    let connections = &state.writes.connections;
+    let mut of_lock = connections
+        .of_lock(&state.header, &state.grants, state.beliefs.reigns())
+        .into_iter();
+    let hidden = of_lock.find(|connection| {
+        let witness = state.grants.witnesses().get(&connection.to);
+        connection.traffic.why == UnreadTraffic::ENCRYPTED && witness.is_some_and(|witness| witness.contacts.is_empty())
+    })?;
+    Some(format!(
+        "{}, and the witness on {} had no contact, so the lock was not checked: see [deploy.witness]",
+        hidden.describe(),
+        hidden.to
+    ))
 }
 
 /// Describes a fault that should have caused an election, but did not. An election is expected if a fault disabled the
@@ -258,10 +278,8 @@ impl Checker for Coverage {
         if let Some(delay) = self.scheduling_delay {
             let limit = state.header.max_scheduling_delay();
             if delay > limit {
-                verdict.summary += &format!(
-                    "; the machine was overloaded, so time bounds are not reliable: the scheduling delay reached \
-                     {delay} (limit: {limit})"
-                );
+                verdict.summary +=
+                    &format!("; the machine was overloaded: the scheduling delay reached {delay} (limit: {limit})");
             }
             (verdict.measurements).push(figure(SCHEDULING_DELAY, delay.as_secs_f64(), "s"));
         }

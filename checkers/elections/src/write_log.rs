@@ -1,6 +1,7 @@
 //! Records what the tap has seen and missed, and says whether the writes of a run can be judged.
 use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
+use splitbrain_analysis::unread::UnreadConnections;
 use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
 use splitbrain_core::{FaultKind, Guarantee, Name, Nanos};
@@ -22,8 +23,7 @@ pub(crate) struct WriteLog {
     /// The first traffic that the tap has lost, and the first one that it cannot read.
     lost: Option<(Name, UnreadTraffic)>,
     unreadable: Option<(Name, UnreadTraffic)>,
-    /// The first traffic that the tap cannot read, for each peer and sender.
-    unread_peers: BTreeMap<String, BTreeMap<Name, UnreadTraffic>>,
+    pub connections: UnreadConnections,
     receivers: BTreeSet<Name>,
     /// The writes of each job, pattern and database that were not refused.
     attempts: BTreeMap<(String, usize, Option<String>), Vec<Attempt>>,
@@ -78,6 +78,7 @@ fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
 
 impl WriteLog {
     pub fn apply_event(&mut self, event: &TypedEvent, plan: &Model) {
+        self.connections.apply_event(event);
         match event.added() {
             Some((host, AddedEvent::Wrote(write))) => self.add(host, write, event.time, plan),
             Some((_, AddedEvent::Requested { kind })) => _ = self.kinds.insert(kind.clone()),
@@ -89,8 +90,6 @@ impl WriteLog {
                     &mut self.unreadable
                 };
                 first.get_or_insert_with(|| (host, traffic.clone()));
-                let senders = self.unread_peers.entry(traffic.peer.clone()).or_default();
-                senders.entry(host).or_insert_with(|| traffic.clone());
             }
             _ => {}
         }
@@ -189,18 +188,13 @@ impl WriteLog {
         })
     }
 
-    /// Returns traffic to a receiver of writes that is unread only for hosts without any write.
+    /// Returns unread traffic to a receiver of writes. A second pool of the same program can have other settings.
     fn unread_writer(&self) -> Option<(Name, UnreadTraffic)> {
-        let is_receiver = |peer: &str| {
-            self.receivers
-                .iter()
-                .any(|it| peer.split(':').next() == Some(it.as_str()))
-        };
-        let mut peers = self.unread_peers.iter().filter(|(peer, _)| is_receiver(peer));
-        let (_, senders) = peers.find(|(_, senders)| senders.keys().all(|host| !self.last.contains_key(host)))?;
-        senders
-            .first_key_value()
-            .map(|(host, traffic)| (*host, traffic.clone()))
+        let connection = self
+            .connections
+            .all()
+            .find(|unread| self.receivers.contains(&unread.to))?;
+        Some((connection.from, connection.traffic.clone()))
     }
 
     /// Quotes the kinds that have the most sequences of three letters in common with `pattern`.

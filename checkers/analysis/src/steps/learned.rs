@@ -1,5 +1,7 @@
 //! Learns the steps of a program from its runs. Nothing here knows what a lock is.
 use super::winner;
+use crate::grants::GrantLog;
+use crate::unread::UnreadConnections;
 use crate::writers::with_reigns;
 use splitbrain_core::added::{AddedEvent, StepEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::belief::Beliefs;
@@ -72,6 +74,8 @@ pub struct Learned {
     pub steps: BTreeMap<(Situation, String), Seen>,
     /// The servers whose connections were not read, with the reasons.
     pub unread: BTreeSet<String>,
+    /// Describes the first of these connections that may have the requests of the lock.
+    pub hidden: Option<String>,
     /// The protocols of the requests. [`Learned::merge`] leaves them out.
     pub protocols: Vec<WriteProtocol>,
 }
@@ -80,6 +84,8 @@ pub struct Learned {
 #[derive(Default)]
 struct Moments {
     beliefs: Beliefs,
+    grants: GrantLog,
+    unread: UnreadConnections,
     faults_began: Option<Nanos>,
     /// The time at which each host was first ready. Earlier requests can be those of the command `setup`.
     ready: BTreeMap<Name, Nanos>,
@@ -97,6 +103,8 @@ struct Moments {
 impl Moments {
     fn apply_event(&mut self, event: &TypedEvent, header: &TypedHeader) {
         self.beliefs.apply_event(event);
+        self.grants.apply_event(event);
+        self.unread.apply_event(event);
         if let Some(host) = winner(event, header.plan.shape) {
             self.wins.entry(host).or_default().push(event.time);
         }
@@ -174,6 +182,10 @@ impl Learned {
                     .insert(format!("{} ({})", traffic.peer, traffic.why).trim().into());
             }
         });
+        let hidden = moments
+            .unread
+            .of_lock(header, &moments.grants, moments.beliefs.reigns());
+        learned.hidden = hidden.first().map(|connection| connection.describe());
         let is_used = |protocol: &WriteProtocol| moments.steps.values().flatten().any(|it| it.protocol == *protocol);
         learned.protocols = WriteProtocol::ALL.into_iter().filter(is_used).collect();
         let near = near(header.failure_timeout());
@@ -243,6 +255,7 @@ impl Learned {
 
     pub fn merge(&mut self, other: &Learned) {
         self.unread.extend(other.unread.iter().cloned());
+        self.hidden = self.hidden.take().or_else(|| other.hidden.clone());
         for (key, more) in &other.steps {
             let seen = self.steps.entry(key.clone()).or_default();
             seen.count += more.count;

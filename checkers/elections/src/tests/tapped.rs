@@ -247,12 +247,14 @@ fn a_write_without_a_known_outcome_proves_nothing_about_its_job() {
 }
 
 #[test]
-fn a_replica_whose_only_connection_to_the_resource_is_unread_may_have_written() {
+fn an_unread_connection_to_the_resource_may_have_writes() {
     let observe = json!({"writes": "SET (?P<job>.)"});
     let text = write("n1", 100, "job=a to=n3") + "200 n2 unread encrypted peer=n3:443;";
     check(&observe, "signals", &text, Unknown, "writes may be missing");
     let of_all = text + "300 n1 unread encrypted peer=n3:443";
-    check(&observe, "signals", &of_all, Valid, "was not read");
+    check(&observe, "signals", &of_all, Unknown, "to n3:443 was not read");
+    let to_other = write("n1", 100, "job=a to=n3") + "200 n1 unread encrypted peer=n2:443";
+    check(&observe, "signals", &to_other, Valid, "was not read");
 }
 
 #[test]

@@ -281,3 +281,27 @@ fn only_a_log_with_step_downs_can_show_a_silent_loss() {
         );
     }
 }
+
+#[test]
+fn a_lock_server_that_only_tls_reaches_leaves_the_run_unknown() {
+    let mut header = observed_header();
+    header.hosts.extend(["s1", "s2"].map(|host| HostSpec {
+        name: name(host),
+        role: HostRole::Server,
+        accepts_operations: false,
+    }));
+    let is_hidden = |more: &str| {
+        let text = format!("1 s2 witness lost; 50 n1 elected 0/1; {more}");
+        verdict(&header, "coverage", &text)
+            .summary
+            .contains("traffic of n1 to s2:6379")
+    };
+    let tls = "20 n1 unread encrypted peer=s2:6379 why=it_is_encrypted;";
+    assert!(is_hidden(tls));
+    assert!(is_hidden(&format!("10 n2 unread other peer=s2:6379; {tls}")));
+    assert!(!is_hidden("20 n1 unread other peer=s2:6379"));
+    assert!(!is_hidden(&format!("{tls} 30 s2 witness alone")));
+    assert!(!is_hidden(&format!(
+        "{tls} 30 s1 witness alone; 40 s1 lock granted n1 by n1"
+    )));
+}

@@ -146,11 +146,7 @@ impl Findings {
                 self.readings.insert(kind.to_string(), reading);
             }
             if reading.1 {
-                self.add_unread(
-                    to,
-                    "a request is too long, or its rows are binary or in a file",
-                    reading.0,
-                );
+                self.add_unread(to, UnreadTraffic::CUT_REQUEST, reading.0);
             }
         }
     }

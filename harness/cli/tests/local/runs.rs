@@ -172,7 +172,7 @@ fn a_long_scheduling_delay_is_reported() {
     signal(&child, libc::SIGINT);
     Ran::of(child.wait_with_output().unwrap()).exits(130);
     let coverage = crate::common::verdict(&bench.verdicts("raft"), "coverage").to_string();
-    assert!(coverage.contains("time bounds are not reliable"), "{coverage}");
+    assert!(coverage.contains("the machine was overloaded"), "{coverage}");
 }
 
 fn interrupt_heals_and_exits_with_130() {

@@ -221,6 +221,8 @@ pub struct UnreadTraffic {
 impl UnreadTraffic {
     /// Value of `why` for TLS. Stored histories have it, so it must not change.
     pub const ENCRYPTED: &str = "it is encrypted";
+    /// Value of `why` for a single request. Its connection stays readable.
+    pub const CUT_REQUEST: &str = "a request is too long, or its rows are binary or in a file";
 
     /// Returns a clause about this traffic of `host`.
     pub fn describe(&self, host: Name) -> String {

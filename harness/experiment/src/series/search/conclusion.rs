@@ -6,7 +6,9 @@ use super::scorecard::{Card, ScorecardOptions, save_latest};
 use super::summary::{ScoredSearch, SearchOutcome, StoredFinding, Unconfirmed};
 use crate::error::Error;
 use splitbrain_core::{Plan, Severity};
+use splitbrain_report::scorecard::RowResult;
 use splitbrain_runner::run_store::SEARCHES_FOLDER;
+use splitbrain_search::scenario::trials::STEPS;
 
 pub struct Conclusion {
     pub result: ScoredSearch,
@@ -54,10 +56,13 @@ impl Conclusion {
         // Who asks for scenarios must not get a success without their results.
         let is_asked = wanted.is_alone || wanted.selected.is_some();
         let has_gaps = is_asked && result.scorecard.as_ref().is_some_and(|card| card.gaps().is_some());
+        // Further runs of a search can make up for any other row.
+        let mut rows = result.scorecard.iter().flat_map(|card| &card.rows);
+        let lacks_steps = rows.any(|row| row.scenario == STEPS && row.result == RowResult::Unknown);
         Conclusion {
             result,
             counted,
-            is_incomplete: has_gaps || has_open_failure,
+            is_incomplete: has_gaps || lacks_steps || has_open_failure,
         }
     }
 

@@ -32,6 +32,11 @@ impl Permission {
         }
     }
 
+    /// Returns `true` unless the plan permits only other kinds of fault.
+    pub(super) fn allows(&self, kind: FaultKind) -> bool {
+        self.kinds.is_empty() || self.kinds.contains(&kind)
+    }
+
     /// Returns why `fault` may not be injected.
     pub fn objection(&self, fault: &ScheduledFault) -> Option<String> {
         let (kind, target) = (fault.fault, fault.target.unwrap_or(Target::One));
@@ -46,7 +51,7 @@ impl Permission {
                 "a {} changes your machines: name the scenario with --scenario",
                 kind.display_name()
             ))
-        } else if !self.kinds.is_empty() && !self.kinds.contains(&kind) {
+        } else if !self.allows(kind) {
             Some("the plan permits only other kinds of fault: add --scenario all".into())
         } else if !self.targets.is_empty() && !is_aimed {
             Some("the plan permits only other targets: add --scenario all".into())

@@ -2,11 +2,15 @@
 //!
 //! Three ordinary rows teach the steps. Each trial then becomes an entry like any other. Only one with a finding or
 //! without a verdict keeps a row; the row `steps` and the grid tell of the rest.
+//!
+//! The row `steps` is unknown if the tap cannot read the connection of the lock, or if the user has asked for trials
+//! and none has run.
 use super::sharing::Family;
 use super::{Card, Entry, FIRST_ROWS, Permission};
 use crate::series::search::repeats::RowFact;
 use crate::series::search::scenarios::Setting;
 use splitbrain_analysis::steps::Learned;
+use splitbrain_core::FaultKind;
 use splitbrain_report::scorecard::{Row, RowResult, Scorecard, StepGrid, StepTrial};
 use splitbrain_search::scenario::trials::{STEPS, Trial, trials};
 
@@ -108,6 +112,14 @@ impl Card<'_> {
         }
     }
 
+    /// Describes an unread connection whose steps the scorecard would have tried.
+    fn hidden_steps(&self) -> Option<String> {
+        let steps = self.steps.as_ref()?;
+        let is_wanted = steps.budget > 0 && steps.permission.allows(FaultKind::Connection);
+        let connection = steps.learned.hidden.as_ref().filter(|_| is_wanted)?;
+        Some(format!("{connection}, so its steps were not tried"))
+    }
+
     /// Adds the grid and the row `steps` to `card`.
     pub(super) fn add_steps(&self, card: &mut Scorecard) {
         let cell = |trial: &Trial, result, why: &str| StepTrial {
@@ -131,14 +143,30 @@ impl Card<'_> {
         let has_survived = grid.trials.iter().any(|it| it.result == RowResult::Survived);
         (total.scenario, total.summary) = (STEPS.into(), grid.summary());
         total.incident = self.steps.iter().map(|it| it.incident.as_str()).collect();
-        total.result = if has_survived {
-            RowResult::Survived
-        } else {
-            RowResult::NotRun
+        let mut names = self.options.selected.iter().flatten();
+        let is_named = names.any(|name| name.split('/').next() == Some(STEPS));
+        let hidden = self.hidden_steps();
+        total.result = match &hidden {
+            Some(_) => RowResult::Unknown,
+            None if has_survived => RowResult::Survived,
+            None if is_named && total.runs == 0 => RowResult::Unknown,
+            None => RowResult::NotRun,
         };
-        // Beside the row of a finding, "survived" would mislead.
-        card.rows
-            .extend((!has_findings && (self.steps.is_some() || total.runs > 0)).then_some(total));
-        card.steps = (self.steps.is_some() || !grid.trials.is_empty()).then_some(grid);
+        if let Some(why) = &hidden {
+            total.summary.clone_from(why);
+            let sentence = format!("The {why}.");
+            card.unchecked = Some(
+                card.unchecked
+                    .take()
+                    .map_or(sentence.clone(), |more| format!("{sentence} {more}")),
+            );
+        } else if self.steps.is_none() && total.result == RowResult::Unknown {
+            total.summary += "; --scenario steps learns the steps again";
+        }
+        if self.steps.is_some() || !grid.trials.is_empty() {
+            // Beside the row of a finding, "survived" would mislead.
+            card.rows.extend((!has_findings || hidden.is_some()).then_some(total));
+            card.steps = Some(grid);
+        }
     }
 }

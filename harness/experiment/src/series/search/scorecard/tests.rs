@@ -600,3 +600,51 @@ fn a_test_ends_if_the_run_without_faults_hides_the_other_rows() {
         assert!(card.finish(&plan).gaps().unwrap().contains(advice));
     }
 }
+
+#[test]
+fn steps_that_are_hidden_or_asked_for_in_vain_leave_a_gap() {
+    const HIDDEN: &str = "traffic of c1 to s1:6379 was not read";
+    let trial = "steps/holding/request-is-late/DEL lease";
+    for (keys, selected, is_hidden, has_gap) in [
+        ("", None, false, false),
+        ("", None, true, true),
+        ("", Some("steps"), false, true),
+        ("", Some(trial), false, true),
+        ("", Some("leader-crashes"), true, false),
+        ("faults = ['kill']\n", None, true, false),
+    ] {
+        let (harness, setting, model, permission) = setting(&format!("{keys}{PLAN}"));
+        let options = ScorecardOptions {
+            selected: selected.map(|name| vec![name.into()]),
+            is_alone: true,
+            ..ScorecardOptions::default()
+        };
+        let registry = &harness.registry;
+        let card = Card::new(
+            registry,
+            &setting,
+            &permission,
+            &options,
+            Shard::WHOLE,
+            Severity::Violation,
+            false,
+        );
+        let mut card = card.unwrap();
+        while let Some((index, plan)) = card.take(|_| true) {
+            let mut run = run(
+                &plan,
+                if card.scenario(index) == trial {
+                    Shows::NoEffect
+                } else {
+                    CALM
+                },
+            );
+            run.steps.hidden = is_hidden.then(|| HIDDEN.into());
+            card.record(index, &plan, &run, &setting);
+        }
+        let card = card.finish(&model);
+        assert_eq!(card.gaps().is_some(), has_gap, "{keys} {selected:?} {is_hidden}");
+        let is_named_first = card.unchecked.is_some_and(|text| text.contains(HIDDEN));
+        assert_eq!(is_named_first, is_hidden && has_gap);
+    }
+}
