@@ -1,6 +1,6 @@
 //! Turns the bytes of one connection into writes. It knows nothing of packets.
 use super::findings::Findings;
-use super::patterns::{Patterns, ProvenBy};
+use super::patterns::{Matched, Patterns};
 use super::steps::Steps;
 use splitbrain_core::Nanos;
 use splitbrain_core::added::{Prey, Snapshot, Trap, TurnBegin, WriteEvent, WriteOutcome};
@@ -23,8 +23,7 @@ pub struct Listener {
 /// The writes of a request without an outcome.
 #[derive(Default)]
 struct Open {
-    writes: Vec<(WriteEvent, ProvenBy)>,
-    idempotency_key: Option<u64>,
+    writes: Vec<Matched>,
     /// Whether the outcome `Fail` is a refusal.
     can_refuse: bool,
 }
@@ -117,7 +116,7 @@ impl Conversation {
                     // No fault can catch a request to the stand-in.
                     if !self.is_served {
                         let mut writes = self.open.get(&request.id).into_iter().flat_map(|open| &open.writes);
-                        let is_work = writes.any(|(write, _)| !patterns.is_begin(write));
+                        let is_work = writes.any(|one| !patterns.is_begin(&one.write));
                         self.steps.add(&request, is_work, now);
                     }
                     if request.commits {
@@ -132,7 +131,12 @@ impl Conversation {
                     self.uncommitted.remove(&settled.id);
                     self.decided.remove(&settled.id);
                     let open = self.open.remove(&settled.id).unwrap_or_default();
-                    for (mut write, proof) in open.writes {
+                    for Matched {
+                        mut write,
+                        proof,
+                        idempotency_key,
+                    } in open.writes
+                    {
                         // A write that keeps all values does not repeat its job.
                         let outcome = write.job.as_ref().map_or(settled.outcome, |_| settled.changed);
                         proof.settle(&mut write, outcome);
@@ -154,7 +158,7 @@ impl Conversation {
                             true => write.outcome != WriteOutcome::Fail,
                             false => write.is_accepted() && write.job.is_some(),
                         };
-                        match open.idempotency_key.filter(|_| is_compared) {
+                        match idempotency_key.filter(|_| is_compared) {
                             Some(key) => findings.add_keyed(key, (!self.is_served).then_some(self.server), write),
                             None => findings.add_write(self.server, write),
                         }
@@ -173,14 +177,16 @@ impl Conversation {
     fn add(&mut self, request: &Request, patterns: &Patterns, findings: &mut Findings) {
         let mut writes = patterns.writes_of(request);
         if !patterns.is_survey() {
-            let has_names = writes.iter().any(|(it, _)| it.job.is_some() || it.key.is_some());
+            let has_names = writes
+                .iter()
+                .any(|Matched { write, .. }| write.job.is_some() || write.key.is_some());
             let is_cut = request.is_cut && (has_names || (writes.is_empty() && !request.read_only));
             findings.add_reading(self.server, &request.kind, has_names, is_cut);
         }
         if writes.is_empty() {
             return;
         }
-        if writes.iter().any(|(write, _)| !patterns.is_begin(write)) {
+        if writes.iter().any(|one| !patterns.is_begin(&one.write)) {
             match request.in_transaction {
                 true => self.uncommitted.insert(request.id),
                 false => self.decided.insert(request.id),
@@ -189,19 +195,20 @@ impl Conversation {
         }
         if patterns.has_begins() {
             findings.turn_requests += 1;
-            for (write, _) in &mut writes {
+            for Matched { write, .. } in &mut writes {
                 write.order = Some(findings.turn_requests);
             }
         }
         self.open_writes += writes.len();
         // The kind has the name of the service.
         let with_service = |key| BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.kind, key));
-        let idempotency_key = request.idempotency_key.map(with_service);
+        for one in &mut writes {
+            one.idempotency_key = one.idempotency_key.map(with_service);
+        }
         self.open.insert(
             request.id,
             Open {
                 writes,
-                idempotency_key,
                 can_refuse: request.can_refuse,
             },
         );
@@ -221,7 +228,8 @@ impl Conversation {
         let mut has_caught = false;
         for id in std::mem::take(&mut self.decided) {
             let writes = self.open.get_mut(&id).into_iter().flat_map(|open| &mut open.writes);
-            for (write, _) in writes.filter(|(write, _)| trap.prey == Prey::Write || write.job.is_some()) {
+            let writes = writes.map(|one| &mut one.write);
+            for write in writes.filter(|write| trap.prey == Prey::Write || write.job.is_some()) {
                 (write.fault, write.unacknowledged) = (Some(fault), trap.disturbance.is_of_answer());
                 findings.add_caught(fault, write);
                 has_caught = true;

@@ -39,6 +39,24 @@ impl ProvenBy {
     }
 }
 
+/// A write that waits for its outcome.
+pub(super) struct Matched {
+    pub write: WriteEvent,
+    pub proof: ProvenBy,
+    /// The key of its own entry in a batch, or else that of the request.
+    pub idempotency_key: Option<u64>,
+}
+
+/// The rows that have one match.
+#[derive(Default)]
+struct Rows {
+    count: usize,
+    /// Whether one of them names no other job or key.
+    is_alone: bool,
+    /// Their idempotency keys, apart from that of the whole request.
+    own_keys: BTreeSet<u64>,
+}
+
 /// The compiled patterns of a plan.
 pub struct Patterns(Vec<Regex>);
 
@@ -72,49 +90,60 @@ impl Patterns {
     }
 
     /// Returns one write for each distinct match, without outcome and times.
-    pub(super) fn writes_of(&self, request: &Request) -> Vec<(WriteEvent, ProvenBy)> {
+    pub(super) fn writes_of(&self, request: &Request) -> Vec<Matched> {
         if self.is_survey() && can_be_work(request) {
             let line = request.line.chars().take(MAX_SAMPLE_CHARACTERS).collect();
-            return vec![(write(request, (0, [None, Some(line), None])), ProvenBy::AnyRow)];
+            return vec![Matched {
+                write: write(request, (0, [None, Some(line), None])),
+                proof: ProvenBy::AnyRow,
+                idempotency_key: request.idempotency_key,
+            }];
         } else if self.is_survey() {
             return Vec::new();
         }
         let (whole, mut rows) = (self.matches(&request.line), 0);
-        // For each match, the number of its rows, and whether one of them names no other job or key.
-        let mut found = BTreeMap::<Match, (usize, bool)>::new();
-        let mut add = |matches: BTreeSet<Match>| {
+        let mut found = BTreeMap::<Match, Rows>::new();
+        for (row, key) in request.keyed_rows() {
+            let matches = self.matches(&row);
             let is_alone = BTreeSet::from_iter(matches.iter().map(|(_, groups)| &groups[..2])).len() == 1;
             for one in matches {
-                let (count, was_alone) = found.entry(one).or_default();
-                (*count, *was_alone) = (*count + 1, *was_alone || is_alone);
+                let own = found.entry(one).or_default();
+                own.count += 1;
+                own.is_alone |= is_alone;
+                own.own_keys.extend(key.filter(|_| key != request.idempotency_key));
             }
-        };
-        for row in request.rows() {
-            add(self.matches(&row));
             rows += 1;
         }
         // The schema of a body is unknown, so its lists may be parts of one thing.
         let has_guessed_rows = request.protocol == Protocol::Http;
         if found.is_empty() || has_guessed_rows {
             for one in &whole {
-                found.entry(one.clone()).or_insert((0, whole.len() == 1));
+                found.entry(one.clone()).or_insert(Rows {
+                    is_alone: whole.len() == 1,
+                    ..Rows::default()
+                });
             }
         }
         let may_choose = request.change.is_none_or(WriteChange::is_conditional);
-        let judge = |(one, (count, is_alone)): (Match, (usize, bool))| {
+        let judge = |(one, own): (Match, Rows)| {
             let is_named = one.1[..2].iter().any(Option::is_some);
             let proof = match () {
                 () if has_guessed_rows && !whole.contains(&one) => ProvenBy::Nothing,
-                () if is_named && may_choose && !is_alone => ProvenBy::Nothing,
-                () if count == rows && (rows > 0 || !is_named) => ProvenBy::AnyRow,
+                () if is_named && may_choose && !own.is_alone => ProvenBy::Nothing,
+                () if own.count == rows && (rows > 0 || !is_named) => ProvenBy::AnyRow,
                 () => ProvenBy::AllRows,
             };
-            (write(request, one), proof)
+            let own_key = own.own_keys.first().filter(|_| own.own_keys.len() == 1);
+            Matched {
+                write: write(request, one),
+                proof,
+                idempotency_key: own_key.copied().or(request.idempotency_key),
+            }
         };
         // A path or a key in `writes` stands for the changes of this key.
         let is_read = request.read_only && matches!(request.protocol, Protocol::Etcd | Protocol::Zookeeper);
         let writes = found.into_iter().map(judge);
-        writes.filter(|(write, _)| !is_read || self.is_begin(write)).collect()
+        writes.filter(|one| !is_read || self.is_begin(&one.write)).collect()
     }
 
     /// Returns the matches of the first pattern that has any.

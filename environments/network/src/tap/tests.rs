@@ -450,3 +450,28 @@ fn a_step_has_no_values_and_a_commit_has_the_name_of_its_last_change() {
         ["SET lock:*", "EVALSHA lock:* (012345)", "EXEC of DEL lease"]
     );
 }
+
+#[test]
+fn a_job_has_the_idempotency_key_of_its_entry() {
+    let mut link = Link::connected();
+    for jobs in [["a", "b"], ["b", "c"]] {
+        let entries = jobs.map(|job| format!(r#"{{"MessageDeduplicationId": "{job}", "body": "job-{job}"}}"#));
+        let body = format!(r#"{{"Entries": [{}]}}"#, entries.join(", "));
+        let length = body.len();
+        link.send(
+            OUT,
+            ACK,
+            &format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}"),
+        );
+        link.send(IN, ACK, "HTTP/1.1 204 No Content\r\n\r\n");
+    }
+    let key = |finding| match finding {
+        Finding::Keyed(key, ..) => Some(key),
+        _ => None,
+    };
+    let keys: Vec<_> = link.findings().into_iter().filter_map(key).collect();
+    assert!(
+        matches!(keys[..], [a, b, again, c] if b == again && a != b && b != c),
+        "{keys:?}"
+    );
+}
