@@ -236,7 +236,11 @@ fn a_written_fault_stops_a_host_during_its_clock_fault_and_in_the_replay() {
     let steps = |script: Vec<ScheduledFault>| {
         let mut plan = plan(&[]);
         plan.script = script;
-        let rig = Rig::run(&plan, 1, &members(3), Behaviour::default());
+        let behaviour = Behaviour {
+            stops_skewed_hosts: true,
+            ..Behaviour::default()
+        };
+        let rig = Rig::run(&plan, 1, &members(3), behaviour);
         assert!(rig.is_clean());
         let steps = rig.log.iter().filter_map(|event| match (&event.body, event.kind) {
             (Body::Fault(step) | Body::Heal(step), Kind::Ok) => Some((step.kind, step.targets.clone())),

@@ -39,6 +39,8 @@ pub struct Behaviour {
     pub first_hangs: bool,
     /// Whether the second healing action fails.
     pub second_heal_fails: bool,
+    /// Whether a host with a wrong clock may get a second fault.
+    pub stops_skewed_hosts: bool,
 }
 
 impl Default for Behaviour {
@@ -50,6 +52,7 @@ impl Default for Behaviour {
             noise: false,
             first_hangs: false,
             second_heal_fails: false,
+            stops_skewed_hosts: false,
         }
     }
 }
@@ -253,8 +256,9 @@ impl Rig {
         }
         if !heal {
             for &host in step.action.hosts() {
+                let is_allowed = self.behaviour.stops_skewed_hosts && self.skewed.contains_key(&host);
                 assert!(
-                    !self.is_affected(host),
+                    is_allowed || !self.is_affected(host),
                     "{host} already has a fault: {}",
                     step.description
                 );

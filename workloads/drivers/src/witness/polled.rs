@@ -194,8 +194,11 @@ impl<L: Listing> Source for Polled<L> {
 
     fn end<'a>(&'a mut self, key: &'a str) -> Pending<'a, ()> {
         Box::pin(async move {
-            let (lock, _) = self.1.locks.get(key).ok_or_else(|| refused(CHANGED))?;
-            self.0.end(lock).await
+            let (lock, expiry) = self.1.locks.get_mut(key).ok_or_else(|| refused(CHANGED))?;
+            self.0.end(lock).await?;
+            // The request can wait for a commit that renews the lock, so the known expiry is not why it has ended.
+            *expiry = None;
+            Ok(())
         })
     }
 

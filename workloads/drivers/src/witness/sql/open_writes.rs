@@ -1,8 +1,8 @@
 //! Follows the leases that a transaction has written, but not yet committed.
 //!
 //! A program can take or renew its lease in the transaction that does its work. Other sessions see this only at the
-//! commit, and until then the lock of the row keeps them out. A lease that seems to have expired is therefore still held
-//! while its holder has such a write open, and a new one can be as old as the transaction that wrote it.
+//! commit, and until then the lock of the row keeps them out. A lease that seems to have expired is therefore still
+//! held while its holder has such a write open, and a new one can be as old as the transaction that wrote it.
 //!
 //! An open write never makes a grant, because it can be rolled back. MySQL shows it to a dirty read. PostgreSQL shows
 //! the writer in the column `xmax` of the old row, and the address of its session says whether it is the holder.
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The table, the transaction, the client and the age of each open write. A shorter one hides nothing from a poll.
-const WRITERS: &str = "SELECT c.relnamespace::regnamespace, quote_ident(c.relname), a.backend_xid, host(a.client_addr), \
-    extract(epoch FROM now() - a.xact_start) \
+const WRITERS: &str = "SELECT c.relnamespace::regnamespace, quote_ident(c.relname), a.backend_xid, \
+    host(a.client_addr), extract(epoch FROM now() - a.xact_start) \
     FROM pg_locks l JOIN pg_class c ON c.oid = l.relation JOIN pg_stat_activity a USING (pid) \
     WHERE l.mode = 'RowExclusiveLock' AND l.granted AND c.relkind = 'r' AND a.datname = current_database() \
     AND a.backend_xid IS NOT NULL AND a.xact_start < now() - interval '50 ms'";
