@@ -1,12 +1,16 @@
 //! Runs the commands of a plan with a time limit.
 use crate::signal::Page;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use splitbrain_core::compose::{SIDECAR_VARIABLE, words};
-use std::io::{self, Read};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::cell::Cell;
+use std::io;
+use std::pin::pin;
+use std::process::Stdio;
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
 
 /// Maximum size of a page or of the output of a command, in bytes.
 pub(super) const MAX_OUTPUT: usize = 64 << 20;
@@ -31,25 +35,21 @@ pub(super) async fn run(command: Command, limit: Duration) -> Result<Page, Strin
 
 /// With `follows_output`, the command gets `limit` again whenever it has printed something in that time.
 async fn run_while(mut command: Command, limit: Duration, follows_output: bool) -> Result<Page, String> {
-    let program = command.get_program().display().to_string();
+    let program = command.as_std().get_program().display().to_string();
     command.process_group(0).stdin(Stdio::null());
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let child = child.map_err(|error| format!("failed to start {program}: {error}"))?;
-    let group = child.id().cast_signed();
-    let has_printed = Arc::new(AtomicBool::new(false));
-    let flag = has_printed.clone();
-    let mut task = tokio::task::spawn_blocking(move || collect(child, &flag));
-    let mut result = tokio::time::timeout(limit, &mut task).await;
-    while result.is_err() && follows_output && has_printed.swap(false, Ordering::Relaxed) {
-        result = tokio::time::timeout(limit, &mut task).await;
-    }
-    match result {
-        Ok(Ok(page)) => page.map_err(|error| error.to_string()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => {
-            // SAFETY: the system call has no pointer arguments.
-            unsafe { libc::killpg(group, libc::SIGKILL) };
-            Err(format!("the command did not end within {limit:?}"))
+    let group = Pid::from_raw(child.id().expect("nobody has waited for the child").cast_signed());
+    let has_printed = Cell::new(false);
+    let mut page = pin!(collect(child, &has_printed));
+    loop {
+        match timeout(limit, &mut page).await {
+            Ok(page) => return page.map_err(|error| error.to_string()),
+            Err(_) if follows_output && has_printed.take() => {}
+            Err(_) => {
+                let _ = killpg(group, Signal::SIGKILL);
+                return Err(format!("the command did not end within {limit:?}"));
+            }
         }
     }
 }
@@ -71,30 +71,27 @@ fn body_of(page: Page) -> Result<String, String> {
     }
 }
 
-/// A reader that sets a flag at each read.
-struct Watched<'a, R>(R, &'a AtomicBool);
-
-impl<R: Read> Read for Watched<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read(buffer).inspect(|_| self.1.store(true, Ordering::Relaxed))
-    }
-}
-
-fn collect(mut child: Child, has_printed: &AtomicBool) -> io::Result<Page> {
+async fn collect(mut child: Child, has_printed: &Cell<bool>) -> io::Result<Page> {
     let stdout = child.stdout.take().expect("the stream is piped");
     let mut stderr = child.stderr.take().expect("the stream is piped");
-    let errors = std::thread::Builder::new().spawn(move || {
+    // The end of this block closes the pipe, which ends a command that prints too much.
+    let body = async {
+        let (mut stdout, mut body) = (stdout.take(MAX_OUTPUT as u64 + 1), Vec::new());
+        while stdout.read_buf(&mut body).await? > 0 {
+            has_printed.set(true);
+        }
+        io::Result::Ok(body)
+    };
+    let errors = async {
         let mut errors = Vec::new();
-        let _ = (&mut stderr).take(MAX_ERRORS).read_to_end(&mut errors);
-        let _ = io::copy(&mut stderr, &mut io::sink());
+        let _ = (&mut stderr).take(MAX_ERRORS).read_to_end(&mut errors).await;
+        let _ = tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await;
         errors
-    });
-    let mut body = Vec::new();
-    let read = Watched(stdout, has_printed)
-        .take(MAX_OUTPUT as u64 + 1)
-        .read_to_end(&mut body);
-    let status = child.wait()?;
-    if read? > MAX_OUTPUT {
+    };
+    // A command that has ended keeps the id of its group until this wait, so a late kill hits no other process.
+    let (body, errors) = tokio::join!(body, errors);
+    let (status, body) = (child.wait().await?, body?);
+    if body.len() > MAX_OUTPUT {
         return Err(io::Error::other("the command printed more than 64 MB"));
     }
     let code = status
@@ -104,7 +101,7 @@ fn collect(mut child: Child, has_printed: &AtomicBool) -> io::Result<Page> {
         status: code as u16,
         is_success: status.success(),
         body: String::from_utf8_lossy(&body).into_owned(),
-        errors: String::from_utf8_lossy(&errors?.join().unwrap_or_default()).into_owned(),
+        errors: String::from_utf8_lossy(&errors).into_owned(),
     })
 }
 
@@ -120,5 +117,16 @@ mod tests {
         assert_eq!(failed.unwrap_err(), "status 3: cause");
         let slow = output(script("sleep 600 | cat"), Duration::from_millis(10)).await;
         assert_eq!(slow.unwrap_err(), "the command did not end within 10ms");
+    }
+
+    #[tokio::test]
+    async fn both_streams_are_bounded() {
+        let long = Duration::from_secs(60);
+        let noisy = run(script("head -c 1000000 /dev/zero >&2; echo a"), long)
+            .await
+            .unwrap();
+        assert_eq!((noisy.body.as_str(), noisy.errors.len() as u64), ("a\n", MAX_ERRORS));
+        let endless = output_until_silent(script("cat /dev/zero"), long).await;
+        assert_eq!(endless.unwrap_err(), "the command printed more than 64 MB");
     }
 }
