@@ -6,6 +6,7 @@
 //! - no replica has shown the signal of a leader;
 //! - the plan has the key `work`, and no line has matched it;
 //! - the plan has the key `writes`, and they are missing or incomplete ([`crate::write_log`]);
+//! - journald has dropped lines;
 //! - a line has contradicted patterns that `init` has guessed;
 //! - two replicas seemed to lead at once, but no replica has ever shown that it does not lead. In this case, the
 //!   anomalies that depend on a missing step-down are only hazards. This doubt ends if work or effects prove that
@@ -15,12 +16,12 @@
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::state::State;
 use splitbrain_core::added::AddedEvent;
-use splitbrain_core::added::machines::UNREACHABLE;
+use splitbrain_core::added::machines::{LINES_DROPPED_LINE, UNREACHABLE};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::model::{Observe, TypedEvent};
-use splitbrain_core::{Body, Verdict};
+use splitbrain_core::{Body, Name, Verdict};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +39,8 @@ struct Signals {
     /// Whether the load has succeeded.
     is_served: bool,
     matched: BTreeSet<SignalKey>,
+    /// A host whose log is incomplete.
+    with_dropped_lines: Option<Name>,
     /// Whether a process ended in the setup phase. The checker `coverage` then names the cause.
     has_failed_to_start: bool,
     /// For each key, the most similar line of each shape. Lines have the same shape if their letters are equal.
@@ -131,6 +134,11 @@ impl Checker for Signals {
         let is_setup = state.phases.keys().eq([&RunPhase::Setup]);
         self.has_failed_to_start |= is_setup && matches!(event.body, Body::Exited { .. });
         self.is_served |= matches!(event.added(), Some((_, AddedEvent::Load { error: None })));
+        if let Some((host, AddedEvent::Unread(traffic))) = event.added()
+            && traffic.why == LINES_DROPPED_LINE
+        {
+            self.with_dropped_lines = Some(host);
+        }
         let Body::Pattern {
             key, line, similarity, ..
         } = &event.body
@@ -153,6 +161,10 @@ impl Checker for Signals {
             return Verdict::not_applicable(CHECKER.name, "a process failed to start");
         } else if state.header.plan.deploy.load.is_some() && !self.is_served && state.abort_reason.is_some() {
             return Verdict::not_applicable(CHECKER.name, "the load never succeeded");
+        }
+        if let Some(host) = self.with_dropped_lines {
+            let why = format!("journald has dropped lines of {host}: set LogRateLimitIntervalSec=0 in its unit");
+            return Verdict::unknown(CHECKER.name, why);
         }
         if let Some(problem) = self.problem(observe, state) {
             if let Some((_, causes)) = state.abort_reason.as_ref().and_then(|why| why.split_once(UNREACHABLE)) {

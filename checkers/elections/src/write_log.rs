@@ -4,7 +4,7 @@ use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::unread::UnreadConnections;
 use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
-use splitbrain_core::{FaultKind, Guarantee, Name, Nanos};
+use splitbrain_core::{Body, FaultKind, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +92,17 @@ impl WriteLog {
                 first.get_or_insert_with(|| (host, traffic.clone()));
             }
             _ => {}
+        }
+        if let Body::Started { host, incarnation: 2.. } = event.body
+            && plan.placement.has_attached_containers()
+            && self.last.contains_key(&host)
+        {
+            let traffic = UnreadTraffic {
+                peer: String::new(),
+                why: "it started again before its tap did".into(),
+                lost: true,
+            };
+            self.lost.get_or_insert((host, traffic));
         }
     }
 

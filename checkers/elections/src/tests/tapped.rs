@@ -136,6 +136,15 @@ fn each_key_has_its_own_writer() {
 }
 
 #[test]
+fn a_log_with_dropped_lines_proves_nothing() {
+    let why = splitbrain_core::added::machines::LINES_DROPPED_LINE.replace(' ', "_");
+    let text = format!("{HANDOVER} 2000 n1 unread lost why={why}");
+    let observe = json!({"elected": "won", "deposed": "lost"});
+    check(&observe, "signals", HANDOVER, Valid, "");
+    check(&observe, "signals", &text, Unknown, "journald has dropped lines of n1");
+}
+
+#[test]
 fn an_addition_without_an_answer_may_be_repeated_by_its_retry() {
     let observe = json!({"writes": "SET (?P<job>.)"});
     let text = |fault: &str, change: &str| {

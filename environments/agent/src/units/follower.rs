@@ -11,7 +11,7 @@ use super::{hit_marker, is_alive, start};
 use crate::state::StateDir;
 use nix::sys::stat::Mode;
 use regex::RegexSet;
-use splitbrain_core::added::machines::{FollowedUnits, UNIT_ENDED_LINE};
+use splitbrain_core::added::machines::{FollowedUnits, LINES_DROPPED_LINE, UNIT_ENDED_LINE};
 use splitbrain_core::escape::without_escape_sequences;
 use splitbrain_host::stderr_note;
 use std::collections::BTreeSet;
@@ -60,6 +60,7 @@ fn run(settings: &str) -> Result<i32, Box<dyn Error>> {
                 Ok(entry) if entry.unit == units[0].id && settings.pipe.is_some() && !settings.has_log_file => {
                     observed.pass(&entry.invocation, &entry.text())?;
                 }
+                Ok(entry) if entry.tells_of_dropped_lines(&units[0]) => observed.pass("", LINES_DROPPED_LINE)?,
                 Ok(entry) => print(&entry),
                 Err(TryRecvError::Empty) => break,
                 Err(TryRecvError::Disconnected) => return Err("journalctl has ended".into()),

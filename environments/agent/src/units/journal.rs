@@ -40,6 +40,12 @@ impl Entry {
         }
     }
 
+    /// Returns `true` for the notice of journald that `unit` has exceeded its rate limit.
+    pub fn tells_of_dropped_lines(&self, unit: &Unit) -> bool {
+        let text = self.text();
+        self.unit.starts_with("systemd-journald") && text.starts_with("Suppressed ") && text.ends_with(&unit.id)
+    }
+
     fn microseconds(&self) -> u64 {
         self.time.parse().unwrap_or(0)
     }

@@ -379,7 +379,8 @@ fn the_tap_joins_open_connections_and_returns_with_a_container() {
         shop::OBSERVE
     );
     let containers = Containers::start_with("--restart=always", [&scripts[0], &scripts[1]], &plan);
-    containers.bench.run(&containers.arguments()).exits(0);
+    let out = containers.bench.run(&containers.arguments()).exits(3).out;
+    assert!(out.contains("before its tap"), "{out}");
     let writes = shop::writes(&containers.bench);
     let processes = writes
         .iter()

@@ -12,6 +12,8 @@ pub const EACH_UNIT: &str = "each-unit";
 /// Line that follows the last output of a unit that has ended.
 #[doc(hidden)]
 pub const UNIT_ENDED_LINE: &str = "splitbrain: the unit has ended";
+/// Line that stands for output of a unit that journald has dropped.
+pub const LINES_DROPPED_LINE: &str = "splitbrain: journald has dropped lines of the unit";
 /// Variable with the host names that the machines of a run have themselves, as `HOST=NAME,...`.
 #[doc(hidden)]
 pub const HOSTNAMES_VARIABLE: &str = "SPLITBRAIN_HOSTNAMES";

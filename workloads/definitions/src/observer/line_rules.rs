@@ -8,8 +8,8 @@ use crate::signal::jobs::JobPatterns;
 use crate::signal::turns::TurnPatterns;
 use crate::signal::{LinePatterns, LineSignals, NearestLines, line_shape};
 use anyhow::Result;
-use splitbrain_core::added::machines::UNIT_ENDED_LINE;
-use splitbrain_core::added::{AddedEvent, TurnBegin, WorkShape};
+use splitbrain_core::added::machines::{LINES_DROPPED_LINE, UNIT_ENDED_LINE};
+use splitbrain_core::added::{AddedEvent, TurnBegin, UnreadTraffic, WorkShape};
 use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::{Epoch, Nanos};
 use std::collections::HashSet;
@@ -175,7 +175,13 @@ impl LineRules {
         if let Some(survey) = &mut self.survey {
             survey.offer(line, leadership);
         }
-        if line == UNIT_ENDED_LINE {
+        if line == LINES_DROPPED_LINE {
+            return leadership.report(AddedEvent::Unread(UnreadTraffic {
+                peer: String::new(),
+                why: line.into(),
+                lost: true,
+            }));
+        } else if line == UNIT_ENDED_LINE {
             if self.is_signal {
                 leadership.follow("the program has ended");
             }
