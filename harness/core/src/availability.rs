@@ -127,11 +127,17 @@ pub struct Failover {
 }
 
 /// Returns the intervals in which each leader was available. The result contains one list per element of `reigns`.
-/// `last` is the position of the last event in the history.
-pub fn available_intervals(reigns: &[ReignInterval], pauses: &Pauses, last: Position) -> Vec<Vec<AvailableInterval>> {
+/// `last` is the position of the last event in the history. `is_hit` says whether a fault can have removed the leader
+/// of a reign at a position.
+pub fn available_intervals(
+    reigns: &[ReignInterval],
+    pauses: &Pauses,
+    last: Position,
+    is_hit: impl Fn(&ReignInterval, Position) -> bool,
+) -> Vec<Vec<AvailableInterval>> {
     let mut out = Vec::new();
     let mut highest: Option<&ReignInterval> = None;
-    let is_echo = echoes(reigns);
+    let is_echo = echoes(reigns, is_hit);
     for (i, reign) in reigns.iter().enumerate() {
         let epoch = reign.claim.epoch;
         let lasts = |h: &ReignInterval| {
@@ -149,15 +155,21 @@ pub fn available_intervals(reigns: &[ReignInterval], pauses: &Pauses, last: Posi
     out
 }
 
-/// Says for each reign whether it is a return of the previous leader that has ended within the reign of its successor.
-/// Without epochs, a late unit of work looks like this. It does not replace the successor.
-fn echoes(reigns: &[ReignInterval]) -> Vec<bool> {
+/// Says for each reign whether it has ended within that of the current leader, and so has not replaced it. Without
+/// epochs, a late unit of work looks like this, and so does a standby that claims the leadership for a moment. A
+/// successor of a leader that a fault has removed is no echo, however long that leader goes on.
+fn echoes(reigns: &[ReignInterval], is_hit: impl Fn(&ReignInterval, Position) -> bool) -> Vec<bool> {
     let end = |reign: &ReignInterval| reign.end.as_ref().map(|(end, _)| *end);
     let (mut previous, mut current) = (None, None::<&ReignInterval>);
     Vec::from_iter(reigns.iter().map(|reign| {
         let outlasts = |it: &ReignInterval| end(reign).is_some_and(|own| end(it).is_none_or(|other| own < other));
-        let is_echo = previous == Some(reign.host)
-            && current.is_some_and(|it| it.claim.epoch == reign.claim.epoch && outlasts(it));
+        let is_echo = current.is_some_and(|leader| {
+            let goes_on = || {
+                let is_proven = end(reign).is_some_and(|end| end < leader.definitely_led_until());
+                is_proven && !is_hit(leader, reign.first_evidence)
+            };
+            leader.claim.epoch == reign.claim.epoch && outlasts(leader) && (previous == Some(reign.host) || goes_on())
+        });
         if !is_echo {
             let replaced = current.replace(reign).map(|it| it.host);
             previous = replaced.filter(|host| *host != reign.host).or(previous);

@@ -145,7 +145,11 @@ impl LeaderHits {
         pauses: &Pauses,
         last: Position,
     ) -> (Vec<Vec<AvailableInterval>>, Outages) {
-        let mut available = available_intervals(reigns, pauses, last);
+        let is_hit = |reign: &ReignInterval, at| {
+            self.responsible(reign.host, reign.first_evidence, at, header.failure_timeout())
+                .is_some()
+        };
+        let mut available = available_intervals(reigns, pauses, last, is_hit);
         let (mut kinds, mut victims) = (BTreeMap::new(), BTreeMap::new());
         for (reign, intervals) in reigns.iter().zip(&mut available) {
             let Some((first, end)) = intervals.first().zip(intervals.last()) else {
@@ -180,9 +184,11 @@ impl LeaderHits {
         let from = self.phases.get(&RunPhase::Faults).copied().unwrap_or(to);
         let gaps = leaderless_intervals(&available, from, to);
         let gaps = gaps.iter().map(|(from, to)| *to - *from);
+        let began = self.phases.get(&RunPhase::Faults);
+        let in_setup = reigns.partition_point(|reign| began.is_some_and(|began| reign.first_evidence.time < *began));
         let outages = Outages {
             failovers: measured.into_iter().map(with_kind).collect(),
-            unmeasured,
+            unmeasured: unmeasured - failovers(&available[..in_setup]).1,
             faults_phase: to - from,
             leaderless: gaps.clone().fold(Nanos::ZERO, |sum, gap| sum + gap),
             longest_leaderless: gaps.max().unwrap_or_default(),

@@ -13,7 +13,9 @@ fn check(text: &str, expected: &[&[(u64, u64)]], times: &[u64], unmeasured: u64)
         beliefs.apply_event(event);
         pauses.apply_event(event);
     }
-    let found = available_intervals(beliefs.reigns(), &pauses, events.last().unwrap().position());
+    let found = available_intervals(beliefs.reigns(), &pauses, events.last().unwrap().position(), |_, _| {
+        false
+    });
     let ms = |at: Position| at.time.0 / 1_000_000;
     let got: Vec<Vec<(u64, u64)>> = found
         .iter()

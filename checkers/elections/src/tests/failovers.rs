@@ -81,6 +81,19 @@ fn a_brief_return_of_the_old_leader_does_not_begin_the_next_failover() {
 }
 
 #[test]
+fn a_standby_that_claims_the_leadership_for_a_moment_does_not_begin_a_failover() {
+    let claim = "100 n3 elected 0/1; 160 n3 deposed 1; 200..210 n1 leads 0/1";
+    let figures = |fault: &str| {
+        let text = format!("0 n1 elected 0/1; 1 phase faults; {claim}; {fault}; 1000 n2 elected 0/1; 2000 phase heal");
+        let figures = verdict(&header(), "recovery", &text).measurements;
+        ["failovers", "failover max"].map(|name| figures.iter().find(|figure| figure.name == name).unwrap().value)
+    };
+    assert_eq!(figures("690..700 fault 1 pause n1"), [1.0, 0.3]);
+    // The successor of an isolated leader counts, however short its reign is.
+    assert_eq!(figures("40..50 fault 1 partition n1"), [2.0, 0.84]);
+}
+
+#[test]
 fn failovers_are_grouped_by_the_kind_of_fault() {
     let text = "0 n1 elected 1/1; 10 fault 1 kill n1; 50 n2 elected 2/1; 60 heal 1; 100 fault 2 kill n2; \
                 110 n3 elected 3/1; 120 heal 2; 200 fault 3 pause n3; 500 n1 elected 4/2; 600 phase end";
