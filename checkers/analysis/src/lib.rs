@@ -11,6 +11,7 @@ pub mod election_locks;
 pub mod fault_log;
 pub mod grants;
 pub mod keys;
+pub mod returns;
 pub mod revocable;
 pub mod speed;
 pub mod steps;

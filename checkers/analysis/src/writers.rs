@@ -6,6 +6,7 @@
 //! reigns that older releases have recorded are replaced.
 //!
 //! Caveat: a reign lasts beyond its last write, so two reigns that overlap prove nothing.
+use crate::returns::Returns;
 use splitbrain_core::added::{AddedEvent, WriteEvent};
 use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
 use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Process, Reign, Role, Status, Token};
@@ -20,11 +21,37 @@ const MAX_REPLACEMENTS: u32 = 2;
 /// Time between two searches for idle reigns.
 const SWEEP: Nanos = Nanos::millis(100);
 
-/// Passes the events of a run to `visit`, together with the reigns that follow from its writes.
+/// Passes the events of a run to `visit`, together with the reigns that follow from its writes or its grants.
 pub fn with_reigns(plan: &Model, events: &[TypedEvent], mut visit: impl FnMut(&TypedEvent)) {
-    match Writers::of(plan) {
-        Some(mut writers) => events.iter().for_each(|event| writers.read(event, &mut visit)),
+    match DerivedReigns::of(plan) {
+        Some(mut reigns) => events.iter().for_each(|event| reigns.read(event, &mut visit)),
         None => events.iter().for_each(visit),
+    }
+}
+
+/// The reigns that no observer can report.
+pub enum DerivedReigns {
+    /// Writes are the only signal.
+    Writers(Writers),
+    /// Work is the only signal.
+    Returns(Returns),
+}
+
+impl DerivedReigns {
+    /// Returns `None` if the observers report all reigns.
+    pub fn of(plan: &Model) -> Option<DerivedReigns> {
+        match plan.shape.follows_writes() {
+            true => Some(DerivedReigns::Writers(Writers::new(plan.shape, plan.write_idle()))),
+            false => Returns::of(plan).map(DerivedReigns::Returns),
+        }
+    }
+
+    /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
+    pub fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
+        match self {
+            DerivedReigns::Writers(writers) => writers.read(event, visit),
+            DerivedReigns::Returns(returns) => returns.read(event, visit),
+        }
     }
 }
 
@@ -61,11 +88,6 @@ struct Replica {
 }
 
 impl Writers {
-    /// Returns `None` if the plan has another signal.
-    pub fn of(plan: &Model) -> Option<Writers> {
-        (plan.shape.follows_writes()).then(|| Writers::new(plan.shape, plan.write_idle()))
-    }
-
     fn new(shape: LeaderShape, idle: Nanos) -> Writers {
         Writers {
             shape,
@@ -76,8 +98,7 @@ impl Writers {
         }
     }
 
-    /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
-    pub fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
+    fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
         let is_of_key = |it| matches!(it, &AddedEvent::KeyElected { .. } | &AddedEvent::KeyDeposed { .. });
         if matches!(event.body, Body::Elected { .. } | Body::Deposed { .. })
             || event.added().is_some_and(|(_, added)| is_of_key(added))

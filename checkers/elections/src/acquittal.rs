@@ -2,8 +2,9 @@
 //!
 //! Without a fault, a signal that is no election looks like a leader that is lost. Candidates and clients need no
 //! signal, so their system must keep a leader in a run that plans no fault. So must a scheduler whose keys are times
-//! keep its ticks. Two leaders stay proven.
+//! keep its ticks. Two leaders and a stuck lock stay proven.
 use crate::state::State;
+use crate::stuck_lock;
 use splitbrain_core::model::Subject;
 use splitbrain_core::{Guarantee, Validity, Verdict};
 
@@ -18,11 +19,9 @@ pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
         || state.shape.is_once()
         || state.fault_effects.effective_faults().next().is_some()
         || state.fault_log.faults().iter().any(|fault| fault.id.is_none())
-        || state
-            .activity
-            .jobs
-            .as_ref()
-            .is_some_and(|jobs| !state.shape.has_leaders() && jobs.follows_clock())
+        || state.activity.jobs.as_ref().is_some_and(|jobs| {
+            !state.shape.has_leaders() && (jobs.follows_clock() || stuck_lock::find(jobs, state).is_some())
+        })
         || (needs_no_signal && plan.fault_kinds().is_empty())
     {
         return;

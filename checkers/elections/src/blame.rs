@@ -90,6 +90,9 @@ pub(crate) fn rivals(state: &State, reigns: &[&ReignInterval], began: Nanos) -> 
         stale: stale.map(|reign| reign.host).collect(),
         began,
         noticed: None,
+        is_endless: reigns
+            .iter()
+            .all(|reign| state.is_at_end(reign.definitely_led_until().time, Nanos::ZERO)),
     }
 }
 

@@ -3,7 +3,7 @@ use crate::findings::Findings;
 use crate::state::{State, StrongEvidence};
 use crate::{keys, lock_promises};
 use splitbrain_analysis::keys::KeyedHistory;
-use splitbrain_analysis::writers::Writers;
+use splitbrain_analysis::writers::DerivedReigns;
 use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Verdict};
 
@@ -110,8 +110,8 @@ pub struct Judge {
     receivers: [Vec<usize>; Topic::ALL.len()],
     /// The events of each key, if reigns have keys.
     keyed: Option<Box<KeyedHistory>>,
-    /// `None` unless writes are the only signal. The judge of a key gets their reigns from that of the run.
-    writers: Option<Box<Writers>>,
+    /// `None` unless writes or work are the only signal. The judge of a key gets their reigns from that of the run.
+    derived_reigns: Option<Box<DerivedReigns>>,
 }
 
 impl Judge {
@@ -122,7 +122,7 @@ impl Judge {
         let checkers = crate::checkers_of(&state.header);
         Judge {
             keyed: (state.shape.is_keyed()).then(|| Box::new(KeyedHistory::new(&state.header))),
-            writers: Writers::of(&state.header.plan).map(Box::new),
+            derived_reigns: DerivedReigns::of(&state.header.plan).map(Box::new),
             ..Judge::with(state, &checkers)
         }
     }
@@ -139,7 +139,7 @@ impl Judge {
             receivers: Topic::ALL.map(receivers),
             checkers,
             keyed: None,
-            writers: None,
+            derived_reigns: None,
         }
     }
 
@@ -159,11 +159,11 @@ impl Judge {
     /// Like [`Judge::process_event`], for an event that is decoded.
     #[doc(hidden)]
     pub fn process_typed(&mut self, event: &TypedEvent) {
-        let Some(mut writers) = self.writers.take() else {
+        let Some(mut reigns) = self.derived_reigns.take() else {
             return self.pass_on(event);
         };
-        writers.read(event, &mut |event| self.pass_on(event));
-        self.writers = Some(writers);
+        reigns.read(event, &mut |event| self.pass_on(event));
+        self.derived_reigns = Some(reigns);
     }
 
     fn pass_on(&mut self, event: &TypedEvent) {

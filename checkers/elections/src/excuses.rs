@@ -1,7 +1,11 @@
 //! Decides whether a fault *explains* an anomaly, and thereby excuses it.
 //!
-//! A promise such as "unless pause" names the kinds of fault that can excuse an anomaly. One fault of such a kind does
-//! so only if it touched a host that matters, can cause this anomaly, and happened at the right time.
+//! A promise such as "unless pause" names the kinds of fault that can excuse an anomaly. One fault of such a kind
+//! explains only harm of its own place, time and size:
+//!
+//! - **Place.** It has hit a host of the anomaly, or servers whose fault reaches this host ([`crate::lock_servers`]).
+//! - **Time.** It was active at the harm, or shortly before. Only lost state shows later, and only on its own servers.
+//! - **Size.** The harm has ended soon after the fault. Harm that outlasts the run has no excuse, unless state is lost.
 //!
 //! **Two leaders.** There are two ways to get two leaders from a correct program:
 //!
@@ -13,24 +17,19 @@
 //! What remains of the overlap is a violation if the history proves it again.
 //!
 //! **Other anomalies** are explained by a fault within their [`Reach`].
-//!
-//! Caveat: an excuse shows that a fault can be the cause, and not that it is.
 use crate::facts::Fact;
+use crate::fault_sizes::{REACTION, aftermath, clock_error, damages_files, pause_duration};
+pub(crate) use crate::fault_sizes::{is_of_network, notice_time};
+use crate::lock_servers::{self, is_server};
 use crate::state::State;
+use crate::stuck_lock;
 use crate::table::Reach;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::impairment::Impairment;
-use splitbrain_core::{Action, FaultKind, Guarantee, Holds, HostRole, Link, Name, Nanos, Skew};
+use splitbrain_core::{Action, FaultKind, Guarantee, Holds, Link, Name, Nanos};
 
 /// Longest time that is added to an excuse, because timers fire late and events arrive late.
 const TOLERANCE: Nanos = Nanos::millis(500);
-/// Time for a program to act on an expired timer.
-const REACTION: Nanos = Nanos::secs(1);
-/// Notice time of a system that declares no time at all.
-const DEFAULT_NOTICE: Nanos = Nanos::secs(15);
-/// Longest time between two retransmissions of TCP on Linux.
-const MAX_RETRANSMISSION: Nanos = Nanos::secs(120);
 /// Maximum numbers of faults in a sentence, and of characters in the description of one.
 const MAX_NAMED: usize = 3;
 const MAX_CHARACTERS: usize = 60;
@@ -74,6 +73,8 @@ pub(crate) struct Rivals {
     pub began: Nanos,
     /// Time at which the old leader showed that it knew of its loss.
     pub noticed: Option<Nanos>,
+    /// Whether the overlap lasted until the end of the run.
+    pub is_endless: bool,
 }
 
 /// The faults that explain an anomaly, or a part of it.
@@ -190,15 +191,6 @@ pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -
     Ok(excuse)
 }
 
-/// Returns the time that a running leader may need to notice the loss of its leadership.
-pub(crate) fn notice_time(state: &State) -> Nanos {
-    let timeout = state.header.promises.iter().find_map(|promise| promise.failure_timeout);
-    let step_down = state.header.guarantee_time_bound(Guarantee::StepDown);
-    (step_down.max(timeout.map(|timeout| timeout + REACTION)))
-        .or(state.max_recovery_time())
-        .unwrap_or(DEFAULT_NOTICE)
-}
-
 /// Returns the faults of the kinds that can excuse an anomaly of `guarantee`.
 fn candidates(state: &State, guarantee: Guarantee) -> impl Iterator<Item = &LoggedFault> {
     let holds = state.promise_for(guarantee).map(|promise| promise.binding_conditions());
@@ -210,13 +202,24 @@ fn candidates(state: &State, guarantee: Guarantee) -> impl Iterator<Item = &Logg
     faults.filter(move |fault| holds.is_some_and(|holds| is_excluded(holds, fault)))
 }
 
+/// Returns `true` if the promise of `guarantee` names `kind`, or a kind as which it counts.
+fn is_named(state: &State, guarantee: Guarantee, kind: FaultKind) -> bool {
+    let holds = state.promise_for(guarantee).map(|promise| promise.binding_conditions());
+    matches!(holds, Some(Holds::Unless(named)) if named.iter().any(|named| kind.counts_as(*named)))
+}
+
+/// To a program that talks to one server, the loss of this server is a partition.
+fn may_need_each_server(state: &State, guarantee: Guarantee) -> bool {
+    is_named(state, guarantee, FaultKind::Partition)
+}
+
 /// Explains an overlap piece by piece.
 fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next: NextProof) -> Excuse<'a> {
     let mut unused = Vec::from_iter(candidates(state, guarantee));
     let (mut excuse, mut explained) = (Excuse::default(), Nanos::ZERO);
     while let Some((earliest, latest)) = next(explained) {
         let begun = unused.iter().enumerate().filter(|(_, fault)| fault.from <= latest);
-        let ends = begun.filter_map(|(n, fault)| Some((explained_until(state, fault, rivals, latest)?, n)));
+        let ends = begun.filter_map(|(n, fault)| Some((explained_until(state, guarantee, fault, rivals, latest)?, n)));
         let Some((until, n)) = ends.max().filter(|(until, _)| *until >= earliest) else {
             excuse.unexplained = Some(explained.max(rivals.began));
             break;
@@ -229,54 +232,80 @@ fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next:
 }
 
 /// Returns the time until which `fault` explains an overlap that is unexplained from `now` on.
-fn explained_until(state: &State, fault: &LoggedFault, rivals: &Rivals, now: Nanos) -> Option<Nanos> {
+fn explained_until(
+    state: &State,
+    guarantee: Guarantee,
+    fault: &LoggedFault,
+    rivals: &Rivals,
+    now: Nanos,
+) -> Option<Nanos> {
     let notice = notice_time(state);
+    let is_on_network = is_of_network(&fault.action);
     if !touches(state, fault, &rivals.hosts) {
         return None;
     } else if fault.action.is_revocation() {
         return Some(fault.from + notice);
-    } else if fault.kind == FaultKind::Corrupt {
-        return Some(Nanos::MAX);
-    } else if fault.kind == FaultKind::Command || is_of_network(&fault.action) {
+    } else if fault.kind == FaultKind::Command || (is_on_network && !is_between_servers(state, fault, rivals)) {
         return Some(fault.to + aftermath(fault) + notice);
     }
+    let stale = fault.action.hosts().iter().filter(|host| rivals.stale.contains(host));
     // A restart ends what a fault has left in the processes of a host.
-    let lingers_until = |host: &Name| {
-        let restart = state.fault_log.next_restart(*host, fault.from).unwrap_or(Nanos::MAX);
-        (fault.to + aftermath(fault)).min(restart.max(fault.to))
-    };
-    let hosts = fault.action.hosts().iter();
-    let stale = hosts.clone().filter(|host| rivals.stale.contains(host));
-    if let Some(end) = stale.map(lingers_until).max() {
+    let restarts = stale.map(|host| state.fault_log.next_restart(*host, fault.from).unwrap_or(Nanos::MAX));
+    if let Some(restart) = restarts.max() {
+        let lingers = aftermath(fault).min(if rivals.is_endless { notice } else { Nanos::MAX });
+        let end = (fault.to + lingers).min(restart.max(fault.to));
         let delayed = pause_duration(fault).map_or(Nanos::MAX, |delay| now.max(fault.to) + delay);
         // A wrong clock only delays the moment at which a leader notices its loss.
         let noticed = rivals.noticed.filter(|_| fault.kind == FaultKind::Clock);
         return Some(delayed.min(end.min(noticed.unwrap_or(end)) + notice));
     }
-    let servers = hosts.filter(|host| is_server(state, **host));
-    // One of several servers can be out of date, and confirm a lease that the others have ended.
-    let has_replicas = state
-        .header
-        .hosts
-        .iter()
-        .filter(|host| host.role == HostRole::Server)
-        .filter(|host| {
-            fault
-                .action
-                .hosts()
-                .iter()
-                .any(|hit| state.are_of_one_kind(*hit, host.name))
-        })
-        .count()
-        > 1;
-    let misled_until = match servers.map(lingers_until).max() {
-        Some(end) if has_replicas && !rivals.stale.iter().any(|host| is_server(state, *host)) => end,
-        None if fault.kind != FaultKind::Clock => return None,
-        Some(_) if !has_replicas && were_elected_after_pause(state, rivals, fault) => return None,
-        _ => fault.to.min(rivals.began),
+    let misled_until = match fault.action.hosts().iter().any(|host| is_server(state, *host)) {
+        _ if is_on_network => fault.to + aftermath(fault),
+        true => misled_by_servers(state, guarantee, fault, rivals, now)?,
+        false if fault.kind == FaultKind::Clock => fault.to.min(rivals.began),
+        false => return None,
     };
+    let known = lost_contact(state, rivals).min(rivals.noticed.unwrap_or(Nanos::MAX));
     let shift = pause_duration(fault).or(clock_error(fault)).unwrap_or(Nanos::MAX);
-    Some((misled_until.min(lost_contact(state, rivals)) + notice).min(now + shift))
+    Some((misled_until.min(known) + notice).min(now + shift))
+}
+
+/// Returns the time until which a fault on the hosts of servers can have kept the old leader from knowing its loss.
+fn misled_by_servers(
+    state: &State,
+    guarantee: Guarantee,
+    fault: &LoggedFault,
+    rivals: &Rivals,
+    now: Nanos,
+) -> Option<Nanos> {
+    let has_replicas = lock_servers::peers(state, fault).len() > 1;
+    let is_cut_off = may_need_each_server(state, guarantee);
+    let has_given_back = |host: &Name| lock_servers::has_given_back(state, fault, *host, rivals.began);
+    if (!is_cut_off && lock_servers::keep_locks(state, fault, &rivals.stale, now))
+        || (!has_replicas && were_elected_after_pause(state, rivals, fault))
+        || rivals.stale.iter().all(has_given_back)
+    {
+        return None;
+    }
+    // One of several servers can be out of date, and confirm a lease that the others have ended. It must run for this.
+    let runs_in_time = !lock_servers::silences(fault) || fault.to <= now + notice_time(state);
+    let is_program = !rivals.stale.iter().any(|host| is_server(state, *host));
+    let can_mislead = has_replicas && is_program && fault.kind != FaultKind::Clock && (runs_in_time || is_cut_off);
+    Some(match can_mislead {
+        true => fault.to + aftermath(fault),
+        false => fault.to.min(rivals.began),
+    })
+}
+
+/// Returns `true` if `fault` is on links, and none of them is between a rival and a host that matters.
+fn is_between_servers(state: &State, fault: &LoggedFault, rivals: &Rivals) -> bool {
+    let is_rival = |host: Name| rivals.hosts.contains(&host);
+    let is_own = |from: Name, to: Name| is_rival(from) && (is_rival(to) || is_server(state, to));
+    let is_of_rival = |link: &Link| is_own(link.src, link.dst) || is_own(link.dst, link.src);
+    match (&fault.action, fault.action.cut_links()) {
+        (Action::Shape { links, .. }, _) | (_, Some(links)) => !links.to_vec().iter().any(is_of_rival),
+        _ => false,
+    }
 }
 
 /// Returns `true` if the reigns of all rivals began after the start of a pause of their only server. It granted
@@ -342,43 +371,135 @@ fn of_period<'a>(
     from: Nanos,
     to: Nanos,
 ) -> Option<&'a LoggedFault> {
-    let is_liveness = matches!(reach, Reach::AnyHost | Reach::Vacancy);
-    let notice = notice_time(state);
-    let explains = |fault: &&LoggedFault| {
-        let is_involved = match reach {
-            // Each host can hold the lock, or a copy of the data.
-            Reach::AnyHost | Reach::Vacancy | Reach::Data => true,
-            Reach::OwnHost if fault.kind != FaultKind::Corrupt => {
-                let is_own = fault.action.hosts().iter().any(|host| hosts.contains(host));
-                is_own && (fault.kind != FaultKind::Disk || damages_files(fault))
-            }
-            _ => touches(state, fault, hosts),
-        };
-        // A restarted server may have lost its data, or may never join the others again.
-        let kills_server =
-            fault.kind.counts_as(FaultKind::Kill) && (fault.action.hosts().iter()).any(|host| is_server(state, *host));
-        let lingers = match pause_duration(fault) {
-            Some(delay) => delay.min(notice),
-            None if is_liveness && kills_server => Nanos::MAX,
-            None if is_liveness && fault.kind == FaultKind::Clock => {
-                aftermath(fault) + notice.max(state.max_recovery_time().unwrap_or_default())
-            }
-            None => aftermath(fault) + notice,
-        };
-        let destroys_rows = reach == Reach::Data && (damages_files(fault) || fault.kind.counts_as(FaultKind::Kill));
-        is_involved && (fault.from <= to || destroys_rows) && from <= fault.to + lingers + TOLERANCE
+    let harm = Harm {
+        state,
+        guarantee,
+        reach,
+        hosts,
+        from,
+        to,
+    };
+    let explains = |fault: &&LoggedFault| match harm.is_of_liveness() {
+        true => harm.is_missing_because_of(fault),
+        false => harm.is_done_because_of(fault),
     };
     candidates(state, guarantee).filter(explains).last()
 }
 
-fn is_server(state: &State, name: Name) -> bool {
-    let mut hosts = state.header.hosts.iter();
-    hosts.any(|host| host.name == name && host.role != HostRole::Candidate)
+/// Harm that `hosts` suffered or did at some time from `from` to `to`.
+#[derive(Clone, Copy)]
+struct Harm<'a> {
+    state: &'a State,
+    guarantee: Guarantee,
+    reach: Reach,
+    hosts: &'a [Name],
+    from: Nanos,
+    to: Nanos,
 }
 
-pub(crate) fn is_of_network(action: &Action) -> bool {
-    matches!(action, Action::Block { .. } | Action::Shape { .. })
-        || action.impairment().is_some_and(Impairment::is_of_network)
+impl Harm<'_> {
+    fn is_of_liveness(&self) -> bool {
+        matches!(self.reach, Reach::AnyHost | Reach::Vacancy)
+            || matches!(self.guarantee, Guarantee::Recovery | Guarantee::Standbys)
+    }
+
+    fn is_on_own_host(&self, fault: &LoggedFault) -> bool {
+        fault.action.hosts().iter().any(|host| self.hosts.contains(host))
+    }
+
+    /// Returns `true` if `fault` has hit one of the hosts, or a server with which they share their data.
+    fn is_on_own_data(&self, fault: &LoggedFault) -> bool {
+        let has_server = |hosts: &[Name]| hosts.iter().any(|host| is_server(self.state, *host));
+        self.is_on_own_host(fault) || (has_server(self.hosts) && has_server(fault.action.hosts()))
+    }
+
+    /// Returns the time until which `fault` has effects that need no lost state.
+    fn end_of(&self, fault: &LoggedFault) -> Nanos {
+        let notice = notice_time(self.state);
+        let lingers = pause_duration(fault).map_or(aftermath(fault) + notice, |delay| delay.min(notice));
+        fault.to + lingers + TOLERANCE
+    }
+
+    /// Returns `true` if `fault` explains something that should not have happened.
+    fn is_done_because_of(&self, fault: &LoggedFault) -> bool {
+        let state = self.state;
+        let has_begun = fault.from <= self.to;
+        let is_recent = has_begun && self.from <= self.end_of(fault);
+        match self.reach {
+            // Each host can have a copy of the data.
+            Reach::Data => {
+                let kills = fault.kind.counts_as(FaultKind::Kill) && !has_begun;
+                is_recent || kills || damages_files(fault)
+            }
+            Reach::OwnHost if fault.kind == FaultKind::Corrupt => has_begun && self.is_on_own_data(fault),
+            Reach::OwnHost => {
+                has_begun && self.is_on_own_host(fault) && (fault.kind != FaultKind::Disk || damages_files(fault))
+            }
+            Reach::Earlier => has_begun && touches(state, fault, self.hosts),
+            _ if has_begun && damages_files(fault) && self.is_on_own_data(fault) => true,
+            _ => {
+                let is_hidden = || {
+                    !may_need_each_server(state, self.guarantee)
+                        && lock_servers::keep_locks(state, fault, self.hosts, self.to)
+                };
+                is_recent && touches(state, fault, self.hosts) && !is_hidden()
+            }
+        }
+    }
+
+    /// Returns `true` if `fault` explains that a leader, a job or an agreement is missing.
+    fn is_missing_because_of(&self, fault: &LoggedFault) -> bool {
+        let Harm { state, from, to, .. } = *self;
+        // Each host can hold the lock.
+        if fault.from > to || (self.reach == Reach::Earlier && !touches(state, fault, self.hosts)) {
+            return false;
+        } else if self.follows_lost_state(fault) {
+            return true;
+        } else if !may_need_each_server(state, self.guarantee)
+            && lock_servers::go_on_serving(state, fault, self.hosts, to)
+        {
+            return false;
+        }
+        let bound = state.max_recovery_time().unwrap_or_default();
+        let error = clock_error(fault);
+        let is_in_time = to <= self.end_of(fault) + bound;
+        if self.is_endless() {
+            // A timer that a wrong clock has set can outlast the run. A lock without an expiry has no timer.
+            let is_stuck = || {
+                state
+                    .activity
+                    .jobs
+                    .as_ref()
+                    .and_then(|jobs| stuck_lock::find(jobs, state))
+            };
+            let is_long = error.is_some_and(|error| error > notice_time(state));
+            return to <= fault.to || (is_long && is_in_time && is_stuck().is_none());
+        }
+        is_in_time && (error.is_some() || from <= self.end_of(fault))
+    }
+
+    /// Returns `true` if `fault` may have destroyed state without which the hosts cannot recover.
+    fn follows_lost_state(&self, fault: &LoggedFault) -> bool {
+        let state = self.state;
+        let is_own = self.is_on_own_host(fault);
+        // The other servers must elect a leader without this one.
+        let is_single = self.reach != Reach::Vacancy && is_own && lock_servers::ruins_server(state, fault);
+        let is_allowed = is_own || !self.is_endless() || is_named(state, self.guarantee, fault.kind);
+        is_single || (is_allowed && lock_servers::has_ruined_majority(state, fault, self.from, self.to))
+    }
+
+    /// Returns `true` if the harm lasted until the end of the run.
+    fn is_endless(&self) -> bool {
+        let state = self.state;
+        match self.guarantee {
+            Guarantee::Progress | Guarantee::Stability => false,
+            _ if self.reach != Reach::Vacancy || state.is_at_end(self.to, Nanos::ZERO) => true,
+            _ => {
+                let last = state.beliefs.reigns().last().filter(|_| state.activity.jobs.is_none());
+                last.is_some_and(|last| last.first_evidence.time <= self.from)
+            }
+        }
+    }
 }
 
 /// Returns `true` if `fault` acted on one of `hosts` or on a server, or on a link between two of these. A command of
@@ -390,45 +511,5 @@ pub(crate) fn touches(state: &State, fault: &LoggedFault, hosts: &[Name]) -> boo
             (links.to_vec().iter()).any(|link| matters(link.src) && matters(link.dst))
         }
         (action, None) => fault.kind == FaultKind::Command || action.hosts().iter().any(|host| matters(*host)),
-    }
-}
-
-/// Returns the longest time by which `fault` has delayed its processes, if this is its only effect.
-fn pause_duration(fault: &LoggedFault) -> Option<Nanos> {
-    matches!(fault.kind, FaultKind::Pause | FaultKind::Cpu).then(|| fault.to - fault.from)
-}
-
-/// Returns the largest error of the clock during a clock fault. Each jump of a strobe can delay a timer again.
-fn clock_error(fault: &LoggedFault) -> Option<Nanos> {
-    let Action::Clock { skew, .. } = fault.action else {
-        return None;
-    };
-    let duration = fault.to - fault.from;
-    let drift = Nanos(duration.0 / 1_000_000) * u64::from(skew.rate_ppm.abs_diff(Skew::NORMAL_RATE_PPM));
-    let strobed = if skew.strobe > Nanos::ZERO {
-        duration
-    } else {
-        Nanos::ZERO
-    };
-    Some(Nanos(skew.offset.0.unsigned_abs()) + drift + strobed)
-}
-
-fn damages_files(fault: &LoggedFault) -> bool {
-    match fault.action {
-        Action::Disk { disk, .. } => disk.may_crash_processes(),
-        _ => matches!(fault.kind, FaultKind::Disk | FaultKind::Corrupt | FaultKind::Point),
-    }
-}
-
-/// Returns how long `fault` can have effects after its healing.
-fn aftermath(fault: &LoggedFault) -> Nanos {
-    match &fault.action {
-        _ if damages_files(fault) => Nanos::MAX,
-        Action::Disk { disk, .. } => disk.sync_delay,
-        action if action.is_revocation() => Nanos::ZERO,
-        // TCP doubles the time between its retransmissions.
-        action if is_of_network(action) => (fault.to - fault.from).min(MAX_RETRANSMISSION),
-        // A timer or an expiry time that was set with the wrong clock stays wrong.
-        _ => clock_error(fault).unwrap_or_default(),
     }
 }

@@ -4,10 +4,15 @@
 //! A lock that is dropped stays taken until its lease ends. Only gaps of at least half a failure timeout therefore
 //! count. A schedule has gaps by design, so the module skips plans with jobs, and keys that the plan does not list. It
 //! also skips a program whose only signal is its work.
+//!
+//! The module also tells the time between two runs of a task from a missing leader ([`is_between_runs`]).
 use crate::excuses::notice_time;
 use crate::facts::{Fact, fact};
 use crate::findings::count;
 use crate::state::State;
+use splitbrain_analysis::election_locks::NEAR;
+use splitbrain_core::added::LockChange;
+use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::{Guarantee, Name, Nanos};
 
@@ -55,6 +60,36 @@ fn calm_gaps(state: &State) -> Vec<Gap> {
             && !faults.any(|fault| fault.is_active_in(from.time - notice_time(state), to.time))
     });
     gaps
+}
+
+/// Returns `true` if the lock is taken for each run of a task, and no run is missing around `time`. The period is the
+/// time between two elections without a fault, of which the first leader has given the lock back.
+pub(crate) fn is_between_runs(state: &State, time: Nanos) -> bool {
+    let reigns = state.beliefs.reigns();
+    let has_given_back = |reign: &ReignInterval| {
+        let mut ends = state.grants.grants().iter().filter_map(|grant| grant.end());
+        reign.end.as_ref().is_some_and(|(deposed, _)| {
+            let around = deposed.time - NEAR..=deposed.time + NEAR;
+            ends.any(|(at, end)| {
+                let is_own = end.holder == Some(reign.host) && end.sender.is_none_or(|sender| sender == reign.host);
+                is_own && end.change != LockChange::Expired && around.contains(&at.time)
+            })
+        })
+    };
+    let periods = reigns.windows(2).filter_map(|pair| {
+        let [from, to] = [0, 1].map(|n| pair[n].first_evidence.time);
+        let mut faults = state.fault_log.faults().iter();
+        let is_calm = !faults.any(|fault| fault.is_active_in(from - notice_time(state), to));
+        (is_calm && has_given_back(&pair[0])).then(|| to - from)
+    });
+    let (earlier, later) = reigns.split_at(reigns.partition_point(|reign| reign.first_evidence.time <= time));
+    let next = later.first().map(|reign| reign.first_evidence).or(state.last_position);
+    let gap = earlier
+        .last()
+        .zip(next)
+        .map(|(last, next)| next.time - last.first_evidence.time);
+    gap.zip(periods.max())
+        .is_some_and(|(gap, period)| gap * 2 <= period * 3)
 }
 
 /// `calm` is the time of the run in which no fault was active.

@@ -2,13 +2,15 @@
 //!
 //! The time counts from the end of a fault, or from the first answer of a host that has restarted since. A queue that
 //! is empty looks like workers that are stuck. The verdict is therefore unknown if the jobs stopped far from any fault,
-//! unless their keys are times of a clock. It is also unknown if they are too rare for the bound.
+//! unless their keys are times of a clock, or a witness shows that their lock is stuck. It is also unknown if they are
+//! too rare for the bound.
 use crate::checker::{AtEnd, CheckerInfo};
 use crate::excuses::Part;
 use crate::facts::{Fact, fact};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::state::State;
+use crate::stuck_lock;
 use splitbrain_analysis::activity::JobLog;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
@@ -66,16 +68,28 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
     let unit = state.shape.unit();
     let bound = state.max_recovery_time().unwrap_or_default();
     let last = log.starts_around(from).0.unwrap_or(log.starts[0]);
-    if !log.rhythm.meets_fault(last.time, &state.fault_log) && !log.follows_clock() {
+    let stuck = stuck_lock::find(log, state).filter(|_| log.starts.last() == Some(&last));
+    if !log.rhythm.meets_fault(last.time, &state.fault_log) && !log.follows_clock() && stuck.is_none() {
         let time = last.time;
         return Err(format!(
             "the {unit}s stopped at {time:#} without a fault: give the program {unit}s for the whole run"
         ));
     }
-    let story = vec![
+    let mut story = vec![
         format!("The last {unit} started (#{}).", last.index),
         format!("No fault was active from {from:#} to {to:#}, but no {unit} started."),
     ];
+    let mut evidence = vec![last];
+    if let Some(grant) = stuck {
+        story.push(format!(
+            "{} showed the lock '{}' without an expiry from {:#} (#{}) until the end.",
+            grant.server,
+            grant.key(),
+            grant.from().time,
+            grant.from().index
+        ));
+        evidence.push(grant.from());
+    }
     let mut title = match state.fault_log.faults() {
         [] => format!("no {unit} ran within {bound}, although no fault was active"),
         _ => format!("no {unit} ran within {bound} after all faults were healed"),
@@ -84,7 +98,7 @@ fn stall(log: &JobLog, (from, to): (Nanos, Nanos), state: &State) -> Result<Anom
         title += ", and none until the end of the run";
     }
     let (hosts, from) = (Vec::from_iter(state.observed_hosts()), last.time);
-    let found = fact(Guarantee::Recovery, title, story, &[last], &hosts).lasting(from, to);
+    let found = fact(Guarantee::Recovery, title, story, &evidence, &hosts).lasting(from, to);
     Ok(found.judge_parts([Part::Period { hosts, from, to }], state))
 }
 
@@ -125,9 +139,18 @@ fn judge(log: &JobLog, state: &State) -> Verdict {
     }
     // A scheduler can also stop in a run without faults.
     let last = log.starts[log.starts.len() - 1];
-    let has_stopped = end.time > last.time.max(healed.time) + bound && !log.rhythm.is_too_rare_for(bound);
-    if has_stopped && found.is_empty() && log.follows_clock() && state.recovery_obstacle().is_none() {
-        found.extend(stall(log, (last.time.max(healed.time), end.time), state));
+    let is_stuck = stuck_lock::find(log, state).is_some();
+    let calm = calm_periods(state, end.time)
+        .pop()
+        .map_or(Nanos::ZERO, |(from, _)| from);
+    let since = last.time.max(if is_stuck { calm } else { healed.time });
+    let has_stopped = end.time > since + bound && !log.rhythm.is_too_rare_for(bound);
+    if has_stopped && found.is_empty() && (log.follows_clock() || is_stuck) && state.recovery_obstacle().is_none() {
+        found.extend(stall(log, (since, end.time), state));
+    } else if is_stuck {
+        doubt.get_or_insert(format!(
+            "the lock of the {unit}s seems stuck, but the run ended less than {bound} after the last one"
+        ));
     }
     let gaps = log.gaps_by_fault(&state.fault_log, end.time);
     let longest = gaps.iter().map(|(_, gap)| gap.duration).max();

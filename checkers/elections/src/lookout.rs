@@ -17,10 +17,12 @@
 //! - The plan has effects but no work lines, so nothing shows a late writer, and an excuse still applies.
 //!
 //! The limit is the recovery bound, and at least three notice times. Open double work also gets the time of a proof.
+//! A lock of the jobs that has no expiry is awaited for the recovery bound after the last job.
 use crate::checker::Checker;
 use crate::clean_takeover::CleanTakeover;
 use crate::excuses::{self, notice_time};
 use crate::state::State;
+use crate::stuck_lock;
 use crate::takeovers::Takeovers;
 use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
@@ -236,6 +238,15 @@ impl OpenAnomalies {
         now < self.next_job_check
     }
 
+    fn awaits_release(&self, now: Nanos) -> bool {
+        let state = &self.state;
+        let jobs = state.activity.jobs.as_ref().filter(|_| state.shape.has_steady_jobs());
+        jobs.zip(state.max_recovery_time()).is_some_and(|(jobs, bound)| {
+            let last = jobs.starts.last().map_or(Nanos::ZERO, |start| start.time);
+            now < last + bound + ANSWER_TIME && stuck_lock::suspects(jobs, state).any(|grant| grant.from().time > last)
+        })
+    }
+
     fn has_excused_effects(&self, now: Nanos) -> bool {
         let State { header, shape, .. } = &self.state;
         let is_blind = header.plan.deploy.effects.is_some() && !shape.has_job_rows() && !self.state.has_work;
@@ -281,6 +292,7 @@ impl Lookout for OpenAnomalies {
         };
         let limit = (notice_time(&self.state) * 3).max(self.state.max_recovery_time().unwrap_or_default());
         let awaits_proof = now < began + limit + self.round() * PROOF_ROUNDS && self.has_open_double_work(now);
+        let awaits_release = self.awaits_release(now);
         let mut is_open = || {
             self.awaits_work(began, now)
                 || self.awaits_rare_work(now)
@@ -288,6 +300,6 @@ impl Lookout for OpenAnomalies {
                 || self.has_excused_effects(now)
                 || self.has_open_job(now)
         };
-        awaits_proof || (now < began + limit && is_open())
+        awaits_proof || awaits_release || (now < began + limit && is_open())
     }
 }

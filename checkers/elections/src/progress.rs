@@ -23,6 +23,7 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::{Fact, fact};
 use crate::figures::{figure, percentiles};
 use crate::findings::count;
+use crate::idle_lock;
 use crate::job_gaps;
 use crate::state::State;
 use crate::table;
@@ -242,6 +243,8 @@ impl Checker for Progress {
         if let Some(jobs) = state.activity.jobs.as_ref().filter(|_| !state.shape.has_leaders()) {
             return job_gaps::judge_progress(std::mem::take(&mut self.anomalies), jobs, state);
         }
+        self.anomalies
+            .retain(|found| !idle_lock::is_between_runs(state, found.to));
         let bound = state
             .header
             .guarantee_time_bound(Guarantee::Progress)

@@ -8,7 +8,7 @@ use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_core::added::{AddedEvent, InvariantCheck};
+use splitbrain_core::added::{AddedEvent, InvariantCheck, WriteOutcome};
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
@@ -95,6 +95,8 @@ pub(crate) struct State {
     startups: SmallMap<Name, Option<Position>>,
     /// Time of the first request that the tap has seen of each replica since its last start.
     pub first_requests: SmallMap<Name, Nanos>,
+    /// Time and name of the last step of each replica that its server has refused.
+    pub last_refusals: SmallMap<Name, (Nanos, String)>,
     storage: Option<Name>,
     storage_starts: u32,
     storage_died: bool,
@@ -152,6 +154,7 @@ impl State {
             lease_bound: crate::estimates::lease_bound(header),
             startups: SmallMap::default(),
             first_requests: SmallMap::default(),
+            last_refusals: SmallMap::default(),
             storage_starts: 0,
             storage_died: false,
             recovery_disturbance: None,
@@ -227,7 +230,12 @@ impl State {
         }
         match event.added() {
             Some((host, AddedEvent::Invariant(check))) => self.invariants.push((at, host, check.clone())),
-            Some((host, AddedEvent::Step(_))) => _ = self.first_requests.get_or_insert(host, || at.time),
+            Some((host, AddedEvent::Step(step))) => {
+                self.first_requests.get_or_insert(host, || at.time);
+                if step.outcome == WriteOutcome::Fail {
+                    self.last_refusals.insert(host, (at.time, step.step.clone()));
+                }
+            }
             _ => {}
         }
         self.receiver.take_if(|host| self.grants.witnesses().contains_key(host));

@@ -223,6 +223,7 @@ impl Stretch {
             stale,
             began: self.first_answer.time,
             noticed: None,
+            is_endless: state.is_at_end(self.end(state), Nanos::ZERO),
         };
         let (deadline, end) = (rivals.began + bound(state) + TOLERANCE, self.end(state));
         let next = |time: Nanos| {

@@ -153,12 +153,12 @@ impl Reach {
         (
             Reach::Nearby,
             "nearby",
-            "on a host of the fact or on a server, during the fact or at most N before it",
+            "on a host of the fact or on servers that matter, during the fact or at most N before it",
         ),
         (
             Reach::Earlier,
             "earlier",
-            "on a host of the fact or on a server, at any earlier time",
+            "on a host of the fact or on a server, at any earlier time; for a start or a standby, as for any host",
         ),
         (
             Reach::OwnHost,
@@ -168,7 +168,7 @@ impl Reach {
         (
             Reach::AnyHost,
             "any host",
-            "during the fact or at most N before it; the kill of a server also explains later facts",
+            "during the fact or at most N before it, and the fact must end; lost state also explains later facts",
         ),
         (
             Reach::Vacancy,

@@ -145,10 +145,12 @@ impl<'a> Overlap<'a> {
                 hosts,
                 began,
                 noticed: None,
+                is_endless: false,
             },
         };
         let stale = self.shifts().filter(|shift| rivals.stale.contains(&shift.host));
         rivals.noticed = stale.filter_map(|shift| Some(shift.deposed?.0.time)).max();
+        rivals.is_endless = self.lasts(state);
         rivals
     }
 

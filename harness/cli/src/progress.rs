@@ -5,7 +5,7 @@ use splitbrain_core::escape::show_hidden_chars;
 use splitbrain_core::event::{Body, Event, Kind, RunPhase};
 use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::{Action, Environment, FaultKind, Nanos};
-use splitbrain_runner::Writers;
+use splitbrain_runner::DerivedReigns;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ pub struct RunProgress {
     phase: RunPhase,
     limit: Nanos,
     beliefs: Beliefs,
-    writers: Option<Writers>,
+    derived_reigns: Option<DerivedReigns>,
     /// Number of jobs so far. `Some` only for a pool of workers, whose hosts do not lead.
     jobs: Option<u64>,
     open_faults: BTreeMap<u32, String>,
@@ -66,7 +66,7 @@ impl RunProgress {
             limit: plan.time_limit,
             jobs: (!plan.shape.has_leaders()).then_some(0),
             beliefs: Beliefs::default(),
-            writers: Writers::of(plan),
+            derived_reigns: DerivedReigns::of(plan),
             open_faults: BTreeMap::new(),
             faults: 0,
             operations: 0,
@@ -133,9 +133,9 @@ impl RunProgress {
     }
 
     fn update(&mut self, event: &Event) {
-        match &mut self.writers {
+        match &mut self.derived_reigns {
             _ if self.jobs.is_some() => {}
-            Some(writers) => writers.read(&TypedEvent::of(event), &mut |event| _ = self.beliefs.apply_event(event)),
+            Some(reigns) => reigns.read(&TypedEvent::of(event), &mut |event| _ = self.beliefs.apply_event(event)),
             None => _ = self.beliefs.apply_event(event),
         }
         match &event.body {

@@ -43,7 +43,7 @@ mod stonith;
 use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_analysis::keys::Holders;
-use splitbrain_analysis::writers::Writers;
+use splitbrain_analysis::writers::DerivedReigns;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::generator::Lookout;
 use splitbrain_core::model::{Model, TypedEvent};
@@ -191,7 +191,7 @@ fn execute<'a>(
         reconfiguration: None,
         revocations,
         requests: requests.unwrap_or_default(),
-        writers: plan.and_then(Writers::of).map(Box::new),
+        derived_reigns: plan.and_then(DerivedReigns::of).map(Box::new),
         bystanders,
         deferred_addition: None,
         index: 0,
@@ -239,8 +239,8 @@ struct Loop<'a> {
     /// `None` unless the plan has the fault `revoke`.
     revocations: Option<revocations::Revocations>,
     requests: requests::Requests,
-    /// `None` unless writes are the only signal.
-    writers: Option<Box<Writers>>,
+    /// `None` unless writes or work are the only signal.
+    derived_reigns: Option<Box<DerivedReigns>>,
     bystanders: standbys::Bystanders,
     /// Request to add a server to the cluster. The request is postponed until that server has started.
     deferred_addition: Option<splitbrain_core::Op>,
@@ -564,12 +564,16 @@ impl Loop<'_> {
         self.publish(event);
     }
 
+    fn follows_writes(&self) -> bool {
+        matches!(self.derived_reigns.as_deref(), Some(DerivedReigns::Writers(_)))
+    }
+
     fn publish(&mut self, event: Event) {
         match TypedEvent::decode(&event) {
-            Ok(typed) => match self.writers.take() {
-                Some(mut writers) => {
-                    writers.read(&typed, &mut |event| self.notify_readers(event));
-                    self.writers = Some(writers);
+            Ok(typed) => match self.derived_reigns.take() {
+                Some(mut reigns) => {
+                    reigns.read(&typed, &mut |event| self.notify_readers(event));
+                    self.derived_reigns = Some(reigns);
                 }
                 None => self.notify_readers(&typed),
             },

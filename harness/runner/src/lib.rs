@@ -20,4 +20,4 @@ pub use recorder::Recorder;
 #[doc(hidden)]
 pub use run_state::candidate_event;
 #[doc(hidden)]
-pub use splitbrain_analysis::writers::Writers;
+pub use splitbrain_analysis::writers::DerivedReigns;

@@ -6,7 +6,7 @@
 //! - The observer read the line after it had answered a request. The program therefore wrote the line after this
 //!   request was sent, and did the work at most `delay` before that.
 //! - A buffer that is written at once contains only lines since its last write. The work therefore happened after the
-//!   write of an earlier line.
+//!   write of an earlier line. If work is the only signal, each answer of a leader waits for such a line.
 //!
 //! An accepted write counts as a line whose earliest time is that of its request. Lines and writes have separate
 //! shifts, because one unit of work can cause both.
@@ -16,9 +16,10 @@
 //! too.
 use super::Rhythm;
 use crate::fault_log::FaultLog;
+use crate::returns::is_work_the_signal;
 use splitbrain_core::added::WriteEvent;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Observe, TypedEvent};
+use splitbrain_core::model::{Model, Observe, TypedEvent};
 use splitbrain_core::{Body, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
 
@@ -33,6 +34,7 @@ pub struct WorkLog {
     /// The keys `delay` and `hold` of the signal.
     delay: Nanos,
     hold: Nanos,
+    is_signal: bool,
     workers: SmallMap<Name, Worker>,
     /// Host of the newest line, and the number of its consecutive lines.
     streak: Option<(Name, u32)>,
@@ -112,7 +114,7 @@ impl Worker {
 
     fn add_line(&mut self, at: Position, text: Option<Box<str>>, delay: Nanos) {
         while let Some((_, written_after)) = self.recent.front().filter(|(at, _)| *at < self.written_after) {
-            self.previous_write = *written_after;
+            self.previous_write = self.previous_write.max(*written_after);
             self.recent.pop_front();
         }
         self.recent.push_back((at.time, self.written_after));
@@ -147,8 +149,10 @@ impl Worker {
 }
 
 impl WorkLog {
-    pub(super) fn new(signal: Option<&Observe>) -> WorkLog {
+    pub(super) fn new(plan: &Model) -> WorkLog {
+        let signal = plan.deploy.judged_signal();
         WorkLog {
+            is_signal: is_work_the_signal(plan),
             delay: signal.map(Observe::line_delay).unwrap_or_default(),
             hold: signal.map(Observe::hold).unwrap_or_default(),
             ..WorkLog::default()
@@ -189,6 +193,9 @@ impl WorkLog {
             let was_held = leads && worker.terms.last().is_some_and(|term| term.since < invoked);
             let hold = if was_held { self.hold } else { Nanos::ZERO };
             worker.written_after = worker.written_after.max((invoked.time + hold).min(answered));
+            if was_held && self.is_signal {
+                worker.previous_write = worker.previous_write.max((invoked.time + hold).min(answered));
+            }
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tests of which faults excuse an anomaly. The notice time is 1.1 s.
 use super::observed::{listed, observed_header, working};
 use super::*;
-use FaultKind::{Clock, Disk, Kill, Pause};
+use FaultKind::{Clock, Disk, Kill, Partition, Pause};
 use Validity::{Invalid, Unknown, ValidWithHazards};
 
 /// Returns a header with the candidates n1 and n2, the server n3, and a promise with exceptions.
@@ -110,6 +110,130 @@ fn a_lost_or_shortened_lease_explains_only_the_start_of_an_overlap() {
     check(&[Clock], &fault(1, "clock n3 100ms", 9900, 25_000), late, Invalid);
     let isolated = fault(1, "partition n1", 5000, 25_000) + &fault(2, "clock n3 1h", 9900, 25_000);
     check(&[Clock], &isolated, late, Invalid);
+}
+
+/// Returns a header with the candidates n1 and n2, and the servers s1 to s3.
+fn with_servers(guarantee: Guarantee, kinds: &[FaultKind]) -> Header {
+    let mut header = unless(guarantee, kinds);
+    header.hosts.truncate(2);
+    header.hosts.extend(["s1", "s2", "s3"].map(|server| HostSpec {
+        name: name(server),
+        role: HostRole::Server,
+        accepts_operations: false,
+    }));
+    header
+}
+
+/// Judges a run in which n1 holds the lock on `servers`, and works until `until`. n2 is elected at 10 s.
+fn on_servers(kinds: &[FaultKind], witness: &str, servers: &[&str], events: &str, until: u64) -> Validity {
+    let reports = ["s1", "s2", "s3"].map(|server| format!("2 {server} witness {witness};"));
+    let grants: String = servers
+        .iter()
+        .map(|server| format!("40 {server} lock granted n1;"))
+        .collect();
+    let lines = working("n1", 100, until) + &working("n2", 10_050, 30_000);
+    let text = format!(
+        "1 n1 matches deposed; {} {grants} 50 n1 elected 0/1; 10000 n2 elected 0/1; {until} n1 deposed 1; {events} \
+         {lines}",
+        reports.concat()
+    );
+    let text = text.replace("follows", "leads 0/1");
+    verdict(&with_servers(Guarantee::ExclusiveWork, kinds), "exclusive-work", &text).validity
+}
+
+#[test]
+fn a_minority_of_servers_excuses_an_overlap_only_if_the_history_shows_how() {
+    let judged = |kinds: &[FaultKind], events: &str| on_servers(kinds, "etcd", &["s2"], events, 11_100);
+    for what in ["kill s1", "corrupt s1", "pause s1", "disk s1"] {
+        let one = fault(1, what, 8000, 9900);
+        let kinds = [Kill, Pause, Disk];
+        assert_eq!(
+            judged(&kinds, &(one.clone() + "9950 s2 lock expired n1;")),
+            Invalid,
+            "{what}"
+        );
+        let early = one.clone() + "9950 s2 lock ended n1;";
+        let majority = one.clone() + &fault(2, "corrupt s3", 100, 200);
+        assert_eq!(
+            [&early, &majority].map(|events| judged(&kinds, events)),
+            [ValidWithHazards; 2],
+            "{what}"
+        );
+        assert_eq!(
+            judged(&[Kill, Pause, Disk, Partition], &one),
+            ValidWithHazards,
+            "{what}"
+        );
+    }
+    // The server may lead the others.
+    assert_eq!(
+        judged(&[Clock], &fault(1, "clock s1 1h", 9900, 25_000)),
+        ValidWithHazards
+    );
+}
+
+#[test]
+fn one_server_matters_if_it_has_the_only_or_the_deciding_copy_of_a_lock() {
+    let judged =
+        |witness, servers: &[&str]| on_servers(&[Kill], witness, servers, &fault(1, "kill s1", 9000, 9900), 11_100);
+    assert_eq!(judged("shared", &["s1"]), ValidWithHazards);
+    assert_eq!(judged("alone", &["s1", "s2"]), ValidWithHazards);
+    assert_eq!(judged("alone", &["s1", "s2", "s3"]), Invalid);
+}
+
+#[test]
+fn a_fault_of_a_server_explains_only_an_overlap_of_its_time_and_size() {
+    let judged = |what, from, to, until| {
+        on_servers(
+            &[Pause, Disk, Clock],
+            "shared",
+            &["s1"],
+            &fault(1, what, from, to),
+            until,
+        )
+    };
+    for what in ["corrupt s1", "disk s1", "clock s1 1h"] {
+        assert_eq!(judged(what, 9000, 9900, 11_100), ValidWithHazards, "{what}");
+        assert_eq!(judged(what, 9000, 9900, 20_000), Invalid, "{what}");
+        assert_eq!(judged(what, 1000, 2000, 11_100), Invalid, "{what}");
+    }
+    // A paused server confirms no lease.
+    assert_eq!(judged("pause s1", 5000, 20_000, 20_000), Invalid);
+}
+
+#[test]
+fn a_fault_of_a_server_does_not_explain_work_after_the_own_release() {
+    let pause = fault(1, "pause n3", 9500, 9990) + "40 n3 lock granted n1 by n1;";
+    check(
+        &[Pause],
+        &(pause.clone() + "9995 n3 lock expired n1;"),
+        (10_000, 10_650),
+        ValidWithHazards,
+    );
+    check(
+        &[Pause],
+        &(pause + "5000 n3 lock released n1 by n1;"),
+        (10_000, 10_650),
+        Invalid,
+    );
+}
+
+#[test]
+fn only_the_lost_state_of_a_majority_explains_that_no_leader_ever_comes() {
+    let judged = |kinds: &[FaultKind], faults: &[&str]| {
+        let faults: String = (1..).zip(faults).map(|(id, what)| fault(id, what, 100, 200)).collect();
+        let text = format!(
+            "1 n1 matches deposed; 5 phase faults; 10 n1 elected 0/1; 150 n1 deposed 1; {faults} 300 phase recovery;
+             1400..1401 n1 follows; 1400..1401 n2 follows; 1500 phase final"
+        );
+        verdict(&with_servers(Guarantee::Recovery, kinds), "recovery", &text).validity
+    };
+    for what in ["corrupt s1", "disk s1", "kill s1", "pause n1", "clock n1 100ms"] {
+        assert_eq!(judged(&[Kill, Disk, Pause, Clock], &[what]), Invalid, "{what}");
+    }
+    assert_eq!(judged(&[Disk], &["corrupt s1", "corrupt s2"]), ValidWithHazards);
+    assert_eq!(judged(&[Clock], &["corrupt s1", "corrupt s2"]), Invalid);
+    assert_eq!(judged(&[Clock], &["clock n1 1h"]), ValidWithHazards);
 }
 
 #[test]

@@ -108,6 +108,13 @@ fn double_work_that_lasts_to_the_end_says_so_and_a_wrong_clock_does_not_excuse_i
         Validity::ValidWithHazards,
         "'synced' until the end of the run",
     );
+    let longer = |until| {
+        let work = working("n1", 100, until) + &working("n2", 1050, 9200);
+        let start = "50 n1 elected 0/1; 500..510 fault 1 clock n1 -1h; 3000..3010 heal 1; 1000 n2 elected 0/1";
+        run(&format!("1 n1 matches deposed; {start}; {work}"), 9100)
+    };
+    work(&longer(8000), Validity::ValidWithHazards, "excused by fault 1");
+    work(&longer(9200), Validity::Invalid, "'synced' until the end of the run");
     work(
         &text("900 n1 deposed 1", 5200),
         Validity::Invalid,

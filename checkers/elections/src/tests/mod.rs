@@ -61,6 +61,7 @@ mod writes;
 use splitbrain_core::event::{FaultStep, RunPhase, StonithStep, TargetMatch};
 use splitbrain_core::fault::{FaultKind, Target};
 use splitbrain_core::history::SCHEMA_VERSION;
+use splitbrain_core::impairment::Impairment;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{
     Action, Body, Disk, Environment, Epoch, Event, Guarantee, Header, Holds, HostRole, HostSpec, Kind, Name, Nanos,
@@ -212,6 +213,11 @@ fn parse_line(client: u32, words: &str) -> Parsed {
                         disk_full: true,
                         ..Disk::default()
                     },
+                },
+                FaultKind::Corrupt => Action::Impair {
+                    hosts: hosts.clone(),
+                    fault,
+                    impairment: Box::new(Impairment::Corrupt(Default::default())),
                 },
                 FaultKind::Partition => failovers::isolate(hosts[0]),
                 FaultKind::Clock => Action::Clock {

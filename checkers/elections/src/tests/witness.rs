@@ -4,15 +4,20 @@ use super::*;
 use splitbrain_core::added::{AddedEvent, LockEvent, LockServer, WitnessReport};
 use splitbrain_core::model::TypedHeader;
 
-/// Parses `lock CHANGE HOLDER [by SENDER] [ttl MILLISECONDS] [forever] [key KEY]`, and `witness alone|shared|lost`.
+/// Parses `lock CHANGE HOLDER [by SENDER] [ttl MILLISECONDS] [forever] [key KEY]`, and
+/// `witness alone|shared|etcd|lost`.
 pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
     let first = w.next();
     if word == "witness" {
         let report = WitnessReport {
             default_reads: None,
-            server: LockServer::Redis,
+            server: if first == "etcd" {
+                LockServer::Etcd
+            } else {
+                LockServer::Redis
+            },
             contact: first != "lost",
-            replicated: first == "shared",
+            replicated: first == "shared" || first == "etcd",
             note: "refused".into(),
         };
         return AddedEvent::Witness(report).into_body(host);
@@ -77,6 +82,23 @@ fn rare_work_after_the_expiry_is_a_violation_although_the_successor_never_works(
     assert_eq!(verdict(&observed_header(), "exclusive-work", &text).total_anomalies, 0);
     let paused = text + "500..510 fault 1 pause n1; 3700..3710 heal 1 resume n1";
     check("locked-work", &paused, Validity::ValidWithHazards, "excused by fault 1");
+}
+
+#[test]
+fn a_release_confirms_a_short_grant_unless_the_worker_gets_the_next_one_at_once() {
+    let base = handover("released n1 by n1") + &works_once("n1", 4000) + &reports("s1", "alone", 4400);
+    let text = |end: &str, next: u64| {
+        format!("{base} 4400 s1 lock {end}; {next} s1 lock granted n1 by n1; 6000 s1 witness alone")
+    };
+    check(
+        "locked-work",
+        &text("released n2 by n2", 5500),
+        Validity::Invalid,
+        "n1 worked until",
+    );
+    for text in [text("released n2 by n2", 4410), text("ended n2", 5500)] {
+        check("locked-work", &text, Validity::Valid, "no replica worked");
+    }
 }
 
 #[test]

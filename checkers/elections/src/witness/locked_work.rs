@@ -4,7 +4,8 @@
 //!
 //! - The grant to B was recorded before the earliest time of the work ([`Line::earliest`]), and B led in this grant.
 //! - After the line, the witness confirmed the grant twice, at least [`CONFIRMATION`] apart. A single report could be
-//!   older than the line.
+//!   older than the line. One report is enough if the witness sees each request, and showed the release by B and
+//!   then no grant to A for this time.
 //! - This holds on a majority of the servers, unless they replicate their locks.
 //! - No server showed an election lock in this time whose holder was A, or was unknown.
 //!
@@ -50,13 +51,25 @@ struct Trespass<'a> {
     confirmed: Position,
 }
 
-/// Returns the report which proves that `grant` lasted beyond `line`.
-fn confirmation(grant: &Grant, line: &Line, state: &State) -> Option<Position> {
-    let contacts = &state.grants.witnesses().get(&grant.server)?.contacts;
-    let reports = contacts.iter().find(|reports| reports.last() > Some(&line.at))?;
+/// Returns the report which proves that `grant` lasted beyond `line`, and the time until which an event of the witness
+/// can be older than the line.
+fn confirmation(grant: &Grant, line: &Line, state: &State) -> Option<(Position, Nanos)> {
+    let witness = state.grants.witnesses().get(&grant.server)?;
+    let reports = witness
+        .contacts
+        .iter()
+        .find(|reports| reports.last() > Some(&line.at))?;
     let first = reports[reports.partition_point(|at| *at < line.at)];
-    let second = reports.partition_point(|at| at.time < first.time + CONFIRMATION + state.scheduling_delay);
-    reports.get(second).copied().filter(|at| *at <= grant.confirmed)
+    let patience = CONFIRMATION + state.scheduling_delay;
+    let second = reports.get(reports.partition_point(|at| at.time < first.time + patience));
+    if let Some(second) = second.filter(|at| **at <= grant.confirmed) {
+        return Some((*second, second.time));
+    }
+    let (released, _) = grant.end().filter(|(_, end)| end.sender.is_some())?;
+    let until = released.time + patience;
+    let mut ends = witness.losses.iter().chain(&state.last_position);
+    let is_watched = !ends.any(|end| line.at < *end && end.time < until);
+    is_watched.then_some((grant.confirmed, until))
 }
 
 fn has_led_in(hold: &Hold, state: &State) -> bool {
@@ -75,10 +88,10 @@ fn trespass<'a>(host: Name, line: &'a Line, locks: &'a [ElectionLock<'a>], state
         let foreign = (earlier.iter()).filter(|hold| hold.grant.confirmed > line.at && hold.holder != Some(host));
         let mut proven =
             Vec::from_iter(foreign.filter_map(|hold| Some((hold, confirmation(hold.grant, line, state)?))));
-        let (first, confirmed) = *proven.iter().find(|(hold, _)| has_led_in(hold, state))?;
+        let (first, (confirmed, until)) = *proven.iter().find(|(hold, _)| has_led_in(hold, state))?;
         proven.retain(|(hold, _)| hold.holder == first.holder);
         let may_be_own = |hold: &Hold| {
-            let is_during = began(hold.grant) <= confirmed.time && line.earliest <= hold.grant.until();
+            let is_during = began(hold.grant) <= until && line.earliest <= hold.grant.until();
             is_during && hold.holder.is_none_or(|holder| holder == host)
         };
         let is_proven = proven.len() >= quorum(lock, first.grant.server, state)
@@ -173,6 +186,7 @@ impl Trespass<'_> {
             stale: vec![*host],
             began: granted,
             noticed: None,
+            is_endless: state.is_at_end(last, state.activity.work.rhythm.overdue()),
         };
         found.judge_parts([Part::Overlap(rivals, Box::new(next))], state)
     }

@@ -71,7 +71,7 @@ impl Loop<'_> {
             );
         }
         match self.state.hosts_without_status().join(", ").as_str() {
-            "" if self.writers.is_some() => format!("no request that matches writes was accepted within {limit}"),
+            "" if self.follows_writes() => format!("no request that matches writes was accepted within {limit}"),
             "" if self.state.holders.shape().is_turns() => {
                 format!("no turn took place within {limit}: for rare turns, set period in [deploy]")
             }

@@ -101,7 +101,7 @@ impl Loop<'_> {
                     host,
                     what: UnsolicitedEvent::Elected { .. },
                 }) => leaders.push(host),
-                Some(WorldEvent::EventReported { host, what }) if self.writers.is_some() => {
+                Some(WorldEvent::EventReported { host, what }) if self.follows_writes() => {
                     let works = matches!(what.added(), Some(AddedEvent::Wrote(write)) if write.is_work());
                     leaders.extend(works.then_some(host));
                 }
