@@ -17,7 +17,7 @@
 //! What remains of the overlap is a violation if the history proves it again.
 //!
 //! **Other anomalies** are explained by a fault within their [`Reach`].
-use crate::facts::Fact;
+use crate::facts::{Fact, name_of};
 use crate::fault_sizes::{REACTION, aftermath, clock_error, damages_files, pause_duration};
 pub(crate) use crate::fault_sizes::{is_of_network, notice_time};
 use crate::lock_servers::{self, is_server};
@@ -30,9 +30,8 @@ use splitbrain_core::{Action, FaultKind, Guarantee, Holds, Link, Name, Nanos};
 
 /// Longest time that is added to an excuse, because timers fire late and events arrive late.
 const TOLERANCE: Nanos = Nanos::millis(500);
-/// Maximum numbers of faults in a sentence, and of characters in the description of one.
+/// Most faults that a sentence names.
 const MAX_NAMED: usize = 3;
-const MAX_CHARACTERS: usize = 60;
 
 /// Returns the time from which the harm of `fact` can have been done.
 pub(crate) fn start(fact: &Fact, reach: Reach, state: &State) -> Nanos {
@@ -117,14 +116,6 @@ impl<'a> Excuse<'a> {
                 candidates(state, guarantee).next()?.kind.display_name()
             ),
         })
-    }
-}
-
-/// Names a fault, for example `fault 2 (pause c1)`.
-pub(crate) fn name_of(fault: &LoggedFault) -> String {
-    match fault.id {
-        Some(id) => format!("fault {id} ({:.MAX_CHARACTERS$})", fault.description),
-        None => fault.description.clone(),
     }
 }
 

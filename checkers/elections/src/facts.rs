@@ -7,6 +7,9 @@ use splitbrain_core::verdict::OverlapActivity;
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeSet;
 
+/// Most characters of the description of a fault.
+const MAX_CHARACTERS: usize = 60;
+
 /// An anomaly that is not judged yet.
 #[derive(Clone)]
 pub(crate) struct Fact {
@@ -45,6 +48,14 @@ pub(crate) fn fact(
     }
 }
 
+/// Names a fault, for example `fault 2 (pause c1)`.
+pub(crate) fn name_of(fault: &LoggedFault) -> String {
+    match fault.id {
+        Some(id) => format!("fault {id} ({:.MAX_CHARACTERS$})", fault.description),
+        None => fault.description.clone(),
+    }
+}
+
 impl Fact {
     pub fn of_kind(self, kind: Kind) -> Fact {
         Fact { kind, ..self }
@@ -52,7 +63,7 @@ impl Fact {
 
     /// Names the fault for which the checker has chosen a kind that is a hazard.
     pub fn excused_by(mut self, fault: &LoggedFault) -> Fact {
-        self.title += &format!("; excused by {}", crate::excuses::name_of(fault));
+        self.title += &format!("; excused by {}", name_of(fault));
         self
     }
 

@@ -8,7 +8,8 @@
 //! - It *breaks* the lock: it stops its server, moves a clock, or resets the connection of its session.
 //! - It holds up the turn for a good part of the lease.
 //! - It holds up the write for so long that the program gives up, and releases the lock.
-use crate::excuses::{is_of_network, touches};
+use crate::excuses::touches;
+use crate::fault_sizes::is_of_network;
 use crate::state::State;
 use splitbrain_analysis::activity::Turn;
 use splitbrain_analysis::fault_log::LoggedFault;

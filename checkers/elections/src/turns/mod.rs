@@ -10,8 +10,9 @@ mod lost_locks;
 mod overlaps;
 
 use crate::checker::{AtEnd, CheckerInfo};
-use crate::excuses::{is_of_network, touches};
+use crate::excuses::touches;
 use crate::facts::fact;
+use crate::fault_sizes::is_of_network;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;

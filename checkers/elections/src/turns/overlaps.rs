@@ -10,8 +10,7 @@
 //! the verdict unknown, unless it would have an excuse.
 use super::lost_locks::{LostLocks, lingers_until};
 use super::{of_key, tell_end};
-use crate::excuses::name_of;
-use crate::facts::{Fact, fact};
+use crate::facts::{Fact, fact, name_of};
 use crate::findings::Findings;
 use crate::state::State;
 use crate::table::Kind;
@@ -100,9 +99,7 @@ fn possible_span<'a>(key: &str, turn: &'a Turn, locks: &LostLocks, state: &State
         span.from = sent;
         span.doubt = Some(match is_known {
             true => "a transaction may have taken its snapshot before it had the lock: use READ COMMITTED",
-            false => {
-                "the isolation level of a transaction is unknown: state it in the program, or set url in [deploy.witness]"
-            }
+            false => "the isolation level is unknown: state it in the program, or set url in [deploy.witness]",
         });
     }
     let is_slow = turn.write.is_some() && turn.end.latest > turn.sent + ARRIVAL;

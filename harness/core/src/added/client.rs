@@ -71,7 +71,7 @@ pub struct Client {
 
 impl Client {
     /// Variable in the table `env` of the judged program that holds the password of `url`.
-    pub const PASSWORD_VARIABLE: &str = "SPLITBRAIN_CLIENT_PASSWORD";
+    pub const PASSWORD_VARIABLE: &str = crate::secrets::CLIENT_PASSWORD_VARIABLE;
 
     /// Returns `true` if the clients talk to each server, and `false` if they use the address of applications.
     pub fn is_direct(&self) -> bool {

@@ -16,6 +16,8 @@ use forms::Forms;
 pub use plans::{PlanSecrets, masked_plan, unmasked_plan};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Variable of a plan that has the password of the URL of its clients.
+pub(crate) const CLIENT_PASSWORD_VARIABLE: &str = "SPLITBRAIN_CLIENT_PASSWORD";
 /// Text that replaces a secret.
 pub const SECRET_PLACEHOLDER: &str = "<secret>";
 const MIN_BYTES: usize = 4;

@@ -7,8 +7,7 @@
 //! A password such as `postgres` is also the name of a host, and a word of each log. It is masked only where the syntax
 //! shows that it is a credential. Each other one is *distinct*, and is masked wherever it appears.
 use super::credentials::{self, Credential};
-use super::{SECRET_PLACEHOLDER, plan_secrets_mut};
-use crate::added::Client;
+use super::{CLIENT_PASSWORD_VARIABLE, SECRET_PLACEHOLDER, plan_secrets_mut};
 use crate::{Body, Environment, Event, FaultKind, Plan};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -223,7 +222,7 @@ impl PlanSecrets {
             own.name(value, name);
             own.distinct.extend(is_distinct(value).then(|| value.clone()));
             // This variable has the password of a URL, so the rule for names applies.
-            if name == Client::PASSWORD_VARIABLE && texts.iter().any(|text| text.has_as_name(value)) {
+            if name == CLIENT_PASSWORD_VARIABLE && texts.iter().any(|text| text.has_as_name(value)) {
                 own.add_common(value, (&format!("{name}="), ""));
             } else {
                 own.declared.push(value.clone());
@@ -426,12 +425,12 @@ mod tests {
 
     #[test]
     fn the_password_of_a_client_does_not_mask_its_server() {
-        let candidate = json!({"command": "app", "env": {Client::PASSWORD_VARIABLE: "postgres"}});
+        let candidate = json!({"command": "app", "env": {CLIENT_PASSWORD_VARIABLE: "postgres"}});
         let plan = plan(json!({"deploy": {"servers": "postgres", "candidate": candidate}}));
         let output = Secrets::from_plan(&plan).mask("postgres://postgres:postgres@postgres");
         assert_eq!(output, "postgres://postgres:<secret>@postgres");
         assert_eq!(
-            masked(&plan)["deploy"]["candidate"]["env"][Client::PASSWORD_VARIABLE],
+            masked(&plan)["deploy"]["candidate"]["env"][CLIENT_PASSWORD_VARIABLE],
             "<secret>"
         );
     }
