@@ -280,10 +280,8 @@ impl Ledger {
     pub(crate) fn heal_due(&mut self, now: Nanos) -> Option<FaultStep> {
         let cutting = self.is_cutting();
         let is_due = |fault: &OpenFault| {
-            matches!(fault.state, State::ActiveUntil(at) if at <= now)
-                && !self.is_held(fault)
-                && !self.awaits_host(fault)
-                && !(cutting && fault.effect.is_cut())
+            let must_wait = self.is_held(fault) || self.awaits_host(fault) || (cutting && fault.effect.is_cut());
+            matches!(fault.state, State::ActiveUntil(at) if at <= now) && !must_wait
         };
         let at = self.open.iter().position(is_due)?;
         Some(self.heal(at))
