@@ -10,6 +10,7 @@ use super::probe::{ExpectedLinkState, Prober};
 use super::switch::{Switch, SwitchErrorStats};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::signal::Signal;
 use nix::sys::stat::fstat;
 use nix::unistd::{fchown, geteuid};
 use splitbrain_core::Action;
@@ -54,7 +55,11 @@ pub(super) fn run(socket: OwnedFd, parent: OwnedFd) -> i32 {
                 sabotage: None,
             };
             let served = init.serve(&socket, &parent);
-            if let Some(Cluster { switch, .. }) = init.cluster.take() {
+            if let Some(Cluster { switch, hosts, .. }) = init.cluster.take() {
+                // The kernel ends the programs only after the taps have closed. Until then, each call that an exact
+                // point filters would fail.
+                let hosts: Vec<Name> = hosts.into_keys().collect();
+                init.executor.process_table.signal_processes_on(&hosts, Signal::SIGKILL);
                 // The capture file is complete only after the switch has stopped.
                 switch.stop()?;
             }
