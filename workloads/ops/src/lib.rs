@@ -138,7 +138,7 @@ impl Workload {
             .iter()
             .copied()
             .filter(|host| view.is_active_leader(*host));
-        let Some(host) = leaders.next().filter(|_| self.source.client_kinds().contains(&lane)) else {
+        let Some(host) = leaders.next().filter(|_| self.source.needs_closing()) else {
             return NextCommand::Done;
         };
         if !view.can_invoke(host, lane) {

@@ -9,11 +9,11 @@
 //!
 //! A plain write would hide that an earlier one was lost. After a fault, a restart or an election, each write therefore
 //! compares first, until one of them has succeeded. If none has by the end, the run closes with a read and such a
-//! write.
+//! write. The simulator needs none of this, because its protocols report each entry that they apply.
 use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Body, ClientKind, Event, Kind, Nanos, Op, Plan};
+use splitbrain_core::{Body, ClientKind, Environment, Event, Kind, Nanos, Op, Plan};
 
 /// Two reads, each with a write. The first read can be stale.
 const CLOSING_OPS: u32 = 4;
@@ -26,6 +26,7 @@ pub(crate) struct Register {
     /// Newest value at the last event that may have lost data. `None` if a later write has compared successfully.
     unconfirmed: Option<u64>,
     closing_ops: u32,
+    is_simulated: bool,
 }
 
 impl Register {
@@ -36,6 +37,7 @@ impl Register {
             last_known: None,
             unconfirmed: None,
             closing_ops: 0,
+            is_simulated: plan.environment == Environment::Sim,
         }
     }
 
@@ -66,19 +68,22 @@ impl OperationSource for Register {
         }
     }
 
+    fn needs_closing(&self) -> bool {
+        self.unconfirmed.is_some()
+    }
+
     fn closing_op(&mut self) -> Option<Op> {
-        self.unconfirmed.filter(|_| self.closing_ops < CLOSING_OPS)?;
         self.closing_ops += 1;
-        Some(if self.closing_ops % 2 == 1 {
-            Op::Get
-        } else {
-            self.compare_and_set()
-        })
+        match self.closing_ops {
+            count if count > CLOSING_OPS => None,
+            count if count % 2 == 1 => Some(Op::Get),
+            _ => Some(self.compare_and_set()),
+        }
     }
 
     fn notify(&mut self, event: &Event) {
         match event.body {
-            Body::Fault(_) | Body::Heal(_) | Body::Started { .. } | Body::Elected { .. } => {
+            Body::Fault(_) | Body::Heal(_) | Body::Started { .. } | Body::Elected { .. } if !self.is_simulated => {
                 self.unconfirmed = Some(self.values.last());
             }
             Body::Cas { to, .. } if event.kind == Kind::Ok => _ = self.unconfirmed.take_if(|last| to > *last),

@@ -21,6 +21,11 @@ pub(crate) trait OperationSource {
     /// Returns the next operation of the client that `slot` describes.
     fn choose_op(&mut self, slot: &Slot, rng: &mut Rng) -> Op;
 
+    /// Returns `true` if the run must not end without [`OperationSource::closing_op`].
+    fn needs_closing(&self) -> bool {
+        false
+    }
+
     /// Returns the next of the operations that end the run. The previous one has completed.
     fn closing_op(&mut self) -> Option<Op> {
         None

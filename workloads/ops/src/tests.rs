@@ -305,7 +305,9 @@ fn all_hosts_use_the_register() {
 
 #[test]
 fn after_an_election_no_write_replaces_a_value_without_comparing_it() {
-    let mut workload = workload(plan::Workload::Register);
+    let mut plan = Plan::new("raft", Environment::Local);
+    plan.workload = plan::Workload::Register;
+    let mut workload = Workload::new(&plan, 7, &hosts(), &KNOWN);
     let leader = hosts()[1].name;
     let run = |workload: &mut Workload, phase, seconds, outcome| {
         let complete = |workload: &mut Workload, _: &mut RunView, (now, host, _, op): Invoked| {
