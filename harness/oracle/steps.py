@@ -160,6 +160,8 @@ def settings(case: Case, replica: int) -> dict[str, Any]:
         "period": round(case.period * 1e6),
         "keys": 10_000_000 if case.has_new_keys else 3 if case.plan == "keys" else 1,
         "own": 0 if case.has_new_keys else replica,
+        # A batch also has a row whose account is the number of its turn.
+        "newKeys": 10 * TURNS_OF_REPLICA,
         "others": round(case.rate * case.period / 2) - 1,
         "servers": {"data": server(case.database, data.session(case)), "lock": server(case.lock_server, [])},
         "contested": encode(contested_turn(case, replica)),

@@ -22,11 +22,11 @@ type step struct {
 }
 
 type program struct {
-	Host, Log                 string
-	FirstTurn                 int64
-	Period, Keys, Own, Others int64
-	Servers                   map[string]server
-	Contested, Private        []step
+	Host, Log                          string
+	FirstTurn                          int64
+	Period, Keys, Own, NewKeys, Others int64
+	Servers                            map[string]server
+	Contested, Private                 []step
 
 	turn        int64
 	connections map[string]connection
@@ -119,7 +119,7 @@ func main() {
 			sleep(start + done*(p.Period-40_000)/p.Others - now())
 			key := p.Own
 			if key == 0 {
-				key = p.turn + 1
+				key = p.turn + p.NewKeys
 			}
 			p.follow(p.Private, key, nil)
 		}

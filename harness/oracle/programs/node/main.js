@@ -59,6 +59,6 @@ for (let tick = 0; ; ) {
   await follow(settings.contested, 1000 + (tick % settings.keys), journal);
   for (let done = 0; done < others && now() < start + period - 20_000; done += 1) {
     await sleep(start + (done * (period - 40_000)) / others - now());
-    await follow(settings.private, settings.own || turn + 1, null);
+    await follow(settings.private, settings.own || turn + settings.newKeys, null);
   }
 }

@@ -78,7 +78,7 @@ def main() -> None:
                 if now() >= start + period - 20_000:
                     break
                 sleep(start + done * (period - 40_000) // others - now())
-                program.follow(settings["private"], settings["own"] or program.turn + 1, None)
+                program.follow(settings["private"], settings["own"] or program.turn + settings["newKeys"], None)
 
 
 main()
