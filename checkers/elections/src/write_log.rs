@@ -2,7 +2,7 @@
 use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::unread::UnreadConnections;
-use splitbrain_core::added::{AddedEvent, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
+use splitbrain_core::added::{AddedEvent, Disturbance, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
 use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
 use splitbrain_core::{Body, FaultKind, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
@@ -62,6 +62,14 @@ struct Attempt {
 }
 
 impl Attempt {
+    /// Returns `true` if the fault `crash-at-step` has kept the write, or its commit, from the receiver.
+    fn was_stopped(&self, faults: &FaultLog) -> bool {
+        faults.faults().iter().any(|fault| {
+            let step = fault.action.step_fault();
+            step.is_some_and(|step| step.disturbance == Disturbance::Crash) && fault.is_active_in(self.sent, self.ended)
+        })
+    }
+
     /// Returns `true` if the write was sent after the end of its receiver, and on a connection from before it.
     fn went_to_dead_server(&self, faults: &FaultLog) -> bool {
         faults.faults().iter().any(|fault| {
@@ -182,6 +190,7 @@ impl WriteLog {
                 let may_have_added = it.change == Some(WriteChange::Addition)
                     && !self.refuses_repetitions
                     && plan.deploy.invariants.is_empty()
+                    && !it.was_stopped(faults)
                     && !it.went_to_dead_server(faults);
                 it.unjudged_kind.is_none() || it.is_undecided || may_have_added || !has_fault_before(it.ended)
             };
