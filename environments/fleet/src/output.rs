@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use splitbrain_core::compose::COPY_OUTPUT;
 use splitbrain_core::system::Stdio;
 use splitbrain_host::backend::{HostBackend, LaunchRequest};
-use splitbrain_host::threads::spawn_named;
+use splitbrain_host::linux::threads::spawn_named;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 

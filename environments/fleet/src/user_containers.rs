@@ -7,9 +7,9 @@ use crate::output::stands_for_container;
 use splitbrain_core::{Action, ClusterLayout, FaultKind, Name, Proof};
 use splitbrain_host::backend::{HostBackend, HostFile, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
+use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::logs::Logs;
 use splitbrain_host::network::tap::FindingSink;
-use splitbrain_host::threads::spawn_named;
 use std::sync::mpsc::{Receiver, channel};
 
 /// The containers of the user in one environment.

@@ -169,7 +169,7 @@ pub struct HostBackendConfig {
     pub seed: u64,
     /// Settings from the section `[hosts]` of the plan file.
     pub settings: splitbrain_core::environment::HostSettings,
-    /// Whether all processes use a mounted disk that can inject faults ([`crate::fuse`]). If the value is `false`, disk
+    /// Whether all processes use a mounted disk that can inject faults ([`crate::disk`]). If the value is `false`, disk
     /// faults work only for programs that simulate these faults themselves.
     pub use_fault_disks: bool,
     /// Kind of fault that the backend deliberately does not inject. Self-tests use this setting to check that the

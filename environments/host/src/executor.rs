@@ -6,7 +6,7 @@ mod pacing;
 
 use crate::backend::PREFLIGHT_INCARNATION;
 use crate::clock::{ClockFaults, HostClockUndo};
-use crate::fuse::Disks;
+use crate::disk::Disks;
 use crate::impairments::{CommandUndo, ImpairedHost, Injection};
 use crate::network::stand_in;
 use crate::network::tap::FindingSink;

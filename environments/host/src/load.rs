@@ -6,7 +6,7 @@
 //! Caveats: Linux schedules the measuring thread ahead of busy threads, because it mostly sleeps. A busy process can
 //! therefore wait longer than the measured delay. [`MachineUsage`] ignores cgroup limits, but CPU throttling by a
 //! cgroup shows up as scheduling delay.
-use crate::threads::spawn_named;
+use crate::linux::threads::spawn_named;
 use splitbrain_core::Nanos;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

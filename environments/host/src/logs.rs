@@ -10,7 +10,7 @@
 //! time of the line, in seconds since the start of the history. Both files have the same size limit.
 //!
 //! Caveats: if the disk is full, output is dropped. If a program buffers its output, the timestamps are late.
-use crate::threads::spawn_named;
+use crate::linux::threads::spawn_named;
 use anyhow::{Context, Result};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

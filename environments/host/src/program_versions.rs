@@ -78,7 +78,7 @@ fn output_of(program: &Path, arguments: &[impl AsRef<OsStr>], timeout: Duration)
     drop(command);
     let (send, heard) = mpsc::channel();
     // If the thread cannot start, the channel closes, and the version is unknown.
-    let _ = crate::threads::spawn_named("version", move || {
+    let _ = crate::linux::threads::spawn_named("version", move || {
         let mut bytes = Vec::new();
         let _ = (&mut ours).take(ENOUGH).read_to_end(&mut bytes);
         let _ = send.send(bytes);

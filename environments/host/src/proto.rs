@@ -26,7 +26,7 @@ use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-pub use splitbrain_network::{ProbeArrival, ProbeBurst};
+pub use crate::network::{ProbeArrival, ProbeBurst};
 
 /// Protocol version. The agent and the runner must have the same version.
 pub const VERSION: u32 = 1;
@@ -241,7 +241,7 @@ impl From<HostCommand> for AgentCommand {
 pub struct FilePart {
     /// Directory into which the agent writes the file.
     pub dir: PathBuf,
-    /// Whether `dir` is the mount point of a FUSE disk that injects faults ([`crate::fuse`]).
+    /// Whether `dir` is the mount point of a FUSE disk that injects faults ([`crate::disk`]).
     pub use_fault_disk: bool,
     /// File name in the directory `dir`.
     pub name: String,
@@ -266,7 +266,7 @@ pub struct SpawnRequest {
     pub env: Vec<(String, String)>,
     /// Working directory. The directory is created if missing.
     pub dir: PathBuf,
-    /// Whether the working directory is a mounted disk with fault injection ([`crate::fuse`]).
+    /// Whether the working directory is a mounted disk with fault injection ([`crate::disk`]).
     #[serde(default)]
     pub use_fault_disk: bool,
     /// Selects where the standard streams of the process are connected.

@@ -8,7 +8,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use splitbrain_core::ProcessSpec;
 use splitbrain_core::wire::MAX_LINE_BYTES;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_host::linux::threads::spawn_named;
 use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
 use std::os::unix::process::CommandExt;

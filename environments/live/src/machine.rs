@@ -5,7 +5,7 @@ use super::streams::{StdinWriter, StreamId, read_stdout};
 use splitbrain_core::action::{ProcessSignal, Reconfiguration, SERVER_GENERATION_ENV_VAR};
 use splitbrain_core::{Action, Name, ProcessSpec, Proof, UnsyncedWrites, WorldEvent};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, PREFLIGHT_INCARNATION, ProcessExit};
-use splitbrain_host::threads::{Latch, spawn_named};
+use splitbrain_host::linux::threads::{Latch, spawn_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

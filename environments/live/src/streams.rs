@@ -12,7 +12,7 @@ use super::mailbox::{Item, Mailbox};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::wire::{CandidateLine, MAX_LINE_BYTES};
 use splitbrain_core::{Name, Nanos, WorldEvent};
-use splitbrain_host::threads::{Latch, spawn_named};
+use splitbrain_host::linux::threads::{Latch, spawn_named};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

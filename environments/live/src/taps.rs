@@ -7,9 +7,9 @@ use splitbrain_core::added::{AddedEvent, StepEvent, WriteChange, WriteEvent, Wri
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Name, Nanos, WorldEvent};
 use splitbrain_host::backend::HostBackend;
+use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::network::stand_in;
 use splitbrain_host::network::tap::{Finding, Patterns};
-use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};

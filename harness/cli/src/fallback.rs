@@ -3,7 +3,7 @@ use crate::args::RunArgs;
 use crate::plan_flags::plan_from_args;
 use splitbrain_core::Environment;
 use splitbrain_experiment::{Harness, RunOptions};
-use splitbrain_local::Restriction;
+use splitbrain_live::local::Restriction;
 use std::io::Write;
 
 /// Selects the simulator if the user has named neither a plan nor an environment, the machine forbids user namespaces,

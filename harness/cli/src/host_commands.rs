@@ -9,8 +9,8 @@ use std::process::ExitCode;
 pub fn run_internal_process() -> Option<ExitCode> {
     let mut args = std::env::args_os().skip(1);
     let main = match args.next()?.to_str()? {
-        SANDBOX_COMMAND => splitbrain_local::sandbox::main,
-        splitbrain_host::remote::AGENT_SUBCOMMAND => splitbrain_agent::main,
+        SANDBOX_COMMAND => splitbrain_live::local::sandbox::main,
+        splitbrain_host::remote::AGENT_SUBCOMMAND => splitbrain_host::agent::main,
         splitbrain_live::preflight::SUBCOMMAND => {
             |_: &[String]| i32::from(splitbrain_live::preflight::serve_preflight_requests().is_err())
         }
@@ -27,8 +27,8 @@ pub fn run_internal_process() -> Option<ExitCode> {
 pub fn run_node(role: &str, config: &str) -> Result<ExitCode, Failure> {
     let invalid = |e: serde_json::Error| Failure::usage_error(format!("invalid configuration of the {role}: {e}"));
     match role.parse().map_err(Failure::usage_error)? {
-        HostRole::Storage => splitbrain_node::storage::run(&serde_json::from_str(config).map_err(invalid)?)?,
-        _ => splitbrain_node::driver::run(serde_json::from_str(config).map_err(invalid)?)?,
+        HostRole::Storage => splitbrain_frame::node::storage::run(&serde_json::from_str(config).map_err(invalid)?)?,
+        _ => splitbrain_frame::node::driver::run(serde_json::from_str(config).map_err(invalid)?)?,
     }
     Ok(ExitCode::SUCCESS)
 }

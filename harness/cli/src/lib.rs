@@ -95,6 +95,8 @@ mod run;
 #[cfg(feature = "hosts")]
 mod search;
 #[cfg(feature = "hosts")]
+mod serve;
+#[cfg(feature = "hosts")]
 mod status_line;
 #[cfg(feature = "hosts")]
 mod store;

@@ -32,7 +32,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, Failure> {
         rows.push((name, problem.is_none(), problem.unwrap_or_else(|| "ready".to_string())));
     }
     let program = std::env::current_exe().unwrap_or_default();
-    let instructions = splitbrain_local::Restriction::find().map(|found| found.instructions(&program));
+    let instructions = splitbrain_live::local::Restriction::find().map(|found| found.instructions(&program));
     if args.json {
         let row = |(name, ok, detail): &(String, _, _)| {
             let mut row = json!({"check": name, "ok": ok, "detail": detail});

@@ -3,8 +3,8 @@ use crate::exit::Failure;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_experiment::{ErrorKind, Registry, plan_file};
+use splitbrain_frame::versions::{Catalog, FetchError, Installer};
 use splitbrain_systems::user_clients;
-use splitbrain_versions::{Catalog, FetchError, Installer};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ fn install<'a>(paths: impl Iterator<Item = &'a Path>) -> Result<(), FetchError> 
             Ok(program) if installer.is_foreign(&program) => {}
             Ok(program) => installer.install(&program)?,
             Err(_)
-                if splitbrain_versions::download_cache_folder()
+                if splitbrain_frame::versions::download_cache_folder()
                     .join(name)
                     .join(version)
                     .exists() => {}

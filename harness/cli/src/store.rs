@@ -3,11 +3,11 @@ use crate::args::store::{DiffArgs, PruneArgs, ServeArgs};
 use crate::exit::Failure;
 use crate::output::{format_terminal_table, open_in_browser, print, print_json};
 use crate::search::scorecard::{format_comparison, read_scorecard};
+use crate::serve::{RunIndex, RunSummary};
 use splitbrain_experiment::scorecard::compare;
 use splitbrain_experiment::{Harness, is_shard_dir, planned_run_count};
 use splitbrain_report::text::plural;
 use splitbrain_runner::run_store::{self, HOSTS_FOLDER};
-use splitbrain_serve::{RunIndex, RunSummary};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ pub fn serve_web_ui(args: &ServeArgs) -> Result<ExitCode, Failure> {
         let history = run_store::read_history_with_limit(run, LIVE_MEMORY).map_err(|e| e.to_string())?;
         Ok(Harness::of_the_binary(".").judge(history, run).html_report())
     };
-    let served = splitbrain_serve::serve(&args.store, listener, live_report, announce);
+    let served = crate::serve::serve(&args.store, listener, live_report, announce);
     served.map_err(|e| Failure::harness_error(format!("failed to serve {}: {e}", args.store.display())))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -74,7 +74,7 @@ pub fn diff(args: &DiffArgs) -> Result<ExitCode, Failure> {
 }
 
 fn diff_runs(args: &DiffArgs) -> Result<(), Failure> {
-    let rows = splitbrain_serve::diff_runs(&args.a, &args.b).map_err(Failure::usage_error)?;
+    let rows = crate::serve::diff_runs(&args.a, &args.b).map_err(Failure::usage_error)?;
     if args.json {
         let object = |[name, a, b]: &[String; 3]| serde_json::json!({"property": name, "a": a, "b": b});
         print_json(&Vec::from_iter(rows.iter().map(object)))?;

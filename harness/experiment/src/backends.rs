@@ -95,7 +95,8 @@ pub static BACKENDS: &[Backend] = &[
         start: |input| with_hosts!(hosts::launch(input, hosts::start_local)),
         check_requirements: |harness| {
             with_hosts!(
-                hosts::sandbox_command_line(harness).map(|command| splitbrain_local::check_requirements(&command))
+                hosts::sandbox_command_line(harness)
+                    .map(|command| splitbrain_live::local::check_requirements(&command))
             )
         },
         remove_leftovers: |scope| with_hosts!(hosts::heal_local(scope)),

@@ -23,6 +23,7 @@ mod episode_patterns;
 mod episodes;
 mod generator;
 mod grid;
+pub mod known_bugs;
 mod mutation;
 mod observation;
 mod patterns;

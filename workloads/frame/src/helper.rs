@@ -5,12 +5,12 @@
 //! reports `info`.
 use super::processes::splitbrain_process_spec;
 use super::protocol_writer::{ProtocolWriter, run_with_output};
+use crate::node::stdio::Stdio;
 use anyhow::{Context, Result};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, ClusterLayout, Name, Op, Outcome, ProcessSpec};
-use splitbrain_node::stdio::Stdio;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -24,6 +24,7 @@ pub mod log_pipe;
 #[doc(hidden)]
 pub mod log_stream;
 pub mod manifest;
+pub mod node;
 pub mod observed;
 pub mod ocf_resource;
 pub mod options;
@@ -42,6 +43,7 @@ pub mod storage_client;
 pub mod testing;
 #[cfg(test)]
 mod toy;
+pub mod versions;
 
 pub use helper::{Helper, HelperFuture};
 pub use manifest::{Manifest, ParticipantKind, Ports, System};

@@ -23,9 +23,9 @@ use super::observed::{Observer, ObserverSettings, serve};
 use super::protocol_writer::ProtocolWriter;
 use super::reign_tracker::{ReignTracker, ServerState};
 use super::replicas::{ReplicaDigests, emit_replica_events};
+use crate::node::stdio::Stdio;
 use anyhow::Result;
 use splitbrain_core::{Name, Op, Outcome, Role, Status, UnsolicitedEvent};
-use splitbrain_node::stdio::Stdio;
 
 /// Reads the log lines and the status of one type of server.
 pub trait LogSource: Sized + 'static {

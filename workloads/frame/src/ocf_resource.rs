@@ -11,6 +11,7 @@
 //! Caveat: the fencing device is always reachable, even during a partition.
 use crate::candidate_runtime::{CandidateRuntime, CommonSettings};
 use crate::log_pipe::{LogEvent, LogPipe};
+use crate::node::stdio::Stdio;
 use crate::protocol_writer::ProtocolWriter;
 use crate::storage_client::TcpStorageClient;
 use crate::{Helper, HelperFuture, client_system, helper, processes};
@@ -18,7 +19,6 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, ClusterLayout, Epoch, Name, Op, Outcome, Plan, ProcessSpec, Token, UnsolicitedEvent};
-use splitbrain_node::stdio::Stdio;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
 //! Shared functions for describing the hosts and processes of a system.
+use crate::node::storage::StorageConfig;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Plan, ProcessSpec};
-use splitbrain_node::storage::StorageConfig;
 use std::net::SocketAddr;
 use std::path::Path;
 

@@ -4,9 +4,9 @@
 //! version into its own folder below [`download_cache_folder`]. An option of the plan can replace the path of a
 //! program.
 use super::processes::path_to_string;
+pub use crate::versions::download_cache_folder;
 use splitbrain_core::Plan;
 use splitbrain_core::system::ProgramRequirement;
-pub use splitbrain_versions::download_cache_folder;
 use std::path::Path;
 
 /// The Java runtime on the PATH.

@@ -6,10 +6,10 @@
 //!
 //! [`ProtocolWriter`] adds each line to a queue, and one task copies the queue to standard output. Without the queue, a
 //! task could block on a full pipe, and another task could write its line first.
+use crate::node::stdio::LineSender;
 use anyhow::{Result, bail};
 use splitbrain_core::wire::CandidateLine;
 use splitbrain_core::{Outcome, UnsolicitedEvent};
-use splitbrain_node::stdio::LineSender;
 use std::pin::Pin;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;

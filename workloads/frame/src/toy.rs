@@ -89,7 +89,7 @@ impl StatusSource for ToyServer {
 mod tests {
     use super::*;
     use crate::System;
-    use splitbrain_node::stdio::Stdio;
+    use crate::node::stdio::Stdio;
     use std::io::{BufRead, BufReader, Write};
     use std::process::Command;
 

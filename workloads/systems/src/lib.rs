@@ -29,6 +29,7 @@ pub mod consul;
 pub mod custom;
 mod declared;
 pub mod defined;
+pub mod definitions;
 pub mod etcd;
 pub mod etcd_json;
 pub mod etcd_recipes;
@@ -66,8 +67,8 @@ pub use splitbrain_frame::{
 
 use anyhow::{Context, Result};
 use member::BuiltinProtocolSystem;
-use splitbrain_node::protocols::registry::{self, ProtocolKind};
-use splitbrain_node::stdio::Stdio;
+use splitbrain_frame::node::protocols::registry::{self, ProtocolKind};
+use splitbrain_frame::node::stdio::Stdio;
 
 /// Returns all systems. `splitbrain list systems` shows the systems in this order.
 pub fn all_systems() -> Vec<Box<dyn System>> {

@@ -9,7 +9,7 @@ use splitbrain_core::{Environment, Plan};
 use splitbrain_frame::processes::host_count_or_default;
 use splitbrain_frame::programs::install_command_line;
 use splitbrain_frame::service::CoordinationService;
-use splitbrain_versions::is_version_number;
+use splitbrain_frame::versions::is_version_number;
 use std::fmt;
 use std::path::Path;
 

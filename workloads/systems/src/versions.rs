@@ -3,8 +3,8 @@
 use crate::services::Selection;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_frame::programs::install_command_line;
+use splitbrain_frame::versions::{Catalog, Installer, is_version_number};
 use splitbrain_frame::{InstallSource, Manifest, RequiredProgram};
-use splitbrain_versions::{Catalog, Installer, is_version_number};
 use std::path::Path;
 
 /// A version of a program in the cache of `splitbrain fetch`, which an option of a plan selects.

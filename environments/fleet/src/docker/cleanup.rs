@@ -145,10 +145,10 @@ fn remove_all(engine: &Engine, resources: Vec<Resource>) -> Result<Vec<String>> 
         }
         remove(engine, resource.kind, &resource.id).with_context(|| format!("failed to remove the {resource}"))
     };
-    let results = splitbrain_host::threads::map_concurrently(&sidecars, remove_one);
+    let results = splitbrain_host::linux::threads::map_concurrently(&sidecars, remove_one);
     results.into_iter().collect::<Result<()>>()?;
     let (containers, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|it| it.kind == ResourceKind::Container);
-    let results = splitbrain_host::threads::map_concurrently(&containers, remove_one);
+    let results = splitbrain_host::linux::threads::map_concurrently(&containers, remove_one);
     results.into_iter().collect::<Result<()>>()?;
     others.iter().try_for_each(remove_one)?;
     Ok(resources.iter().map(Resource::to_string).collect())

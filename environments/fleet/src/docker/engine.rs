@@ -15,7 +15,7 @@ use bollard::query_parameters::{AttachContainerOptions, UploadToContainerOptions
 use bollard::{API_DEFAULT_VERSION, Docker};
 use bytes::Bytes;
 use futures::StreamExt;
-use splitbrain_host::threads::in_new_thread;
+use splitbrain_host::linux::threads::in_new_thread;
 use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;

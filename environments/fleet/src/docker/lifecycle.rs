@@ -8,7 +8,7 @@ use bollard::models::{ContainerInspectResponse, ContainerState};
 use bollard::query_parameters::{KillContainerOptions, LogsOptions};
 use futures::{StreamExt, TryStreamExt};
 use splitbrain_core::Proof;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_host::linux::threads::spawn_named;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -40,7 +40,7 @@ impl Toolbox {
         );
         let ldd = find("ldd").ok_or("ldd")?;
         let programs = Vec::from_iter(files.values().map(PathBuf::as_path).chain([binary]));
-        let listed = splitbrain_host::threads::map_concurrently(&Vec::from_iter(programs.chunks(16)), |some| {
+        let listed = splitbrain_host::linux::threads::map_concurrently(&Vec::from_iter(programs.chunks(16)), |some| {
             // The exit status only tells whether one of the programs is static.
             let output = Command::new(&ldd).args(*some).output();
             output.map_or(Vec::new(), |output| libraries(&String::from_utf8_lossy(&output.stdout)))

@@ -64,12 +64,12 @@ use splitbrain_host::backend::{HostBackend, HostBackendConfig, HostFile, LaunchR
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
 use splitbrain_host::executor::HostCommand;
 use splitbrain_host::isolation::ProcessIsolation;
+use splitbrain_host::linux::threads::Latch;
 use splitbrain_host::logs::Logs;
 use splitbrain_host::network::stand_in;
 use splitbrain_host::network::tap::FindingSink;
 use splitbrain_host::proto::{self, Reply, SpawnRequest};
 use splitbrain_host::remote::Remote;
-use splitbrain_host::threads::Latch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;

@@ -17,7 +17,7 @@
 //!
 //! **End of old faults.** When the traffic shape of a link changes, the old faults must end. The test therefore also
 //! checks that no probe shows an old fault, for example loss. A *burst* is a group of probes that are sent together. A
-//! burst has so many probes that an active fault is almost always visible ([`splitbrain_host::sample_size`]). A network
+//! burst has so many probes that an active fault is almost always visible ([`splitbrain_host::network::sample_size`]). A network
 //! can lose packets without an injected fault, so the test repeats a failed burst.
 //!
 //! Caveats:
@@ -32,7 +32,7 @@
 use super::clock_bounds::{NanosRange, to_i64};
 use super::observations::LinkProbes;
 use splitbrain_core::{Nanos, TrafficShape};
-use splitbrain_host::sample_size::{
+use splitbrain_host::network::sample_size::{
     MAX_PROBE_PAYLOAD_BYTES, MAX_PROBES, MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION,
     effect_probabilities, probes_needed,
 };

@@ -2,9 +2,9 @@
 use super::heal::{HealReport, heal_host};
 use super::{Fleet, Host};
 use anyhow::Result;
+use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::proto::AgentCommand;
 use splitbrain_host::remote::{AGENT_SUBCOMMAND, Remote};
-use splitbrain_host::threads::map_concurrently;
 use std::sync::Arc;
 use std::time::Duration;
 

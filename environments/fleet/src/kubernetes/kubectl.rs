@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use splitbrain_core::environment::Kubernetes;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_host::linux::threads::spawn_named;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};

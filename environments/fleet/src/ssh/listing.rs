@@ -5,8 +5,8 @@ use super::inventory::{self, InventoryHost};
 use super::target::Destination;
 use anyhow::{Result, bail, ensure};
 use splitbrain_core::model::Ssh;
+use splitbrain_host::linux::wildcard;
 use splitbrain_host::remote::Remote;
-use splitbrain_host::wildcard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -32,7 +32,7 @@ fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.first().map(String::as_str) {
         Some(splitbrain_host::remote::AGENT_SUBCOMMAND) => {
-            return ExitCode::from(u8::try_from(splitbrain_agent::main(&args[1..])).unwrap_or(1));
+            return ExitCode::from(u8::try_from(splitbrain_host::agent::main(&args[1..])).unwrap_or(1));
         }
         Some("toy") => return world::toy::main(&args[1..]),
         _ => {}

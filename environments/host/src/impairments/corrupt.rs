@@ -4,13 +4,13 @@
 //!
 //! A tested process controls its folder, and may plant links to other files. Only regular files with a single name
 //! below the working directory are opened. Hidden files belong to the harness, and are skipped.
+use crate::linux::untrusted::open_untrusted;
+use crate::linux::wildcard::matches;
 use crate::processes::{self, ProcessTable};
-use crate::wildcard::matches;
 use rand::RngExt;
 use splitbrain_core::impairment::{Corruption, FileDamage};
 use splitbrain_core::seed::Rng;
 use splitbrain_core::{Name, Nanos};
-use splitbrain_linux::untrusted::open_untrusted;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::fd::AsRawFd;

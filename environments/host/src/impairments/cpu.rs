@@ -4,9 +4,9 @@
 //! in containers. At the end of each stop, the thread checks in `/proc` that a process is stopped.
 //!
 //! Caveats: the processes may use all cores while they run. A new process is limited from the next verification on.
+use crate::linux::threads::{Latch, spawn_named};
 use crate::processes::tree::{ProcStat, Process};
 use crate::processes::{self, ProcessTable};
-use crate::threads::{Latch, spawn_named};
 use nix::sys::signal::Signal;
 use splitbrain_core::impairment::CpuLimit;
 use splitbrain_core::{Name, Proof};

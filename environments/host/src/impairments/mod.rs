@@ -6,12 +6,12 @@ mod cpu;
 pub use command::CommandUndo;
 
 use crate::isolation::ProcessIsolation;
+use crate::linux::threads::in_new_thread;
 use crate::network::flows::{Candidates, FlowFaults};
 use crate::network::stand_in;
 use crate::network::tap::{FindingSink, Reporter, Tap};
 use crate::points::{self, Points};
 use crate::processes::{ProcessTable, SpawnSpec};
-use crate::threads::in_new_thread;
 use command::Shell;
 use corrupt::DamagedFile;
 use cpu::Throttle;

@@ -17,7 +17,7 @@ pub use mounts::{Mount, is_real_root_user, mounts_for_program, mounts_for_shell_
 pub use restrictions::SANDBOX_USER;
 pub use root::pivot_to_isolated_root;
 
-use crate::threads::in_new_thread;
+use crate::linux::threads::in_new_thread;
 use anyhow::{Context, Result};
 use restrictions::Restrictions;
 use serde::{Deserialize, Serialize};

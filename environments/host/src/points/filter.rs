@@ -1,5 +1,5 @@
 //! The seccomp filter that reports system calls, and the descriptor through which they are answered.
-use crate::threads::in_new_thread;
+use crate::linux::threads::in_new_thread;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{

@@ -15,13 +15,13 @@ mod subject;
 
 pub(crate) use filter::{Installer, check_support};
 
-use crate::threads::spawn_named;
-use crate::wildcard;
+use crate::linux::threads::spawn_named;
+use crate::linux::tree::read_proc;
+use crate::linux::wildcard;
 use filter::{Listener, Notification, Reply};
 use recorder::Recorder;
 use splitbrain_core::Proof;
 use splitbrain_core::point::{CALLS_VARIABLE, Call, CallError, Point, REACHED_LINE, RECORDED_CALLS_VARIABLE};
-use splitbrain_linux::tree::read_proc;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};

@@ -9,6 +9,7 @@
 //! processes share a directory, this module assumes that the disk layer belongs to the first running process.
 use super::kill::kill_remaining;
 use super::members::{KilledProcess, ProcessTable};
+use crate::linux::untrusted::{read_untrusted, write_untrusted};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
@@ -17,7 +18,6 @@ use splitbrain_core::disk::{
     self, DISK_FAULT_REQUEST_FILE, DISK_FAULT_RESPONSE_FILE, DISK_LAYER_FOLDER, DISK_LAYER_READY_FILE, FUSE_LAYER_NAME,
 };
 use splitbrain_core::{Disk, DiskRequest, DiskResponse, Name, Proof, UnsyncedWrites};
-use splitbrain_linux::untrusted::{read_untrusted, write_untrusted};
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -12,13 +12,13 @@ mod single;
 mod terminate;
 pub mod tracer;
 
+pub use crate::linux::tree;
 pub use disk::{cut_power, set_disk_fault, verify_disk_fault};
 pub use kill::{kill, verify_dead};
 pub use members::ProcessTable;
 pub use pause::{pause, resume, verify_paused};
 pub use scope::ProcessLookup;
 pub use single::{signal_process, verify_signal};
-pub use splitbrain_linux::tree;
 
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;
@@ -39,7 +39,7 @@ pub struct SpawnSpec {
     pub env: Vec<(String, String)>,
     /// Working directory.
     pub dir: PathBuf,
-    /// Whether the working directory is a mounted disk with fault injection ([`crate::fuse`]).
+    /// Whether the working directory is a mounted disk with fault injection ([`crate::disk`]).
     #[serde(rename = "layered")]
     pub use_fault_disk: bool,
 }

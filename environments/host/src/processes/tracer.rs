@@ -13,7 +13,7 @@
 //! Caveats: processes that the runtime starts later, such as probes, are not paused. A program that is already traced
 //! cannot be reached.
 use super::tree::{self, ProcStat};
-use crate::threads::spawn_named;
+use crate::linux::threads::spawn_named;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{self, Write};

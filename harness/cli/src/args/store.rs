@@ -1,8 +1,8 @@
 //! Command line flags for managing stored runs and for controlling the output of a run.
+use crate::serve::RunFilter;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, builder::PossibleValuesParser};
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_linear::models::ModelKind;
-use splitbrain_serve::RunFilter;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -56,7 +56,7 @@ impl Servers {
         let uploads = plan.edit_deploy(Uploads::of_table)?;
         let failed = |error: std::io::Error| Failure::harness_error(format!("failed to start the servers: {error}"));
         // The path goes into the configuration files of the servers.
-        let parent = Some(std::env::temp_dir()).filter(|folder| splitbrain_local::is_plain_path(folder));
+        let parent = Some(std::env::temp_dir()).filter(|folder| splitbrain_live::local::is_plain_path(folder));
         let folder = TempDir::with_prefix_in("splitbrain-conform-", parent.unwrap_or("/tmp".into())).map_err(failed)?;
         let path = folder.path().to_path_buf();
         // The servers still run and can create files, so the removal is tried up to 10 times.

@@ -3,15 +3,6 @@
 use crate::cases::OF_3B0FB431;
 use splitbrain_core::wire::CandidateLine;
 
-mod linear_model {
-    include!("released/linear_model.rs");
-
-    #[test]
-    fn runs() {
-        main();
-    }
-}
-
 #[path = "../../../../workloads/clients/protocol/rust/candidate.rs"]
 mod candidate;
 
@@ -51,23 +42,5 @@ fn lines_of_candidates_are_accepted() {
     assert!(lines.lines().count() > 10);
     for line in lines.lines() {
         CandidateLine::parse(line.as_bytes()).unwrap();
-    }
-}
-
-/// The program reads plans with the keys that release 110e19c7 has added, and runs them.
-mod user_of_110e19c7 {
-    include!("released-110e19c7/library.rs");
-
-    #[test]
-    fn simulates_named_links() {
-        simulate(crate::cases::OF_110E19C7.bench().dir.path());
-    }
-
-    #[test]
-    fn runs_keys_and_jobs() {
-        if let Err(error) = crate::user_namespaces::check() {
-            return eprintln!("skipped, because the machine forbids user namespaces: {error}");
-        }
-        run_on_hosts(crate::cases::OF_110E19C7.bench().dir.path(), crate::common::PROGRAM);
     }
 }

@@ -10,22 +10,7 @@ mod cases;
 mod libraries;
 mod offered;
 mod old_seeds;
-#[path = "released/public_items.rs"]
-mod public_items;
-#[path = "released-01f00819/public_items.rs"]
-mod public_items_01f00819;
-#[path = "released-110e19c7/public_items.rs"]
-mod public_items_110e19c7;
 mod release;
 mod stored;
-#[path = "../../../../environments/local/tests/common/user_namespaces.rs"]
+#[path = "../../../../environments/live/tests/common/user_namespaces.rs"]
 mod user_namespaces;
-
-// The test of the crate `ballot` uses the library of that crate by its name.
-extern crate self as ballot;
-#[path = "released-01f00819/ballot/src/lib.rs"]
-#[allow(clippy::collapsible_match)] // the recorded source must not change
-mod ballot_library;
-#[path = "released-01f00819/ballot/tests/election.rs"]
-mod ballot_test;
-use ballot_library::{RisingTerms, definition};

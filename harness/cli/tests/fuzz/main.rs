@@ -181,7 +181,7 @@ fn mutated_inputs_cause_no_panic() {
         Corpus::create(),
     );
     let halves = Vec::from_iter(rounds.chunks(rounds.len().div_ceil(2)));
-    let refused = splitbrain_host::threads::map_concurrently(&halves, |half| {
+    let refused = splitbrain_host::linux::threads::map_concurrently(&halves, |half| {
         half.iter().map(|round| run_round(&corpus, *round)).sum::<usize>()
     });
     let (inputs, refused) = (rounds.len() * (FOREIGN + NATIVE + PLANS), refused.iter().sum::<usize>());

@@ -2,7 +2,7 @@
 //!
 //! The standard test harness cannot ignore a test at run time. If the machine forbids user namespaces, this module
 //! reports the tests as ignored.
-#[path = "../../../../environments/local/tests/common/user_namespaces.rs"]
+#[path = "../../../../environments/live/tests/common/user_namespaces.rs"]
 mod user_namespaces;
 
 use libtest_mimic::Trial;

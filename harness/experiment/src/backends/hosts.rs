@@ -10,7 +10,6 @@ use splitbrain_core::model::{Model, Pacing, Placement};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::system::Requirements;
 use splitbrain_core::{Environment, Header, HostRole, Name, Nanos, Plan};
-use splitbrain_definitions::signal::{LinePatterns, without_escape_sequences};
 use splitbrain_fleet::IsSignal;
 use splitbrain_fleet::docker::compose::RunningProject;
 use splitbrain_fleet::kubernetes::ApiServerLost;
@@ -19,8 +18,9 @@ use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::isolation::{Mount, mounts_for_program, mounts_for_shell_command};
 use splitbrain_host::logs::LogConfig;
 use splitbrain_host::remote::Remote;
+use splitbrain_live::local::{LocalCluster, LocalConfig};
 use splitbrain_live::{LiveWorld, StartOptions, Taps, preflight};
-use splitbrain_local::{LocalCluster, LocalConfig};
+use splitbrain_systems::definitions::signal::{LinePatterns, without_escape_sequences};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher};
 use std::path::{Path, PathBuf};
@@ -442,13 +442,13 @@ fn fetched_folders(requirements: &Requirements) -> BTreeSet<String> {
 /// Stops the remaining processes of killed local runs.
 pub fn heal_local(_: &HealOptions) -> Result<HealReport, Error> {
     let mut healed = HealReport::default();
-    for leftover in splitbrain_local::find_leftovers()? {
+    for leftover in splitbrain_live::local::find_leftovers()? {
         let name = format!(
             "process {pid} of the killed run {control_pid}",
             pid = leftover.pid,
             control_pid = leftover.control_pid
         );
-        match splitbrain_local::kill_sandbox(&leftover) {
+        match splitbrain_live::local::kill_sandbox(&leftover) {
             Ok(()) => healed.removed_leftovers.push(format!("ended {name}")),
             Err(e) => healed.remaining_leftovers.push(format!("failed to end {name}: {e:#}")),
         }

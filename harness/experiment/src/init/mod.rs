@@ -27,7 +27,7 @@ use splitbrain_core::added::WorkShape;
 use splitbrain_core::deploy::Observe;
 use splitbrain_core::model::Model;
 use splitbrain_core::{Event, FaultKind, Name, Nanos, Plan, Validity};
-use splitbrain_definitions::probe::Kind;
+use splitbrain_systems::definitions::probe::Kind;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,7 @@ use super::{Discovery, outside};
 use splitbrain_core::added::{Client, WorkShape, WritePatterns};
 use splitbrain_core::model::{Deploy, DeployedProgram, Model, Observe};
 use splitbrain_core::{Nanos, Plan};
-use splitbrain_definitions::observer::staying_after;
+use splitbrain_systems::definitions::observer::staying_after;
 use std::num::NonZeroU32;
 
 /// The setup phase ends after 30 s, unless the recovery time is longer than that.

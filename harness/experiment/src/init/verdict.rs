@@ -15,9 +15,9 @@ use splitbrain_core::event::{Process, RunPhase};
 use splitbrain_core::model::{Deploy, Model, OwnGuarantee, TypedEvent, TypedHeader};
 use splitbrain_core::secrets::Secrets;
 use splitbrain_core::{Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, Validity, Verdict};
-use splitbrain_definitions::observer::Replay;
-use splitbrain_definitions::signal;
 use splitbrain_elections::Judge;
+use splitbrain_systems::definitions::observer::Replay;
+use splitbrain_systems::definitions::signal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest time from a line or a request to its event.

@@ -134,7 +134,7 @@ fn check_unit(unit: &str) -> Result<(), String> {
     }
     match VITAL_UNITS
         .iter()
-        .any(|vital| splitbrain_host::wildcard::matches(vital, stem))
+        .any(|vital| splitbrain_host::linux::wildcard::matches(vital, stem))
     {
         true => Err(format!(
             "the run needs {unit} to reach and heal the machine: remove it from units"

@@ -4,4 +4,4 @@ pub use crate::series::search::known_bugs::{
     BlindSearch, BlindSearchOptions, EntryResult, ReproduceOptions, Reproduction, VersionRuns, blind_plan, entry_plan,
     entry_plan_text, read_corpus,
 };
-pub use splitbrain_corpus::{Corpus, Entry, EntryKind, Pattern, Rate, Signature, Version};
+pub use splitbrain_search::known_bugs::{Corpus, Entry, EntryKind, Pattern, Rate, Signature, Version};

@@ -29,8 +29,8 @@ use splitbrain_frame::manifest::default_triggers;
 use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
 use splitbrain_frame::promises::{promise, restart_promise, storage_promises};
 use splitbrain_frame::service::CoordinationService;
+use splitbrain_frame::versions::Files;
 use splitbrain_frame::{InstallSource, Manifest, RequiredProgram, System, VersionQuery, options};
-use splitbrain_versions::Files;
 use std::sync::LazyLock;
 
 const PYTHON: RequiredProgram = RequiredProgram {

@@ -1,10 +1,10 @@
 //! Checks the table `[deploy.client]`, decides where its clients run, and derives its promises.
+use crate::definitions::hosts::Addresses;
+use crate::definitions::observer::ClientCommands;
 use splitbrain_core::added::Client;
 use splitbrain_core::model::{DeployedProgram, Model, Placement, Subject};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Promise};
-use splitbrain_definitions::hosts::Addresses;
-use splitbrain_definitions::observer::ClientCommands;
 use splitbrain_drivers::{Address, ClientSettings, take_password};
 use splitbrain_frame::processes::numbered_hosts;
 use splitbrain_frame::promises::{add_or_replace_promise, promise};

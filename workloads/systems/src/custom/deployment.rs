@@ -1,13 +1,13 @@
 //! Hosts, processes and environment variables for a run whose plan has the section `[deploy]`.
 use super::{clients, operators, shell, wait_for_servers};
+use crate::definitions::hosts::Addresses;
+use crate::definitions::observer::{self, AllSettings, KeySettings, ObserverSettings, SurveyScope};
 use crate::server_groups::{self, ServerGroup};
 use splitbrain_core::added::machines::{ALL_UNITS, FollowedUnits};
 use splitbrain_core::compose::{COPY_OUTPUT, SIDECAR_VARIABLE, words};
 use splitbrain_core::model::{DeployedProgram, Model, Placement};
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, ProcessSpec};
-use splitbrain_definitions::hosts::Addresses;
-use splitbrain_definitions::observer::{self, AllSettings, KeySettings, ObserverSettings, SurveyScope};
 use splitbrain_drivers::ClientSettings;
 use splitbrain_frame::client_system::{self, candidate_hosts};
 use splitbrain_frame::processes::{

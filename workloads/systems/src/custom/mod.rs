@@ -38,6 +38,7 @@ pub(crate) use observation::belief_source;
 #[doc(hidden)]
 pub use operators::MANIFESTS_FILE;
 
+use crate::definitions::observer;
 use crate::{server_groups, services};
 use deployment::log_name;
 use shell::{assignment, is_variable_name, split_assignments};
@@ -48,7 +49,6 @@ use splitbrain_core::script::Trigger;
 use splitbrain_core::secrets::is_secret_name;
 use splitbrain_core::system::{ProgramRequirement, Requirements};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
-use splitbrain_definitions::observer;
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::manifest::{TriggerLogPatterns, cluster_requirements, default_triggers};
 use splitbrain_frame::options;

@@ -1,5 +1,6 @@
 //! Checks the tables `observe`, `[deploy.effects]` and `[deploy.workload]` of a plan, and derives their promises.
 use super::deployment::hosts;
+use crate::definitions::signal;
 use crate::kubernetes;
 use splitbrain_core::added::Column;
 use splitbrain_core::deploy;
@@ -7,7 +8,6 @@ use splitbrain_core::model::{Deploy, LeaderShape, Model, Observe, Placement, Sub
 use splitbrain_core::plan::Workload;
 use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Promise};
-use splitbrain_definitions::signal;
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
 
 pub(super) const CHANGEABLE: &str = "[deploy.promises] in the plan can change it";

@@ -1,12 +1,12 @@
 //! Decides which hosts of a deployment need an observer, and what each observer does.
 use super::deployment::Deployment;
 use super::{operators, time_bounds};
+use crate::definitions::hosts::Addresses;
+use crate::definitions::observer::{GATE_PORT, KubernetesApi, ObserverSettings, Step};
 use crate::{kubernetes, server_groups};
 use splitbrain_core::added::InvariantKeys;
 use splitbrain_core::model::DeployedProgram;
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::hosts::Addresses;
-use splitbrain_definitions::observer::{GATE_PORT, KubernetesApi, ObserverSettings, Step};
 use std::net::SocketAddr;
 
 /// Shortest time limit of the setup phase. A longer recovery time extends the limit to twice this recovery time.

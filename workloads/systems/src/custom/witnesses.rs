@@ -1,10 +1,10 @@
 //! Checks the table `[deploy.witness]`, and decides which hosts have a witness.
 use super::deployment::Deployment;
+use crate::definitions::observer::{ObserverSettings, WitnessSettings, named_lock_server};
 use crate::{mongodb, server_groups};
 use splitbrain_core::Name;
 use splitbrain_core::added::LockServer;
 use splitbrain_core::model::{Model, OwnKind};
-use splitbrain_definitions::observer::{ObserverSettings, WitnessSettings, named_lock_server};
 use splitbrain_drivers::take_password;
 
 fn revokes(plan: &Model) -> bool {

@@ -38,7 +38,7 @@ static SHIPPED: LazyLock<Vec<DefinedSystem>> = LazyLock::new(|| {
         let system = parse(text).and_then(|(definition, deploy)| DefinedSystem::leak(definition, deploy));
         system.expect("a test checks the shipped definitions")
     };
-    splitbrain_definitions::SHIPPED.iter().map(load).collect()
+    crate::definitions::SHIPPED.iter().map(load).collect()
 });
 
 /// A system that a definition describes.

@@ -7,8 +7,8 @@
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::wire::{CandidateLine, Request};
 use splitbrain_core::{Answer, ClusterLayout, Name, Op, Outcome, Plan, ProcessSpec, Status, UnsolicitedEvent};
-use splitbrain_node::stdio::Stdio;
-use splitbrain_node::storage::StorageConfig;
+use splitbrain_frame::node::stdio::Stdio;
+use splitbrain_frame::node::storage::StorageConfig;
 use splitbrain_systems::{System, find_helper};
 use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::process::{Child, Command};
@@ -197,7 +197,7 @@ pub fn storage(specs: &[ProcessSpec]) -> Helper {
     let config: StorageConfig = serde_json::from_str(&specs[0].argv[3]).unwrap();
     Helper::spawn(move |stdio| async move {
         let listener = tokio::net::TcpListener::bind(config.listen).await?;
-        splitbrain_node::storage::serve(listener, config.fenced, stdio).await;
+        splitbrain_frame::node::storage::serve(listener, config.fenced, stdio).await;
         Ok(())
     })
 }

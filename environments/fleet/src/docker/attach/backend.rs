@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use splitbrain_core::action::ProcessSignal;
 use splitbrain_core::{Action, FaultBypass, FaultKind, Name, Proof};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
-use splitbrain_host::threads::map_concurrently;
+use splitbrain_host::linux::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

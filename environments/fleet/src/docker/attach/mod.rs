@@ -24,7 +24,7 @@ use backend::AttachedHosts;
 use splitbrain_core::compose::Compose;
 use splitbrain_core::environment;
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
-use splitbrain_host::threads::map_concurrently;
+use splitbrain_host::linux::threads::map_concurrently;
 use std::collections::BTreeMap;
 use target::Target;
 

@@ -15,8 +15,8 @@ use splitbrain_core::impairment::{FaultCommands, Impairment};
 use splitbrain_core::{Action, FaultKind, Name, Proof};
 use splitbrain_host::backend::{HostBackend, LaunchRequest, LaunchResult, ProcessExit};
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport};
+use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::logs::Log;
-use splitbrain_host::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 

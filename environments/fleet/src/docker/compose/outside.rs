@@ -8,10 +8,10 @@ use crate::notes::note_once;
 use anyhow::{Result, bail, ensure};
 use bollard::models::ImageConfig;
 use serde_json::{Value, json};
+use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::network::stand_in::{Settings, Trust, relay, variables};
 use splitbrain_host::network::tap::backlog::READY;
 use splitbrain_host::remote::AGENT_SUBCOMMAND;
-use splitbrain_host::threads::map_concurrently;
 use std::path::Path;
 use std::time::Duration;
 

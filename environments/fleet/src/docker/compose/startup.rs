@@ -13,7 +13,7 @@ use bollard::models::HealthStatusEnum;
 use bollard::query_parameters::ListContainersOptions;
 use splitbrain_core::Name;
 use splitbrain_core::model::Compose;
-use splitbrain_host::threads::map_concurrently;
+use splitbrain_host::linux::threads::map_concurrently;
 use std::time::{Duration, Instant};
 
 /// Time that the containers get to become healthy, and the jobs to end.

@@ -13,7 +13,7 @@ use crate::kubernetes::{POLL_INTERVAL, pod};
 use crate::output::{IsSignal, Output};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use splitbrain_host::threads::spawn_named;
+use splitbrain_host::linux::threads::spawn_named;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Stdio};

@@ -26,7 +26,7 @@ use splitbrain_core::compose::ComposeContainer;
 use splitbrain_core::environment::Kubernetes;
 use splitbrain_core::{FaultKind, Plan};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
-use splitbrain_host::threads::map_concurrently;
+use splitbrain_host::linux::threads::map_concurrently;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracer::Tracers;

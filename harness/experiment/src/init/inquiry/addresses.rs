@@ -4,8 +4,8 @@ use super::recording::View;
 use super::signal::Signal;
 use splitbrain_core::Name;
 use splitbrain_core::deploy::Sighting;
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::probe::{ADDRESSES, LEADER, place_of};
+use splitbrain_systems::definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::probe::{ADDRESSES, LEADER, place_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

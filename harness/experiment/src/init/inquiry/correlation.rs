@@ -8,7 +8,7 @@ use super::recording::{Episode, View};
 use super::shapes::{Statements, shard_patterns};
 use super::signal::{Lock, Reign, Signal};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 /// Most keys of which each one is compared with all lines.

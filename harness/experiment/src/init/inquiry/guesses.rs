@@ -6,11 +6,11 @@ use super::signal::Signal;
 use super::{addresses, correlation, turns};
 use splitbrain_core::deploy::Selector;
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_definitions::discovery::known::{self, CURATOR_STEP_DOWN, CURATOR_SUSPENSION};
-use splitbrain_definitions::discovery::step_down;
-use splitbrain_definitions::discovery::words::{self, Rank};
-use splitbrain_definitions::discovery::{Clue, clues, confirmed_clues};
-use splitbrain_definitions::probe::{self, Fact, Probe};
+use splitbrain_systems::definitions::discovery::known::{self, CURATOR_STEP_DOWN, CURATOR_SUSPENSION};
+use splitbrain_systems::definitions::discovery::step_down;
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::{Clue, clues, confirmed_clues};
+use splitbrain_systems::definitions::probe::{self, Fact, Probe};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,8 +4,8 @@ use super::signal::Signal;
 use regex::{Regex, escape};
 use splitbrain_core::added::WorkShape;
 use splitbrain_core::model::Observe;
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::signal::{compile, line_shape};
+use splitbrain_systems::definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::signal::{compile, line_shape};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 

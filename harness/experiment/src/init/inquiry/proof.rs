@@ -3,8 +3,8 @@ use super::recording::{Episode, View};
 use super::result::Failover;
 use super::signal::{Reign, Signal};
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::signal::compile;
+use splitbrain_systems::definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::signal::compile;
 use std::ops::Range;
 
 /// Difference between the delays with which the sightings of two hosts arrive.

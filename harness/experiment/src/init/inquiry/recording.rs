@@ -5,9 +5,9 @@ use splitbrain_core::added::{AddedEvent, SampledRequest, StepEvent, WitnessRepor
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Body, FaultKind, Kind, Name, Nanos};
-use splitbrain_definitions::discovery::Survey;
-use splitbrain_definitions::probe::{self, Fact, Probe};
-use splitbrain_definitions::signal::line_shape;
+use splitbrain_systems::definitions::discovery::Survey;
+use splitbrain_systems::definitions::probe::{self, Fact, Probe};
+use splitbrain_systems::definitions::signal::line_shape;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 

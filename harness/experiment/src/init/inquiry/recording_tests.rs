@@ -7,7 +7,7 @@ use super::{Finding, Setting};
 use crate::init::Discovery;
 use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::{Environment, Event, Plan};
-use splitbrain_definitions::probe;
+use splitbrain_systems::definitions::probe;
 use std::collections::BTreeMap;
 use std::path::Path;
 

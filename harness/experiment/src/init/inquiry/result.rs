@@ -3,7 +3,7 @@ use super::question::{Pick, Question};
 use super::signal::Signal;
 use splitbrain_core::added::LockServer;
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_definitions::probe::Kind;
+use splitbrain_systems::definitions::probe::Kind;
 
 /// The result of the trial of one service.
 #[derive(Clone, Debug, Default)]

@@ -8,9 +8,9 @@ use splitbrain_core::added::{AddedEvent, LockChange, TickStep};
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::model::{TypedEvent, has_key_group};
 use splitbrain_core::{Body, Name, Nanos};
-use splitbrain_definitions::discovery::message::message;
-use splitbrain_definitions::discovery::phrases::Phrase;
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::message::message;
+use splitbrain_systems::definitions::discovery::phrases::Phrase;
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 const TICKS: usize = 3;

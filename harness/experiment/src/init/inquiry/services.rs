@@ -3,7 +3,7 @@ use super::recording::Recording;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Name;
-use splitbrain_definitions::probe::{Fact, Kind, Probe};
+use splitbrain_systems::definitions::probe::{Fact, Kind, Probe};
 use std::sync::LazyLock;
 
 /// Ends of names that distinguish the members of one service.

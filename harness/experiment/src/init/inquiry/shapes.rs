@@ -4,10 +4,10 @@ use super::recording::View;
 use super::signal::Signal;
 use regex::{Regex, escape};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::discovery::known;
-use splitbrain_definitions::discovery::message::{message, message_field};
-use splitbrain_definitions::discovery::phrases::Phrase;
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::known;
+use splitbrain_systems::definitions::discovery::message::{message, message_field};
+use splitbrain_systems::definitions::discovery::phrases::Phrase;
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +67,7 @@ impl<'a> Statements<'a> {
         let (mut numbers, mut all) = (BTreeMap::new(), Vec::new());
         for (time, host, example) in view.lines() {
             let number = *numbers
-                .entry(splitbrain_definitions::signal::line_shape(example))
+                .entry(splitbrain_systems::definitions::signal::line_shape(example))
                 .or_insert(all.len());
             if number == all.len() {
                 all.push(Statement {

@@ -3,9 +3,9 @@ use super::recording::View;
 use splitbrain_core::added::{KeySelector, WorkShape};
 use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::discovery::known;
-use splitbrain_definitions::discovery::words::{Rank, rank_election};
-use splitbrain_definitions::signal::LinePatterns;
+use splitbrain_systems::definitions::discovery::known;
+use splitbrain_systems::definitions::discovery::words::{Rank, rank_election};
+use splitbrain_systems::definitions::signal::LinePatterns;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

@@ -18,8 +18,8 @@ use super::turns::{lacks_release, unrenewed_grants, with_release};
 use FaultKind::{Kill, Partition, Pause, Terminate};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::{FaultKind, Name, Nanos};
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::probe::{Kind, Probe};
+use splitbrain_systems::definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::probe::{Kind, Probe};
 use std::collections::VecDeque;
 
 /// Time without anything new after which the replicas have settled.

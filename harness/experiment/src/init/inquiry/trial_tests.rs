@@ -6,7 +6,7 @@ use splitbrain_core::deploy::Sighting;
 use splitbrain_core::event::{FaultStep, Process};
 use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Action, Body, Event, FaultKind, Kind, Name, Nanos};
-use splitbrain_definitions::probe::{self, Fact};
+use splitbrain_systems::definitions::probe::{self, Fact};
 
 const LEASE: u64 = 20;
 

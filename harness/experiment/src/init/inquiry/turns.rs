@@ -9,7 +9,7 @@ use super::recording::View;
 use super::shapes::Statements;
 use super::signal::{Lock, Reign, Signal};
 use splitbrain_core::Nanos;
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 
 /// The grants of a lock for the start of each replica are closer together than this.
 const MIN_SPAN: Nanos = Nanos::millis(1900);

@@ -237,7 +237,7 @@ fn lock(harness: &Harness, dir: &Path) -> Result<File, Error> {
     }
     harness.report(Progress::WaitingForMatrix);
     let (sender, locked) = mpsc::channel();
-    splitbrain_host::threads::spawn_named("lock", move || {
+    splitbrain_host::linux::threads::spawn_named("lock", move || {
         let result = file.lock().map(|()| file);
         let _ = sender.send(result);
     })

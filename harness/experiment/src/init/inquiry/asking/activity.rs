@@ -8,7 +8,7 @@ use crate::init::inquiry::recording::Episode;
 use crate::init::inquiry::shapes::gaps;
 use regex::{Regex, escape};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::discovery::words;
+use splitbrain_systems::definitions::discovery::words;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 

@@ -12,7 +12,7 @@ use crate::init::inquiry::signal::{Lock, Signal};
 use crate::init::inquiry::trial::MAX_LEASE;
 use splitbrain_core::added::{LockServer, WorkShape};
 use splitbrain_core::{FaultKind, Nanos};
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time between two units of work above which the default recovery bound is too short for a verdict.

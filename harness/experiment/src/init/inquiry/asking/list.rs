@@ -8,7 +8,7 @@ use crate::init::inquiry::proof::Timeline;
 use crate::init::inquiry::question::{Choice, Lanes, Question, Source, Value};
 use crate::init::inquiry::signal::Signal;
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use std::collections::BTreeSet;
 
 const MAX_CHOICES: usize = 8;

@@ -34,8 +34,8 @@ use ranking::ranked;
 use scene::Scene;
 use splitbrain_core::added::WorkShape;
 use splitbrain_core::{FaultKind, Nanos};
-use splitbrain_definitions::discovery::words::Rank;
-use splitbrain_definitions::probe::Kind;
+use splitbrain_systems::definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::probe::Kind;
 use tracks::Tracks;
 use wishes::{Wish, wishes};
 

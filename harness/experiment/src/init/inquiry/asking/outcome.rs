@@ -11,7 +11,7 @@ use crate::init::inquiry::question::Pick;
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::signal::Signal;
 use crate::init::inquiry::trial::Setting;
-use splitbrain_definitions::discovery::words::Rank;
+use splitbrain_systems::definitions::discovery::words::Rank;
 
 const MAX_PROPOSALS: usize = 3;
 

@@ -5,7 +5,7 @@ use super::activity::{Activity, Behaviour, READS};
 use super::scene::{Scene, family};
 use super::tracks::Sample;
 use super::ways::takes_turns;
-use splitbrain_definitions::discovery::words;
+use splitbrain_systems::definitions::discovery::words;
 use std::collections::BTreeSet;
 
 /// Number of jobs that are compared between two activities.

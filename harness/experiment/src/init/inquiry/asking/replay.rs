@@ -4,7 +4,7 @@ use crate::init::inquiry::recording::{Episode, Recording, View};
 use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::trial::{Setting, Step, Trial};
 use splitbrain_core::Nanos;
-use splitbrain_definitions::probe::Kind;
+use splitbrain_systems::definitions::probe::Kind;
 
 impl Asking {
     /// Like [`Trial::follow`]. Without an election, only the first fault counts.

@@ -2,8 +2,8 @@
 use super::stems::regex;
 use crate::init::inquiry::shapes::TIME;
 use regex::{Match, Regex, escape};
-use splitbrain_definitions::discovery::message::message;
-use splitbrain_definitions::discovery::tokens::without_tokens;
+use splitbrain_systems::definitions::discovery::message::message;
+use splitbrain_systems::definitions::discovery::tokens::without_tokens;
 use std::sync::LazyLock;
 
 pub(super) const VALUE: &str = r"[\w.@-]+";

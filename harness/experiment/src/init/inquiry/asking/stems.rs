@@ -2,9 +2,9 @@
 use crate::init::inquiry::shapes::TIME;
 use regex::{Regex, escape};
 use splitbrain_core::added::{SampledRequest, WriteProtocol};
-use splitbrain_definitions::discovery::message::{message, message_field};
-use splitbrain_definitions::discovery::phrases::Phrase;
-use splitbrain_definitions::discovery::tokens::{tokens, without_tokens};
+use splitbrain_systems::definitions::discovery::message::{message, message_field};
+use splitbrain_systems::definitions::discovery::phrases::Phrase;
+use splitbrain_systems::definitions::discovery::tokens::{tokens, without_tokens};
 use std::sync::LazyLock;
 
 pub(super) fn regex(pattern: &str) -> Regex {

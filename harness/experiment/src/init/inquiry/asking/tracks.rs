@@ -5,7 +5,7 @@ use crate::init::inquiry::recording::View;
 use regex::{Regex, escape};
 use splitbrain_core::added::{SampledRequest, WriteChange, WriteOutcome};
 use splitbrain_core::{Name, Nanos};
-use splitbrain_definitions::signal::line_shape;
+use splitbrain_systems::definitions::signal::line_shape;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};

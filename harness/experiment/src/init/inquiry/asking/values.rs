@@ -3,8 +3,8 @@ use super::scene::Scene;
 use super::tracks::{Hit, Sample, Track};
 use crate::init::inquiry::correlation::contains_word;
 use splitbrain_core::Nanos;
-use splitbrain_definitions::discovery::message::message;
-use splitbrain_definitions::discovery::words::{names_job, precedes_job_id};
+use splitbrain_systems::definitions::discovery::message::message;
+use splitbrain_systems::definitions::discovery::words::{names_job, precedes_job_id};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most hits whose values are read before the first fault, and after it.

@@ -8,9 +8,9 @@ use crate::init::inquiry::signal::Signal;
 use splitbrain_core::FaultKind::Partition;
 use splitbrain_core::Name;
 use splitbrain_core::added::LockServer;
-use splitbrain_definitions::discovery::words::{self, Rank};
-use splitbrain_definitions::probe::{Fact, Probe};
-use splitbrain_definitions::signal::line_shape;
+use splitbrain_systems::definitions::discovery::words::{self, Rank};
+use splitbrain_systems::definitions::probe::{Fact, Probe};
+use splitbrain_systems::definitions::signal::line_shape;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,7 +10,7 @@ pub use reproduce::{EntryResult, ReproduceOptions, Reproduction, VersionRuns};
 use crate::error::Error;
 use crate::harness::Harness;
 use crate::plans::text_file;
-use splitbrain_corpus::{Corpus, Entry, Pattern};
+use splitbrain_search::known_bugs::{Corpus, Entry, Pattern};
 use std::path::Path;
 
 const MAX_ENTRY_MEGABYTES: u64 = 1;

@@ -3,7 +3,7 @@ use crate::error::Error;
 use crate::plan_file;
 use crate::plans::named_plans::NAMED_PLANS;
 use splitbrain_core::Plan;
-use splitbrain_corpus::{Entry, Version};
+use splitbrain_search::known_bugs::{Entry, Version};
 use toml::{Table, Value};
 
 /// Returns the minimal plan of an entry for one of its versions, as the text of a plan file.

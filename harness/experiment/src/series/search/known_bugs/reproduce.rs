@@ -8,7 +8,7 @@ use crate::series::executor::{FinishedRun, FreshRuns, RunExecutor, Tally};
 use crate::series::search::session::prepare_plan;
 use serde::Serialize;
 use splitbrain_core::{Plan, Validity};
-use splitbrain_corpus::{Entry, Rate, Version};
+use splitbrain_search::known_bugs::{Entry, Rate, Version};
 use splitbrain_search::statistics::ReproductionRate;
 use std::path::PathBuf;
 

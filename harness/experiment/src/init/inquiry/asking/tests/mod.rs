@@ -12,7 +12,7 @@ use splitbrain_core::added::{AddedEvent, SampledRequest, WriteChange, WriteOutco
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::model::{Model, Observe, TypedEvent};
 use splitbrain_core::{Body, FaultKind, Nanos, Validity};
-use splitbrain_definitions::probe;
+use splitbrain_systems::definitions::probe;
 
 const LEASE: u64 = 3;
 

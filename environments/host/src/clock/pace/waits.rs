@@ -1,0 +1,108 @@
+//! Shortens the timeout of a call that waits, and corrects the readings of clocks that bypass the vDSO.
+//!
+//! The program's own timeout may be shared or constant, so the call gets a copy below the stack.
+use super::calls::{Call, Origin, Unit, is_paced};
+use super::line::{TimeLine, offset_of, real_now};
+use crate::clock::skew_params::{ALL, SkewParams};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
+pub(super) const SECOND: i64 = 1_000_000_000;
+pub(super) const MILLI: i64 = 1_000_000;
+/// A longer time is forever: the year 2200, or 230 years.
+const MAX_SECONDS: i64 = 7_258_000_000;
+
+impl Unit {
+    fn nanos(self) -> i64 {
+        match self {
+            Unit::Millis => MILLI,
+            Unit::Timeval => 1000,
+            Unit::Timespec => 1,
+        }
+    }
+
+    /// Returns the two words of a `timespec` or a `timeval`. The time is rounded up.
+    pub(super) fn encode(self, time: i64) -> [u8; 16] {
+        let units = (time.max(0) + self.nanos() - 1) / self.nanos();
+        let per_second = SECOND / self.nanos();
+        let words = [units / per_second, units % per_second].map(i64::to_ne_bytes);
+        words.concat().try_into().expect("two words")
+    }
+
+    /// Reads a `timespec` or a `timeval`. Returns `None` if it is invalid or endless, so the kernel handles it.
+    pub(super) fn read(self, memory: &File, address: u64) -> Option<i64> {
+        let mut bytes = [0; 16];
+        memory.read_exact_at(&mut bytes, address).ok()?;
+        let word = |at: usize| i64::from_ne_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        let (seconds, part) = (word(0), word(8).checked_mul(self.nanos())?);
+        // `select` accepts a whole second in the second word.
+        let most = if self == Unit::Timeval { 1000 * SECOND } else { SECOND };
+        ((0..MAX_SECONDS).contains(&seconds) && (0..most).contains(&part)).then(|| seconds * SECOND + part)
+    }
+}
+
+/// Returns the time of the monotonic clock at which `call` ends. `None` if the call needs no change.
+pub(super) fn deadline(call: &Call, memory: &File, line: &TimeLine) -> Option<i64> {
+    let (position, unit, origin) = call.timeout()?;
+    let time = match unit {
+        Unit::Millis => i64::from(call.int(position)) * MILLI,
+        _ => unit.read(memory, call.arguments[position])?,
+    };
+    (time > 0).then(|| match origin {
+        Origin::Now => line.time_at(real_now()).saturating_add(time),
+        Origin::Clock(clock) => time - offset_of(clock),
+    })
+}
+
+/// Returns the call that ends at `deadline` on `line`. `scratch` is the address of 16 free bytes.
+pub(super) fn shortened(mut call: Call, deadline: i64, memory: &File, scratch: u64, line: &TimeLine) -> Option<Call> {
+    let ((position, unit, origin), now) = (call.timeout()?, real_now());
+    let wait = line.real_wait(now, deadline);
+    let time = match origin {
+        Origin::Now => wait,
+        Origin::Clock(clock) => now + offset_of(clock) + wait,
+    };
+    call.arguments[position] = match unit {
+        Unit::Millis => wait.cast_unsigned().div_ceil(MILLI.cast_unsigned()),
+        _ => memory
+            .write_all_at(&unit.encode(time), scratch)
+            .map(|()| scratch)
+            .ok()?,
+    };
+    Some(call)
+}
+
+/// Replaces the real remaining time that the kernel has reported for `call`.
+pub(super) fn report_remainder(call: &Call, left: i64, was_interrupted: bool, memory: &File) {
+    if let (Some((address, needs_signal)), Some((_, unit, _))) = (call.remainder(), call.timeout())
+        && (was_interrupted || !needs_signal)
+    {
+        // The kernel also ignores a timeout that it cannot write.
+        let _ = memory.write_all_at(&unit.encode(left), address);
+    }
+}
+
+/// Replaces the real time that `call` has returned. Returns the result of the call.
+pub(super) fn correct_reading(call: &Call, result: i64, memory: &File, parameters: &SkewParams) -> i64 {
+    let (clock, address, unit) = match call.number {
+        libc::SYS_clock_gettime => (call.int(0), call.arguments[1], Some(Unit::Timespec)),
+        libc::SYS_gettimeofday => (libc::CLOCK_REALTIME, call.arguments[0], Some(Unit::Timeval)),
+        _ => (libc::CLOCK_REALTIME, call.arguments[0], None),
+    };
+    if result < 0 || !is_paced(clock) {
+        return result;
+    }
+    let precise = match clock {
+        libc::CLOCK_REALTIME_COARSE => libc::CLOCK_REALTIME,
+        libc::CLOCK_MONOTONIC_COARSE => libc::CLOCK_MONOTONIC,
+        other => other,
+    };
+    let index = ALL.iter().position(|it| it.id == precise).expect("the clock is paced");
+    let time = parameters.0[index].skewed_time(crate::clock::skew_params::read(clock));
+    // The address can be null.
+    let _ = match unit {
+        Some(unit) => memory.write_all_at(&unit.encode(time), address),
+        None => memory.write_all_at(&(time / SECOND).to_ne_bytes(), address),
+    };
+    unit.map_or(time / SECOND, |_| result)
+}

@@ -1,0 +1,16 @@
+//! Wraps the Linux interfaces that the crates for process, network, clock and disk faults share.
+//!
+//! - [`tree`]: reads the process table, and sends signals without the risk of a reused pid;
+//! - [`threads`]: starts threads that receive no signals;
+//! - [`untrusted`]: reads and writes files that a tested process may have replaced;
+//! - [`stderr_note!`]: prints a message, even if standard error is closed.
+
+mod stderr_note;
+pub mod threads;
+pub mod tree;
+pub mod untrusted;
+#[doc(hidden)]
+pub mod wildcard;
+
+#[doc(hidden)]
+pub use splitbrain_core::escape::escape_lines;

@@ -1,0 +1,256 @@
+//! Catches one request of a host: the next one of a step, or the next write for `late-write` and `lost-answer`.
+//!
+//! **Problem.** The fault must act on one request, on a connection that is already open. Only the tap knows its
+//! prepared statements and its transaction, and the tap sees a packet after it has left.
+//!
+//! **Mechanism.** Rules send the packets between the host and its peers to a netfilter queue. One thread shows each
+//! outgoing packet to the tap, until one completes the wanted request. For a write in a transaction, this is the
+//! commit.
+//!
+//! - A late request stays in the queue with the rest of its connection. With a late write, all other traffic is
+//!   dropped. The healing delivers its data first, and waits for the answer. A client that has given up has sent a FIN,
+//!   a reset or a request to cancel, and these could otherwise stop the server.
+//! - For a late or a lost answer, the request passes and its answer stays in the queue, where the tap has already read
+//!   it. If the request was refused, the answer passes, and the gate waits for the next one. Otherwise the answer waits
+//!   for the healing, or the connection is reset.
+//! - Before a crash, the request is dropped and its socket is closed, or the kernel would send it again after the death
+//!   of its process. No new connection opens until the healing, so the program cannot repeat the request.
+//!
+//! The rules and the queue end with this process. TCP then repeats what was held.
+use crate::linux::threads::spawn_named;
+use crate::network::queue::{NetfilterQueue, PacketVerdict, QueueMessage};
+use crate::network::sockets::{self, TcpSocket};
+use crate::network::tap::{Segment, TapHandle};
+use nix::poll::{PollFd, PollFlags, poll};
+use splitbrain_core::Proof;
+use splitbrain_core::added::{Disturbance, Prey, Trap, WriteFault};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// Longest time for which the healing waits for the answer to a late request.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_MILLIS: u8 = 10;
+/// Most packets that are held, and most that are read at once. TCP repeats those that are dropped.
+const MAX_PACKETS: usize = 1024;
+
+/// A running gate. Dropping this value ends it.
+pub struct Gate {
+    pub queue_number: u16,
+    keeper: Arc<Mutex<Keeper>>,
+}
+
+/// The client and the server of a connection.
+type Ends = (SocketAddr, SocketAddr);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Armed,
+    HoldsRequest(Ends),
+    DeliversRequest(Ends),
+    /// The outcome is not known yet.
+    AwaitsAnswer(Ends),
+    HoldsAnswer(Ends),
+    HasLostAnswer(Ends),
+    AwaitsCrash(Ends),
+    Open,
+}
+
+struct Keeper {
+    fault: u32,
+    trap: Trap,
+    peers: Vec<IpAddr>,
+    tap: TapHandle,
+    queue: NetfilterQueue,
+    stage: Stage,
+    /// The id of each held packet, and whether it has data.
+    held: Vec<(u32, bool)>,
+    failure: Option<io::Error>,
+}
+
+impl Gate {
+    /// Opens a queue in the network namespace of the calling thread.
+    pub fn start(fault: u32, trap: Trap, peers: Vec<IpAddr>, tap: TapHandle) -> io::Result<Gate> {
+        let queue = NetfilterQueue::open()?;
+        let (queue_number, readiness) = (queue.queue_number(), queue.as_fd().try_clone_to_owned()?);
+        tap.set_losing((trap == WriteFault::LostAnswer.into()).then_some(fault));
+        let keeper = Arc::new(Mutex::new(Keeper {
+            fault,
+            trap,
+            peers,
+            tap,
+            queue,
+            stage: Stage::Armed,
+            held: Vec::new(),
+            failure: None,
+        }));
+        let weak = Arc::downgrade(&keeper);
+        spawn_named("gate", move || {
+            while let Some(keeper) = weak.upgrade() {
+                let Ok(mut keeper) = keeper.lock() else { return };
+                if let Err(error) = keeper.work() {
+                    keeper.failure = Some(error);
+                    return;
+                }
+                drop(keeper);
+                let _ = poll(&mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
+            }
+        })?;
+        Ok(Gate { queue_number, keeper })
+    }
+
+    fn keeper(&self) -> io::Result<MutexGuard<'_, Keeper>> {
+        let keeper = self
+            .keeper
+            .lock()
+            .map_err(|_| io::Error::other("the reader of the queue has crashed"))?;
+        match &keeper.failure {
+            Some(error) => Err(io::Error::other(format!("the queue has failed: {error}"))),
+            None => Ok(keeper),
+        }
+    }
+
+    /// Says what the gate has caught.
+    pub fn verify(&self) -> io::Result<String> {
+        let keeper = self.keeper()?;
+        let is_of_step = matches!(keeper.trap.prey, Prey::Step(_));
+        let what = if is_of_step { "request" } else { "write" };
+        Ok(match keeper.stage {
+            Stage::Armed if keeper.tap.caught(keeper.fault).is_accepted => {
+                "the stand-in has reset a connection instead of answering".to_string()
+            }
+            Stage::HoldsRequest((_, server)) => format!("a queue holds a {what} to {server}"),
+            Stage::HoldsAnswer((_, server)) => format!("a queue holds an answer of {server}"),
+            Stage::HasLostAnswer((_, server)) => format!("an answer of {server} was dropped, and its socket is closed"),
+            Stage::AwaitsCrash((_, server)) => format!("a request to {server} was dropped, and its socket is closed"),
+            _ if is_of_step => Proof::NO_STEP.to_string(),
+            _ => Proof::NO_WRITE.to_string(),
+        })
+    }
+
+    /// Delivers a held request, and then lets all packets pass. A further call passes the packets that still wait.
+    pub fn open(&self) -> io::Result<()> {
+        let mut keeper = self.keeper()?;
+        keeper.tap.set_losing(None);
+        match keeper.stage {
+            Stage::HoldsRequest(ends) => keeper.deliver(ends)?,
+            // The write has the mark of this fault, so its answer must not arrive.
+            Stage::AwaitsAnswer(ends) if keeper.trap.prey == Prey::JobWrite => keeper.lose_answer(ends)?,
+            _ => {}
+        }
+        keeper.enter(Stage::Open, &PacketVerdict::Accept)?;
+        keeper.work()
+    }
+}
+
+impl Keeper {
+    fn work(&mut self) -> io::Result<()> {
+        for _ in 0..MAX_PACKETS {
+            let (id, packet) = match self.queue.next()? {
+                Some(QueueMessage::Packet(id, packet)) => (id, packet.to_vec()),
+                Some(_) => continue,
+                None => break,
+            };
+            self.route(id, &packet)?;
+        }
+        if let Stage::AwaitsAnswer(ends) = self.stage {
+            let caught = self.tap.caught(self.fault);
+            if caught.is_accepted {
+                match self.trap.disturbance {
+                    Disturbance::LateAnswer => self.stage = Stage::HoldsAnswer(ends),
+                    _ => self.lose_answer(ends)?,
+                }
+                self.tap.announce(self.fault);
+            } else if caught.open == 0 {
+                self.enter(Stage::Armed, &PacketVerdict::Accept)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn spring(&mut self, ends: Ends) -> io::Result<()> {
+        self.stage = match self.trap.disturbance {
+            Disturbance::LateRequest => Stage::HoldsRequest(ends),
+            Disturbance::LateAnswer | Disturbance::NoAnswer => Stage::AwaitsAnswer(ends),
+            Disturbance::Crash => close(ends).map(|()| Stage::AwaitsCrash(ends))?,
+        };
+        if !self.trap.disturbance.is_of_answer() {
+            self.tap.announce(self.fault);
+        }
+        Ok(())
+    }
+
+    fn route(&mut self, id: u32, packet: &[u8]) -> io::Result<()> {
+        let segment = Segment::parse(packet);
+        let has_data = segment.is_some_and(|it| !it.payload.is_empty());
+        let closes = segment.is_some_and(|it| it.is_last() || it.is_reset());
+        let opens = segment.is_some_and(|it| it.is_first());
+        if let Some(segment) = segment.filter(|it| has_data && self.peers.contains(&it.to.ip())) {
+            // The tap also gets the packets that are dropped. It would otherwise date their writes after the fault.
+            let wanted = (self.stage == Stage::Armed).then_some((self.fault, &self.trap));
+            if self.tap.offer(packet, wanted) {
+                self.spring((segment.from, segment.to))?;
+            }
+        }
+        let is_of_client = |ends: Ends| segment.is_some_and(|it| (it.from, it.to) == ends);
+        let is_of_server = |ends: Ends| segment.is_some_and(|it| (it.to, it.from) == ends);
+        let verdict = match self.stage {
+            Stage::HoldsRequest(ends) if is_of_client(ends) && (has_data || closes) => None,
+            // While an earlier answer lacks its acknowledgement, TCP would keep back the answer to the request.
+            Stage::HoldsRequest(ends) if is_of_client(ends) || (is_of_server(ends) && has_data) => {
+                Some(PacketVerdict::Accept)
+            }
+            Stage::DeliversRequest(ends) if is_of_client(ends) && closes => None,
+            Stage::DeliversRequest(ends) if is_of_client(ends) || is_of_server(ends) => Some(PacketVerdict::Accept),
+            Stage::HoldsRequest(_) | Stage::DeliversRequest(_) if self.trap.isolates => Some(PacketVerdict::Drop),
+            Stage::AwaitsAnswer(ends) | Stage::HoldsAnswer(ends) if is_of_server(ends) && (has_data || closes) => None,
+            Stage::AwaitsCrash(ends) if opens || (is_of_client(ends) && has_data) => Some(PacketVerdict::Drop),
+            _ => Some(PacketVerdict::Accept),
+        };
+        if verdict.is_none() && self.held.len() < MAX_PACKETS {
+            self.held.push((id, has_data));
+            return Ok(());
+        }
+        self.queue.send_verdict(id, &verdict.unwrap_or(PacketVerdict::Drop))
+    }
+
+    /// Begins a stage, and gives all held packets this verdict.
+    fn enter(&mut self, stage: Stage, verdict: &PacketVerdict) -> io::Result<()> {
+        self.stage = stage;
+        self.held
+            .drain(..)
+            .try_for_each(|(id, _)| self.queue.send_verdict(id, verdict))
+    }
+
+    fn deliver(&mut self, ends: Ends) -> io::Result<()> {
+        self.stage = Stage::DeliversRequest(ends);
+        for (id, _) in self.held.extract_if(.., |(_, has_data)| *has_data) {
+            self.queue.send_verdict(id, &PacketVerdict::Accept)?;
+        }
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        // The outcome of a step in a transaction comes only with the commit.
+        let awaits_answer = self.trap.isolates || !self.held.is_empty();
+        while awaits_answer && self.tap.caught(self.fault).open > 0 && Instant::now() < deadline {
+            let _ = poll(&mut [PollFd::new(self.queue.as_fd(), PollFlags::POLLIN)], POLL_MILLIS);
+            self.work()?;
+        }
+        Ok(())
+    }
+
+    fn lose_answer(&mut self, ends: Ends) -> io::Result<()> {
+        close(ends)?;
+        self.enter(Stage::HasLostAnswer(ends), &PacketVerdict::Drop)
+    }
+}
+
+fn close((client, server): Ends) -> io::Result<()> {
+    let mut own = sockets::receiving()?;
+    own.retain(|socket| (socket.local_port, socket.remote) == (client.port(), server));
+    own.iter().try_for_each(TcpSocket::destroy)?;
+    match (sockets::receiving()?.iter()).any(|open| own.iter().any(|socket| socket.is(open))) {
+        true => Err(io::Error::other(format!("the connection with {server} is still open"))),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,60 @@
+//! What all hosts of a run know about their stand-in.
+use super::authority::Authority;
+use crate::linux::wildcard::matches;
+use serde::{Deserialize, Serialize};
+use splitbrain_core::model::Answer;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::Ipv4Addr;
+
+/// First bytes of the addresses of the outside names.
+pub(super) const NETWORK: [u8; 2] = [127, 77];
+
+/// The settings contain the key of the authority, so they must not be stored with a run.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Settings {
+    /// The key `outside`.
+    pub names: Vec<String>,
+    /// Names inside the run, for which a `*` in `names` does not stand.
+    pub inside: Vec<String>,
+    /// Whether the run goes on without the stand-in if a host cannot have one.
+    pub is_optional: bool,
+    pub(super) answers: BTreeMap<String, Answer>,
+    pub(super) authority: Authority,
+}
+
+impl Settings {
+    /// Creates the settings of a run, with a new authority.
+    pub fn new(names: &[String], answers: &BTreeMap<String, Answer>) -> io::Result<Settings> {
+        Ok(Settings {
+            names: names.to_vec(),
+            inside: ["*.localhost", "*.arpa", "*.consul"].map(String::from).into(),
+            is_optional: false,
+            answers: answers.clone(),
+            authority: Authority::create()?,
+        })
+    }
+
+    /// Returns `true` if the hosts must have no route out.
+    pub fn is_sealed(&self) -> bool {
+        self.names.iter().any(|name| name == "*")
+    }
+
+    /// Returns `true` if `name` leads to the stand-in.
+    pub fn covers(&self, name: &str) -> bool {
+        let is_among = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
+        self.names.iter().any(|it| it == name)
+            || (name.contains('.') && is_among(&self.names) && !is_among(&self.inside))
+    }
+
+    /// Returns the names without a `*`, and their addresses.
+    pub fn fixed_names(&self) -> impl Iterator<Item = (&String, Ipv4Addr)> {
+        (self.names.iter().filter(|name| !name.contains('*'))).zip((0..).map_while(address))
+    }
+}
+
+/// Returns the address of the name with this number.
+pub(super) fn address(number: usize) -> Option<Ipv4Addr> {
+    let [high, low] = u16::try_from(number + 1).ok()?.to_be_bytes();
+    Some(Ipv4Addr::new(NETWORK[0], NETWORK[1], high, low))
+}

@@ -1,0 +1,199 @@
+//! The tap: reads the requests that a host sends, and reports their steps, and those that are writes.
+//!
+//! **Problem.** Most programs do not log their work, but it leaves them as a request. A proxy would change the timing
+//! and the faults of the connections.
+//!
+//! **Mechanism.** One thread copies the packets of the host's network namespace. It belongs to no process of the host,
+//! so no kill and no pause affects it.
+//!
+//! ```text
+//! capture -> reader -> flow -> conversation -> patterns -> findings
+//!     packets   segments   bytes         requests     writes
+//! ```
+//!
+//! Only `capture` and `backlog` touch the machine. Whatever has the bytes of a connection can use a [`Conversation`].
+//! The text of a request never leaves this module.
+//!
+//! Caveats: the tap sees incoming packets before the firewall, so it can see an answer that the program never gets. It
+//! sees outgoing packets after the firewall and after netem. It cannot tell the programs of a host apart.
+pub mod backlog;
+mod capture;
+mod conversation;
+mod findings;
+mod flow;
+mod patterns;
+mod reader;
+mod reassembly;
+mod reports;
+mod segment;
+mod steps;
+#[cfg(test)]
+mod tests;
+
+pub use capture::take_kernel_drop_count;
+pub use conversation::{Conversation, Listener};
+pub use findings::{Finding, Findings};
+pub use patterns::Patterns;
+pub use reassembly::Reassembly;
+pub use reports::{Report, Reporter, Served};
+pub use segment::Segment;
+
+use crate::linux::threads::spawn_named;
+use crate::network::prober::monotonic_raw_now;
+use crate::network::sockets;
+use capture::{Capture, Packet};
+use nix::poll::{PollFd, PollFlags, poll};
+use reader::Reader;
+use splitbrain_core::Nanos;
+use splitbrain_core::added::Trap;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+/// Longest wait for a packet, in milliseconds.
+const IDLE_MILLIS: u8 = 50;
+/// Pause after each reading. Without it, each packet of a busy program would wake the thread.
+const PAUSE: Duration = Duration::from_millis(3);
+const EXPIRY_PERIOD: Nanos = Nanos::millis(200);
+
+/// Receives the findings of a tap. The tap reads no packets meanwhile.
+pub type FindingSink = Arc<dyn Fn(Finding) + Send + Sync>;
+
+/// A running tap. It ends when this value and its handles are dropped.
+pub struct Tap(TapHandle);
+
+/// Lets a fault ask the tap about packets.
+#[derive(Clone)]
+pub struct TapHandle(Arc<Mutex<State>>);
+
+struct State {
+    capture: Capture,
+    reader: Reader,
+    /// The fault that waits for an answer to lose.
+    losing: Option<u32>,
+}
+
+impl State {
+    /// Returns `false` if more packets may wait.
+    fn catch_up(&mut self) -> bool {
+        let is_empty = self.capture.drain(|packet| self.reader.read(packet));
+        self.reader.listener.findings.lost_packets += self.capture.take_losses();
+        is_empty
+    }
+}
+
+impl Tap {
+    /// Starts a tap in the network namespace of the calling thread. With `has_backlog`, it first reads the [`backlog`].
+    pub fn start(patterns: &[String], has_backlog: bool, sink: FindingSink) -> io::Result<Tap> {
+        let mut reader = Reader::new(Patterns::new(patterns).map_err(io::Error::other)?);
+        let capture = Capture::open()?;
+        if has_backlog {
+            reader.listener.findings.lost_packets = backlog::replay(|packet| reader.read(packet))?;
+        }
+        for socket in sockets::established()?.iter().filter(|socket| !socket.is_accepted) {
+            reader.add_older(socket.local_port, socket.remote, monotonic_raw_now());
+        }
+        let (readiness, state) = (
+            capture.readiness()?,
+            Arc::new(Mutex::new(State {
+                capture,
+                reader,
+                losing: None,
+            })),
+        );
+        let weak = Arc::downgrade(&state);
+        spawn_named("tap", move || {
+            if catch_unwind(AssertUnwindSafe(|| listen(&weak, &readiness, &*sink))).is_err() {
+                sink(Finding::unread(None, "the tap has crashed".into(), true));
+            }
+        })?;
+        Ok(Tap(TapHandle(state)))
+    }
+
+    /// Returns the function that takes the reports of the stand-in.
+    pub fn reporter(&self) -> Reporter {
+        let weak = Arc::downgrade(&self.0.0);
+        Arc::new(move |report| {
+            let Some(handle) = weak.upgrade().map(TapHandle) else {
+                return false;
+            };
+            let mut state = handle.lock();
+            let losing = state.losing;
+            reports::read(report, losing, &mut state.reader.listener)
+        })
+    }
+
+    /// Returns a handle for another thread.
+    pub fn handle(&self) -> TapHandle {
+        self.0.clone()
+    }
+}
+
+impl TapHandle {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads an outgoing IP packet that has not left the host yet. It counts as sent now, and its departure as a
+    /// retransmission. Returns whether the `wanted` fault has caught a request with it.
+    pub(crate) fn offer(&self, bytes: &[u8], wanted: Option<(u32, &Trap)>) -> bool {
+        let (now, mut state) = (monotonic_raw_now(), self.lock());
+        state.catch_up();
+        let packet = Packet {
+            bytes,
+            is_outgoing: true,
+            is_trusted: true,
+            earliest: now,
+            latest: now,
+        };
+        // The fault may just have caught an answer of the stand-in.
+        let caught = &state.reader.listener.findings.caught;
+        let wanted = wanted.filter(|(fault, _)| caught.get(fault).is_none_or(|it| !it.is_accepted));
+        state.reader.catch(packet, wanted)
+    }
+
+    /// Sets the fault that loses the next answer of the stand-in to the write of a job.
+    pub(crate) fn set_losing(&self, fault: Option<u32>) {
+        self.lock().losing = fault;
+    }
+
+    /// Reports the step that a fault has caught, once the gate has acted on it.
+    pub(crate) fn announce(&self, fault: u32) {
+        self.lock().reader.listener.findings.announce(fault);
+    }
+
+    /// Returns the state of the requests that a fault has caught.
+    pub(crate) fn caught(&self, fault: u32) -> findings::Caught {
+        let mut state = self.lock();
+        state.catch_up();
+        state
+            .reader
+            .listener
+            .findings
+            .caught
+            .get(&fault)
+            .copied()
+            .unwrap_or_default()
+    }
+}
+
+fn listen(state: &Weak<Mutex<State>>, readiness: &OwnedFd, sink: &dyn Fn(Finding)) {
+    let mut next_expiry = Nanos::ZERO;
+    while let Some(handle) = state.upgrade().map(TapHandle) {
+        let (now, mut state) = (monotonic_raw_now(), handle.lock());
+        let is_empty = state.catch_up();
+        if now >= next_expiry {
+            state.reader.expire(now);
+            next_expiry = now + EXPIRY_PERIOD;
+        }
+        let findings = state.reader.listener.findings.take(now);
+        drop(state);
+        findings.into_iter().for_each(sink);
+        if is_empty {
+            std::thread::sleep(PAUSE);
+            let _ = poll(&mut [PollFd::new(readiness.as_fd(), PollFlags::POLLIN)], IDLE_MILLIS);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Finds the line that a leader logs when it steps down, in a run that has cut the leader off or paused it.
+use super::known;
+use super::phrases::Phrase;
+use super::survey::Survey;
+use super::words::{Rank, rank_election, rank_step_down, stops};
+use crate::definitions::signal::line_shape;
+use regex::Regex;
+use splitbrain_core::Nanos;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+/// The source line and the last line of a traceback. The death of one thread does not end the work.
+static TRACEBACK: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"^(?: {4}raise |Caused by: |[a-z_][\w.]*\.[A-Z]\w+: )").expect("the pattern is valid")
+});
+
+/// A line with which the old leader has stepped down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepDown {
+    /// Value for the key `deposed`.
+    pub pattern: String,
+    /// Time of the line.
+    pub time: Nanos,
+    /// How clearly the words state a step-down.
+    pub rank: Rank,
+}
+
+/// Returns the best line that the old leader has logged since the fault, and never while it led. `elected` is the
+/// pattern of its election.
+pub fn step_down(survey: &Survey, elected: &str) -> Option<StepDown> {
+    let ((start, leader), elected) = (survey.fault?, Regex::new(elected).ok()?);
+    let before = survey.lines(leader, Nanos::ZERO..start).map(|(_, line)| line);
+    let while_leading = Vec::from_iter(before.skip_while(|line| !elected.is_match(line)));
+    let is_new = |phrase: &Phrase| !while_leading.iter().any(|line| phrase.matches(line));
+    let read = |(time, line): (Nanos, &str)| {
+        let with_counterpart = |(rank, phrase): (Rank, Phrase)| match stops(&phrase.pattern(), elected.as_str()) {
+            true => (rank.max(Rank::Related), phrase),
+            false => (rank, phrase),
+        };
+        let mut choices = Phrase::choices(line, rank_step_down).into_iter().map(with_counterpart);
+        let (rank, pattern) = match choices.find(|(rank, phrase)| *rank > Rank::Unrelated && is_new(phrase)) {
+            _ if line.contains(known::CURATOR_STEP_DOWN) => (Rank::Related, known::CURATOR_STEP_DOWN.to_string()),
+            found => found.map(|(rank, phrase)| (rank, phrase.pattern()))?,
+        };
+        Some(StepDown { pattern, time, rank })
+    };
+    let (found, mut shapes) = (
+        survey.lines(leader, start..survey.exited.unwrap_or(Nanos::MAX)),
+        BTreeSet::new(),
+    );
+    let found = found.filter(|(_, line)| !TRACEBACK.is_match(line) && shapes.insert(line_shape(line)));
+    let found = Vec::from_iter(found);
+    let stated = found.iter().copied().filter_map(read);
+    stated
+        .min_by_key(|line| (std::cmp::Reverse(line.rank), line.time))
+        .or_else(|| {
+            found.into_iter().find_map(|(time, line)| {
+                let mut choices = Phrase::choices(line, rank_election).into_iter();
+                let (_, phrase) = choices.find(|(rank, phrase)| {
+                    *rank > Rank::Unrelated && is_new(phrase) && announces_successor(survey, &elected, phrase)
+                })?;
+                let (pattern, rank) = (phrase.pattern(), Rank::Related);
+                Some(StepDown { pattern, time, rank })
+            })
+        })
+}
+
+/// Returns `true` if all replicas except the successor have logged `phrase` since the fault, as in `n2 is the leader`.
+fn announces_successor(survey: &Survey, elected: &Regex, phrase: &Phrase) -> bool {
+    let Some((start, leader)) = survey.fault else {
+        return false;
+    };
+    let others = survey.hosts().filter(|host| *host != leader).map(|host| {
+        let lines = || survey.lines(host, start..Nanos::MAX).map(|(_, line)| line);
+        (
+            lines().any(|line| elected.is_match(line)),
+            lines().any(|line| phrase.matches(line)),
+        )
+    });
+    BTreeSet::from_iter(others) == BTreeSet::from([(true, false), (false, true)])
+}

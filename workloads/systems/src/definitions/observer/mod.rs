@@ -1,0 +1,626 @@
+//! The process that runs beside an unmodified program, and implements the candidate protocol for it.
+//!
+//! **Start.** The program writes its output to a named pipe ([`program_script`]), so it cannot start before the
+//! observer opens the pipe. The observer copies the output to its own log. Kills and pauses affect both processes,
+//! unless the signal is state of the machine.
+//!
+//! **Answers.** The checkers take the answer "leader" as proof that the replica still led when the request was sent.
+//! Each source must therefore show the leadership at a later time:
+//!
+//! - A status page is requested after the request has arrived.
+//! - A log has no line `deposed`, although the host has run for the time `delay` since the request arrived.
+//! - If work is the only signal, the program has written another work line after this time.
+//!
+//! The observer reads the log to its end before each answer. A work line that it reports after an answer was therefore
+//! written after the request was sent.
+//!
+//! Caveat: a log proves only that the program has not logged a step-down. A blocked program still counts as a leader.
+mod address;
+mod command_driver;
+mod commands;
+mod invariants;
+mod jobs;
+mod key_lines;
+mod leadership;
+mod leases;
+mod line_rules;
+mod listeners;
+mod load;
+mod log;
+mod pages;
+mod ports;
+mod replay;
+mod sampler;
+mod shell;
+mod source;
+mod startup;
+mod survey;
+mod unit_ports;
+mod variables;
+mod witnesses;
+
+#[doc(hidden)]
+pub use command_driver::ClientCommands;
+#[doc(hidden)]
+pub use replay::Replay;
+pub use startup::{GATE_PORT, Step};
+#[doc(hidden)]
+pub use witnesses::{WitnessSettings, named_lock_server};
+
+use crate::definitions::hosts::{Addresses, add_hostnames};
+use anyhow::{Context, Result};
+use command_driver::CommandDriver;
+use commands::Commands;
+use leadership::{Leadership, shortened};
+use line_rules::Tick;
+use load::Load;
+use log::{LogReader, TICK};
+use ports::PortSurvey;
+use sampler::Sampler;
+use serde::{Deserialize, Serialize};
+use splitbrain_core::added::machines::HOSTNAMES_VARIABLE;
+use splitbrain_core::added::{AddedEvent, Column, DONE_LINE, InvariantKeys, ObserveKeys, WorkShape};
+use splitbrain_core::deploy::{Observe, WorkloadCommands};
+use splitbrain_core::model::Model;
+use splitbrain_core::wire::CandidateLine;
+use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Status, UnsolicitedEvent};
+use splitbrain_drivers::{ClientSettings, Clients, Failure, Revocation};
+use splitbrain_frame::log_stream::{LogFile, OutputPipe};
+use splitbrain_frame::observed::{Observer, serve};
+use splitbrain_frame::protocol_writer::ProtocolWriter;
+use splitbrain_frame::{Helper, helper};
+use startup::Wait;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::fs::File;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use tokio::net::unix::pipe::Receiver;
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use variables::Variables;
+
+/// The helper process. Its settings are [`ObserverSettings`].
+pub const HELPER: Helper = Helper {
+    kind: "program-observer",
+    run: |settings, stdio| {
+        helper::run(settings, stdio, |settings: AllSettings, requests, writer| async move {
+            serve(ProgramObserver::new(settings, writer.clone())?, requests, &writer).await
+        })
+    },
+};
+/// Line that the observer of a server logs at each election, if candidates run their own election on this server.
+pub const SERVER_ELECTED_LINE: &str = "splitbrain: this server was elected";
+
+/// Named pipe in the working directory that carries the output of the program.
+#[doc(hidden)]
+pub const PIPE: &str = ".splitbrain-output";
+/// File that exists after the first start of a host is complete.
+const STARTED_MARKER: &str = ".splitbrain-started";
+/// Longest wait for the next work line. It is shorter than the timeout of an operation.
+const WORK_PATIENCE: Duration = Duration::from_millis(1200);
+/// Number of bytes in one read above which the program could block on a full pipe before the next tick.
+const BUSY_BYTES: usize = 32 << 10;
+/// Two requests within this time show that the runner watches the host closely.
+const CLOSE_WATCH: Duration = Duration::from_secs(1);
+
+/// Returns shell code that must precede the command of an observed program. The code redirects the output, and turns
+/// off the block buffering of the C library, Python, Perl and Ruby. A terminal would have the same effect, but many
+/// programs change their log format on a terminal. Descriptor 9 keeps the pipe open after a redirection of the output.
+pub fn program_script() -> String {
+    format!(
+        r#"[ -p {PIPE} ] || mkfifo {PIPE} || exit; exec >{PIPE} 2>&1 9>&1
+export PYTHONUNBUFFERED="${{PYTHONUNBUFFERED-1}}" PERLIO="${{PERLIO-:unix}}"
+[ -s .splitbrain/unbuffered.rb ] || {{ mkdir -p .splitbrain && echo 'STDOUT.sync = true' >.splitbrain/unbuffered.rb; }}
+export RUBYLIB="${{RUBYLIB:+$RUBYLIB:}}$PWD/.splitbrain" RUBYOPT="-runbuffered $RUBYOPT"
+if preload=$(stdbuf -oL printenv LD_PRELOAD 2>/dev/null); then export LD_PRELOAD="$preload" _STDBUF_O=L; fi
+"#
+    )
+}
+
+/// Returns shell code that runs `script`, and stays if it exits with 0 by itself. Its host then counts as healthy.
+#[doc(hidden)]
+pub fn staying_after(script: &str) -> String {
+    format!(
+        r#"trap 'terminated=1' TERM
+(
+{script}
+)
+status=$?; [ "$status$terminated" = 0 ] || exit "$status"
+trap - TERM; printf '\n%s\n' '{DONE_LINE}'; exec sleep 2000000000"#
+    )
+}
+
+/// Settings of the observer on one host. The observer has the working directory and the variables of the program.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ObserverSettings {
+    /// Host of the observer.
+    pub host: Name,
+    /// Addresses of all hosts.
+    pub addresses: Addresses,
+    /// Steps of the first start.
+    pub steps: Vec<Step>,
+    /// Time after which the observer logs what its steps wait for. It gives up after a multiple of this time.
+    pub start_timeout: Nanos,
+    /// Signal of the program, or `None` if the host only runs commands.
+    pub observe: Option<Observe>,
+    /// Whether the election is the one that the run judges. Otherwise, elections only log [`SERVER_ELECTED_LINE`].
+    pub is_judged: bool,
+    /// API servers for the source `lease`. Without them, the observer runs `kubectl`.
+    pub kubernetes: Option<KubernetesApi>,
+    /// Commands for the operations `insert` and `scan`.
+    pub workload: Option<WorkloadCommands>,
+    /// Command that lists the effects in the operation `scan`.
+    pub effects: Option<String>,
+    /// Words that stand for each host in the effects (default: its name and its address).
+    pub writers: Option<Vec<(String, Name)>>,
+}
+
+/// The [`ObserverSettings`], and the settings that this type has no field for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct AllSettings {
+    #[serde(flatten)]
+    pub observer: ObserverSettings,
+    #[serde(default)]
+    pub keys: KeySettings,
+    /// Clients of this host, if it has any.
+    pub clients: Option<ClientSettings>,
+    /// Commands that the clients use instead of a driver.
+    pub client_commands: Option<ClientCommands>,
+    #[serde(default)]
+    pub survey: SurveyScope,
+    pub witness: Option<WitnessSettings>,
+    /// Factor by which the observer reads its log and its status page less often. 0 counts as 1.
+    #[serde(default)]
+    pub polling_factor: u32,
+    /// Factor for the timeout of a status page. 0 counts as 1.
+    #[serde(default)]
+    pub patience: u32,
+    /// Time between two samples while the runner asks rarely.
+    pub calm_sampling: Option<Nanos>,
+    /// The command `load`, if this host is a replica.
+    pub load: Option<String>,
+    /// The invariants that this host checks.
+    #[serde(default)]
+    pub invariants: Vec<(String, InvariantKeys)>,
+}
+
+/// Says which ports a survey may ask, and at which address.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct SurveyScope {
+    /// Whether the program runs before its observer, so that the ports that are open already can be its own.
+    pub has_older_ports: bool,
+    /// Whether the address of the host survives a restart.
+    pub has_fixed_address: bool,
+    /// The units of an attached machine, which can have further services.
+    pub units: Vec<String>,
+}
+
+/// Settings for the keys and the jobs of the judged election.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct KeySettings {
+    pub observe: ObserveKeys,
+    pub columns: Option<Vec<Column>>,
+    pub is_keyed: bool,
+    /// Whether the hosts have jobs, but no leaders.
+    pub is_pool: bool,
+    pub shape: Option<WorkShape>,
+}
+
+impl KeySettings {
+    /// Only the judged election has keys and jobs, but any host can read the effects.
+    pub fn of(plan: &Model, is_judged: bool) -> KeySettings {
+        let signal = plan.deploy.judged_signal().filter(|_| is_judged);
+        KeySettings {
+            observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
+            shape: plan.deploy.shape.filter(|_| is_judged),
+            is_keyed: is_judged && plan.shape.is_keyed(),
+            is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
+            columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
+        }
+    }
+
+    /// Like [`Observe::is_sampled`], for the whole table.
+    fn is_sampled(&self, observe: &Observe) -> bool {
+        observe.is_sampled() || self.observe.address.is_some()
+    }
+}
+
+/// Access to the built-in Kubernetes API servers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KubernetesApi {
+    /// Addresses of the servers.
+    pub servers: Vec<SocketAddr>,
+    /// Bearer token that the servers accept.
+    pub token: String,
+}
+
+struct ProgramObserver {
+    settings: ObserverSettings,
+    keys: KeySettings,
+    survey: SurveyScope,
+    tick: Tick,
+    patience: u32,
+    calm_sampling: Option<Duration>,
+    witness: Option<WitnessSettings>,
+    /// Empty unless the host has a witness.
+    revocations: OnceCell<mpsc::UnboundedSender<Revocation>>,
+    writer: ProtocolWriter,
+    leadership: Leadership,
+    commands: Commands,
+    load: Option<Load>,
+    invariants: Vec<(String, InvariantKeys)>,
+    /// `None` until the program starts.
+    log: RefCell<Option<LogReader>>,
+    /// The pipe of `log`.
+    output: OnceCell<OwnedFd>,
+    /// Signals that another task has opened the log, or has read lines.
+    log_changed: Notify,
+    /// Signals a new entry of `waiting`.
+    sample_wanted: Notify,
+    /// Times of the last two requests for a sample.
+    asked: Cell<[Instant; 2]>,
+    /// Requests that wait for the next sample.
+    waiting: RefCell<Vec<oneshot::Sender<Result<(), String>>>>,
+    planned_clients: Option<(ClientSettings, Option<ClientCommands>)>,
+    /// Empty until the start of the host is complete.
+    clients: OnceCell<Clients>,
+}
+
+impl ProgramObserver {
+    fn new(mut all: AllSettings, writer: ProtocolWriter) -> Result<ProgramObserver> {
+        if let Ok(hostnames) = std::env::var(HOSTNAMES_VARIABLE) {
+            let words = all
+                .observer
+                .writers
+                .get_or_insert_with(|| all.observer.addresses.words());
+            add_hostnames(words, &hostnames);
+            (all.clients.iter_mut()).for_each(|clients| add_hostnames(&mut clients.servers, &hostnames));
+            (all.witness.iter_mut()).for_each(|witness| add_hostnames(&mut witness.holders, &hostnames));
+        }
+        let (settings, keys) = (all.observer, all.keys);
+        Ok(ProgramObserver {
+            leadership: Leadership::new(if settings.is_judged {
+                writer.clone()
+            } else {
+                election_logger()
+            }),
+            commands: Commands::new(&settings, keys.columns.clone())?,
+            load: (all.load).map(|command| Load::new(settings.addresses.expand(&command, settings.host))),
+            invariants: all.invariants,
+            settings,
+            keys,
+            survey: all.survey,
+            tick: Tick(TICK * all.polling_factor.max(1)),
+            patience: all.patience.max(1),
+            calm_sampling: all.calm_sampling.map(Duration::from),
+            witness: all.witness,
+            revocations: OnceCell::new(),
+            writer,
+            log: RefCell::default(),
+            output: OnceCell::new(),
+            log_changed: Notify::new(),
+            sample_wanted: Notify::new(),
+            asked: Cell::new([Instant::now(); 2]),
+            waiting: RefCell::default(),
+            planned_clients: all.clients.map(|clients| (clients, all.client_commands)),
+            clients: OnceCell::new(),
+        })
+    }
+
+    /// `is_first` is `false` after a restart of the host.
+    async fn start_clients(&self, is_first: bool, wait: &Wait) -> Result<()> {
+        let Some((mut settings, commands)) = self.planned_clients.clone() else {
+            return Ok(());
+        };
+        let variables = Variables::read([&settings.client.url], wait).await?;
+        for address in &mut settings.addresses {
+            address.url = variables.fill(&address.url).map_err(anyhow::Error::msg)?;
+        }
+        let own = (settings.addresses.iter()).find(|it| it.server.is_some_and(|(host, _)| host == settings.host));
+        if let Some(own) = own.filter(|_| is_first && settings.client.await_servers == Some(true)) {
+            wait.log_in(settings.connector(own)?.as_ref()).await?;
+        }
+        let commands = commands
+            .map(CommandDriver::new)
+            .transpose()
+            .map_err(anyhow::Error::msg)?;
+        let writer = self.writer.clone();
+        let clients = Clients::start(
+            settings.clone(),
+            |address| (commands.clone()).map_or_else(|| settings.connector(address), |driver| Ok(Box::new(driver))),
+            move |event| writer.write_event(event.into()),
+        )?;
+        self.clients.get_or_init(|| clients);
+        Ok(())
+    }
+
+    /// Returns `true` if the program has no signal. The runner then says when its server acknowledges writes.
+    fn leads_by_writes(&self) -> bool {
+        let has_other_source = self.keys.observe.address.is_some() || self.keys.observe.writes.is_some();
+        self.settings.observe == Some(Observe::default()) && !self.keys.is_pool && !has_other_source
+    }
+
+    /// Executes the steps of the start. Returns the socket of the gate, if the host has one.
+    async fn start(&self, is_first: bool, wait: &Wait) -> Result<Option<TcpListener>> {
+        let ObserverSettings { host, addresses, .. } = &self.settings;
+        let mut gate = None;
+        for step in &self.settings.steps {
+            match step {
+                // The runner says when, so that the start meets its faults.
+                Step::StartProgram if is_first && self.keys.shape == Some(WorkShape::Once) => {}
+                Step::StartProgram => self.start_program().await?,
+                _ if !is_first => {}
+                Step::Connect(address) => wait.connect(*address).await?,
+                Step::Repeat { key, command } => {
+                    wait.repeat(key, &addresses.expand(command, *host)).await?;
+                }
+                Step::SkipEffects { must_succeed } => self.commands.skip_effects(*must_succeed, wait).await?,
+                Step::ExpectNoValues => self.commands.expect_no_values().await?,
+                Step::OpenGate => {
+                    let listener = TcpListener::bind((addresses.0[host], GATE_PORT));
+                    gate = Some(listener.with_context(|| format!("failed to listen on port {GATE_PORT}"))?);
+                }
+            }
+        }
+        // An observer that only has a witness needs no disk, which a fault may have broken.
+        if is_first && (!self.settings.steps.is_empty() || self.planned_clients.is_some()) {
+            let marker = File::create(STARTED_MARKER).and_then(|file| file.sync_all());
+            (marker.and_then(|()| File::open(".")?.sync_all())).context("failed to create a marker file")?;
+        }
+        Ok(gate)
+    }
+
+    async fn start_program(&self) -> Result<()> {
+        let observe = self.settings.observe.as_ref().context("the program is not observed")?;
+        let path = (observe.log.as_ref()).map(|path| self.settings.addresses.expand(path, self.settings.host));
+        let file = path.map(|path| LogFile::at_end(path.as_ref()));
+        let pipe = loop {
+            match OutputPipe::open(PIPE.as_ref()) {
+                Err(error) if error.kind() == ErrorKind::NotFound => sleep(TICK).await,
+                opened => break opened.context("failed to open the output of the program")?,
+            }
+        };
+        let _ = self.output.set(pipe.descriptor()?);
+        self.log_changed.notify_one();
+        self.log
+            .replace(Some(LogReader::new(observe, &self.keys, file, pipe, self.tick)?));
+        Ok(())
+    }
+
+    fn with_log<T: Default>(&self, work: impl FnOnce(&mut LogReader) -> T) -> T {
+        self.log.borrow_mut().as_mut().map(work).unwrap_or_default()
+    }
+
+    async fn follow_log(&self) -> Result<()> {
+        let mut last_lines = Instant::now();
+        loop {
+            let bytes = self.with_log(|log| Some(log.tick(&self.leadership))).unwrap_or(Ok(0))?;
+            let is_busy = bytes > 0 && std::mem::replace(&mut last_lines, Instant::now()).elapsed() < self.tick.0 * 2;
+            match self.with_log(|log| log.longest_sleep(&self.leadership)) {
+                _ if bytes > BUSY_BYTES => sleep(Duration::from_millis(1)).await,
+                // A closed pipe is always readable.
+                _ if is_busy || self.with_log(|log| log.has_ended()) => sleep(self.tick.0).await,
+                Some(limit) => timeout(limit, self.await_output()).await.unwrap_or(Ok(()))?,
+                None => self.await_output().await?,
+            }
+        }
+    }
+
+    /// The pipe is registered only during the wait, because each write to a registered pipe wakes the process.
+    async fn await_output(&self) -> Result<()> {
+        let Some(output) = self.output.get() else {
+            self.log_changed.notified().await;
+            return Ok(());
+        };
+        let output = Receiver::from_owned_fd_unchecked(output.try_clone()?)?;
+        tokio::select! {
+            ready = output.readable() => ready.context("failed to wait for the output of the program"),
+            () = self.log_changed.notified() => Ok(()),
+        }
+    }
+
+    async fn follow_status(&self, mut sampler: Sampler) -> Result<()> {
+        loop {
+            let (started, waiting) = (Instant::now(), self.waiting.take());
+            let result = sampler.sample(&self.leadership).await;
+            for request in waiting {
+                let _ = request.send(result.clone());
+            }
+            sleep(sampler.interval.saturating_sub(started.elapsed()).max(self.tick.0)).await;
+            let is_calm =
+                || result.is_ok() && self.waiting.borrow().is_empty() && self.asked.get()[0].elapsed() > CLOSE_WATCH;
+            if let Some(interval) = self.calm_sampling.filter(|_| is_calm()) {
+                let _ = timeout(
+                    interval.saturating_sub(started.elapsed()),
+                    self.sample_wanted.notified(),
+                )
+                .await;
+            }
+        }
+    }
+
+    /// Waits until the next sample, which begins after this call, is complete.
+    async fn await_sample(&self) -> Result<(), String> {
+        let (sender, result) = oneshot::channel();
+        self.waiting.borrow_mut().push(sender);
+        self.asked.update(|[_, last]| [last, Instant::now()]);
+        self.sample_wanted.notify_waiters();
+        result.await.map_err(|error| error.to_string())?
+    }
+
+    /// Waits until a leader would have logged a step-down that happened before this call.
+    async fn await_lines(&self, observe: &Observe) -> Result<(), String> {
+        for _ in 0..self.tick.count(observe.hold()) {
+            if !self.leadership.leads() {
+                return Ok(());
+            }
+            sleep(self.tick.0).await;
+        }
+        if !self.with_log(|log| log.rules.is_work_the_signal()) {
+            return Ok(());
+        }
+        self.read_log()?;
+        let before = self.with_log(|log| log.rules.work_lines);
+        for _ in 0..self.tick.count(WORK_PATIENCE) {
+            if !self.leadership.leads() || self.with_log(|log| log.rules.work_lines) > before {
+                return Ok(());
+            }
+            sleep(self.tick.0).await;
+        }
+        Err("no work line since the request".into())
+    }
+
+    /// Lets the witness end the grant with this id.
+    async fn revoke(&self, grant: u64) -> Outcome {
+        let (sender, result) = oneshot::channel();
+        let _ = self.revocations.get().map(|witness| witness.send((grant, sender)));
+        match result.await {
+            Ok(Ok(())) => Outcome::Ok(Answer::Done),
+            Ok(Err(Failure::NotDone(why))) => Outcome::Fail(why),
+            Ok(Err(failure)) => Outcome::Info(failure.to_string()),
+            Err(_) => Outcome::Fail("the host has no witness".into()),
+        }
+    }
+
+    fn read_log(&self) -> Result<(), String> {
+        let read = self.with_log(|log| Some(log.read(&self.leadership))).transpose();
+        if let Ok(Some(1..)) = read {
+            self.log_changed.notify_one();
+        }
+        read.map(drop).map_err(|error| format!("{error:#}"))
+    }
+}
+
+impl Observer for ProgramObserver {
+    async fn watch_server(&self) -> Result<()> {
+        let observe = self.settings.observe.as_ref();
+        let sampler = observe.map(|observe| Sampler::new(observe, &self.keys.observe, &self.settings, self.patience));
+        let sampler = sampler.transpose()?.flatten();
+        let start_and_sample = async {
+            let is_first = !Path::new(STARTED_MARKER).exists();
+            let wait = Wait::new(self.settings.start_timeout.into());
+            let _gate = wait.watch(self.start(is_first, &wait)).await?;
+            wait.watch(self.start_clients(is_first, &wait)).await?;
+            self.writer.write_event(UnsolicitedEvent::Ready);
+            match sampler {
+                Some(sampler) => self.follow_status(sampler).await,
+                None => std::future::pending().await,
+            }
+        };
+        let ports = observe.filter(|observe| observe.survey);
+        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.survey, &self.keys.observe, &self.leadership));
+        let survey = async {
+            match ports {
+                Some(ports) => ports?.run().await,
+                None => std::future::pending().await,
+            }
+        };
+        let witness = async {
+            match &self.witness {
+                Some(witness) => {
+                    let (sender, revocations) = mpsc::unbounded_channel();
+                    self.revocations.get_or_init(|| sender);
+                    witnesses::run(witness, &self.settings, self.writer.clone(), revocations).await
+                }
+                None => std::future::pending().await,
+            }
+        };
+        let addresses = async {
+            let ObserveKeys { address, port, .. } = self.keys.observe;
+            match address {
+                Some(address) => address::watch_as_client(address, port, &self.settings, &self.leadership).await,
+                None if observe.is_some_and(|it| it.survey) => address::survey(&self.settings, &self.leadership).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            ended = addresses => ended,
+            ended = witness => ended,
+            ended = survey => ended,
+            ended = start_and_sample => ended,
+            ended = self.follow_log(), if observe.is_some() => ended,
+        }
+    }
+
+    async fn observe(&self) -> Result<Status, Outcome> {
+        self.clients.get().inspect(|clients| clients.note_request());
+        if self.leads_by_writes() || (self.settings.observe.is_none() && self.clients.get().is_some()) {
+            return Ok(self.leadership.status());
+        }
+        let Some(observe) = &self.settings.observe else {
+            return Err(helper::unsupported_op_failure(Op::Observe));
+        };
+        let result = match self.keys.is_sampled(observe) {
+            true => self.await_sample().await,
+            false => self.await_lines(observe).await,
+        };
+        self.read_log().map_err(Outcome::Info)?;
+        self.with_log(|log| log.rules.note_answer());
+        match result {
+            Err(error) => Err(Outcome::Fail(shortened(&error))),
+            Ok(()) if !self.keys.is_sampled(observe) && self.with_log(|log| log.has_ended()) => {
+                Err(Outcome::Fail("the program does not run".into()))
+            }
+            Ok(()) => Ok(self.leadership.status()),
+        }
+    }
+
+    async fn execute_op(&self, op: Op) -> Outcome {
+        match (op, self.clients.get()) {
+            (Op::Insert { value }, _) => self.commands.insert(value, self.leadership.leads()).await,
+            (Op::Run { job: grant }, _) => self.revoke(grant).await,
+            (Op::Scan, None) => self.commands.scan(&self.writer).await,
+            // The scan of the effects precedes the end of the clients.
+            (Op::Scan, Some(clients)) if !clients.is_stopping() => self.commands.scan(&self.writer).await,
+            (Op::Scan, Some(clients)) => clients.scan().await,
+            (Op::Digest, Some(clients)) => clients.stop().await,
+            (Op::Release, Some(clients)) => clients.remove().await,
+            (Op::Next, _) => {
+                if let Some(load) = &self.load {
+                    load.run(&self.leadership).await;
+                }
+                Outcome::Ok(Answer::Done)
+            }
+            (Op::Read, _) => {
+                for (name, keys) in &self.invariants {
+                    let check = invariants::check(name, keys, &self.settings).await;
+                    (check.into_iter()).for_each(|it| self.writer.write_event(AddedEvent::Invariant(it).into()));
+                }
+                Outcome::Ok(Answer::Done)
+            }
+            (Op::Campaign, _) if self.keys.shape == Some(WorkShape::Once) && self.output.get().is_none() => {
+                let started = self.start_program().await;
+                started.map_or_else(|why| Outcome::Fail(format!("{why:#}")), |()| Outcome::Ok(Answer::Done))
+            }
+            (Op::Campaign, _) if self.leads_by_writes() => {
+                self.leadership.lead(Epoch::NONE);
+                Outcome::Ok(Answer::Done)
+            }
+            (Op::Resign, _) if self.leads_by_writes() => {
+                self.leadership.follow("the server no longer acknowledges writes");
+                Outcome::Ok(Answer::Done)
+            }
+            _ => helper::unsupported_op_failure(op),
+        }
+    }
+}
+
+/// Returns a writer that logs [`SERVER_ELECTED_LINE`] for each election, and discards all other events.
+fn election_logger() -> ProtocolWriter {
+    let (writer, mut lines) = ProtocolWriter::new();
+    tokio::task::spawn_local(async move {
+        while let Some(line) = lines.recv().await {
+            if let CandidateLine::Event(UnsolicitedEvent::Elected { .. }) = line {
+                eprintln!("{SERVER_ELECTED_LINE}");
+            }
+        }
+    });
+    writer
+}
