@@ -36,7 +36,7 @@ pub(crate) struct FaultScope {
     /// Default targets of random faults.
     pub(crate) targets: &'static [Target],
     /// Default target of a scripted fault.
-    pub(crate) default_target: Target,
+    pub(crate) default_target: &'static Target,
 }
 
 impl FaultScope {
@@ -57,7 +57,7 @@ impl FaultScope {
             exclusive: true,
             has_one_target: false,
             targets: &[Leader, One, Minority, Majority, All, NonLeader],
-            default_target: One,
+            default_target: &One,
         }
     }
 
@@ -141,14 +141,14 @@ impl FaultScope {
                 hosts.into_iter().try_for_each(|host| self.check_host(topology, host))?;
             }
             Target::Host(host) => self.check_host(topology, host)?,
-            Target::Process(..) if target.is_standby() => {
+            Target::Standby | Target::Standbys => {
                 if topology.observable(&hosts).len() < 2 {
                     return Err(format!("{name} of target {target} needs 2 hosts that can lead"));
-                } else if self.has_one_target && target == Target::standbys() {
+                } else if self.has_one_target && target == Target::Standbys {
                     return Err(format!("{name} of target {target}: the target must be a single host"));
                 }
             }
-            Target::Process(..) if target.key().is_some() => return self.check_target(topology, Target::Leader),
+            Target::LeaderOf(_) => return self.check_target(topology, Target::Leader),
             Target::Process(..) if self.kind == FaultKind::Terminate && topology.units.is_some() => {
                 self.check_target(topology, target.split_process_name().0)?
             }
@@ -159,7 +159,7 @@ impl FaultScope {
             }
             Target::Process(..) => self.check_target(topology, target.split_process_name().0)?,
         }
-        if self.needs_others && least_struck(topology, target) >= hosts.len() {
+        if self.needs_others && least_struck(topology, target.clone()) >= hosts.len() {
             return Err(format!("{name} of target {target} leaves no host on the other side"));
         }
         Ok(())
@@ -192,6 +192,7 @@ fn least_struck(topology: &Topology, target: Target) -> usize {
         Target::All => peers,
         Target::Majority => peers / 2 + 1,
         Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,
+        Target::Standby | Target::Standbys | Target::LeaderOf(_) => 0,
         Target::Role(role) => topology.with_role(role).len(),
         Target::One | Target::Minority | Target::Leader | Target::NonLeader | Target::ServerOfLeader => 1,
         Target::OldLeader | Target::Voter | Target::EventHost | Target::RaftLeader | Target::Follower => 1,

@@ -28,10 +28,10 @@ impl Catalog {
         check_kinds(faults)?;
         let kinds = faults.kinds.iter().map(|&kind| entries(kind, faults, topology));
         let kinds = kinds.collect::<Result<Vec<_>, _>>()?;
-        for &target in &faults.targets {
+        for target in &faults.targets {
             let is_used = kinds.iter().flatten().any(|entry| entry.targets.contains(&target));
             if !is_used && !kinds.is_empty() {
-                return Err(unused(target, faults, topology));
+                return Err(unused(target.clone(), faults, topology));
             }
         }
         Ok(Catalog {
@@ -58,24 +58,28 @@ impl Catalog {
 
     /// Selects a random fault of the given kind. If possible, the target is taken from the list `preferred`.
     pub(crate) fn draw(&self, kind: FaultKind, preferred: &[Target], rng: &mut Rng) -> (FaultScope, Target) {
-        let has_preferred = preferred.iter().any(|target| self.allows(kind, *target));
+        let has_preferred = preferred.iter().any(|target| self.allows(kind, target.clone()));
         let is_possible = |target: &Target| !has_preferred || preferred.contains(target);
         let entries: Vec<&Entry> = self
             .entries(kind)
             .filter(|entry| entry.targets.iter().any(is_possible))
             .collect();
         let Entry { scope, targets } = entries.choose(rng).expect("each kind has an entry");
-        let targets: Vec<Target> = targets.iter().copied().filter(is_possible).collect();
+        let targets: Vec<Target> = targets.iter().cloned().filter(is_possible).collect();
         let has_leader = targets.contains(&Target::Leader);
-        let others: Vec<Target> = targets.iter().copied().filter(|t| *t != Target::Leader).collect();
+        let others: Vec<Target> = targets
+            .iter()
+            .filter(|target| **target != Target::Leader)
+            .cloned()
+            .collect();
         let target = match others.choose(rng) {
-            _ if self.has_named_targets => *targets.choose(rng).expect("each entry has a target"),
+            _ if self.has_named_targets => targets.choose(rng).expect("each entry has a target"),
             // By default, half of the random faults target the leader, because a failure of the leader causes an
             // election.
-            Some(other) if !has_leader || rng.random_bool(0.5) => *other,
-            _ => Target::Leader,
+            Some(other) if !has_leader || rng.random_bool(0.5) => other,
+            _ => &Target::Leader,
         };
-        (*scope, target)
+        (*scope, target.clone())
     }
 }
 
@@ -123,9 +127,9 @@ fn possible_targets(scope: &FaultScope, faults: &Faults, topology: &Topology) ->
     };
     let mut last_error = String::new();
     let mut possible = Vec::new();
-    for &target in wanted {
-        match scope.check_target(topology, target) {
-            Ok(()) => possible.push(target),
+    for target in wanted {
+        match scope.check_target(topology, target.clone()) {
+            Ok(()) => possible.push(target.clone()),
             Err(error) => last_error = error,
         }
     }
@@ -142,7 +146,7 @@ fn unused(target: Target, faults: &Faults, topology: &Topology) -> String {
         .iter()
         .flat_map(|&kind| faults::of_kind(kind).possible_targets(&faults.shapes));
     let mut errors: Vec<String> = scopes
-        .filter_map(|scope| scope.check_target(topology, target).err())
+        .filter_map(|scope| scope.check_target(topology, target.clone()).err())
         .collect();
     errors.dedup();
     format!(

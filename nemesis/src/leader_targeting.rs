@@ -10,9 +10,9 @@ use splitbrain_analysis::keys::Holders;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Kind, TargetMatch};
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, Subject, TypedEvent};
 use splitbrain_core::op::{Role, Status};
-use splitbrain_core::{Action, Body, Epoch, FaultKind, Name, Nanos, Reign, SmallMap};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Action, Body, Epoch, Event, FaultKind, Name, Nanos, Plan, Reign, SmallMap};
 
 /// Leadership that a host has reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ struct Watched {
     target: Target,
     host: Name,
     /// Key that the host must lead.
-    key: Option<&'static str>,
+    key: Option<String>,
     /// Period of leadership that the fault is meant to hit. `None` if the fault targets a non-leader.
     claim: Option<Claim>,
     /// Status that each candidate reported before the fault, as text.
@@ -59,18 +59,18 @@ pub(crate) struct LeaderTargeting {
 
 impl LeaderTargeting {
     /// Returns an error if a fault of the plan names a key, but reigns have no keys.
-    pub(crate) fn new(plan: &Model) -> Result<LeaderTargeting, String> {
+    pub(crate) fn new(plan: &Plan) -> Result<LeaderTargeting, String> {
         let holders = Holders::new(plan);
         let mut targets = plan
             .fault_targets()
-            .chain(plan.script.iter().filter_map(|fault| fault.of));
+            .chain(plan.script.iter().filter_map(|fault| fault.of.as_ref()));
         match targets.find(|target| target.key().is_some() && !holders.shape().is_keyed()) {
             Some(target) => Err(format!(
                 "target {target}: the leaders of this run have no keys: use leader, or add a key to the signal, as in \
                  elected = 'acquired (?P<key>\\S+)'"
             )),
             None => Ok(LeaderTargeting {
-                can_all_lead: !holders.shape().is_single() || plan.subject == Subject::Database,
+                can_all_lead: !holders.shape().is_single() || plan.subject() == Subject::Database,
                 work_gap: (plan.deploy.judged_signal())
                     .filter(|signal| signal.elected.is_none() && !signal.is_sampled())
                     .map(|signal| signal.idle.unwrap_or_default()),
@@ -164,7 +164,7 @@ impl LeaderTargeting {
         self.watched.push(Watched {
             fault,
             target: target.split_process_name().0,
-            key: target.key(),
+            key: target.key().map(String::from),
             host,
             claim,
             answers,
@@ -174,8 +174,8 @@ impl LeaderTargeting {
     }
 
     /// Returns the key that the target of `fault` must lead.
-    pub(crate) fn watched_key(&self, fault: u32) -> Option<&'static str> {
-        self.watched.iter().find(|it| it.fault == fault)?.key
+    pub(crate) fn watched_key(&self, fault: u32) -> Option<&str> {
+        self.watched.iter().find(|it| it.fault == fault)?.key.as_deref()
     }
 
     /// Creates the event for a fault that was not injected because no host matched `target`.
@@ -200,7 +200,7 @@ impl LeaderTargeting {
 
     /// Processes `event` to keep track of which hosts claim to lead. Returns an `aim` event if `event` confirms a fault
     /// that was passed to `watch`. The `aim` event records whether the target still had the intended role.
-    pub(crate) fn notify(&mut self, event: &TypedEvent) -> Option<Body> {
+    pub(crate) fn notify(&mut self, event: &Event) -> Option<Body> {
         self.expected_exits.apply_event(event);
         self.holders.apply_event(event);
         match (&event.body, event.kind) {
@@ -228,10 +228,13 @@ impl LeaderTargeting {
                     self.answers.insert(*host, ("works", claim.epoch));
                 }
             }
-            _ if event.body.is_added() => {
+            (Body::KeyElected { .. } | Body::KeyDeposed { .. }, _) => {
                 for watched in self.watched.iter_mut().filter(|watched| !watched.is_power_cut) {
                     let host = watched.host;
-                    if let Some(key) = (watched.key).filter(|key| self.holders.of(key).all(|(other, _)| other != host))
+                    if let Some(key) = watched
+                        .key
+                        .as_deref()
+                        .filter(|key| self.holders.of(key).all(|(other, _)| other != host))
                     {
                         watched.moved.get_or_insert(format!("{host} gave up the key {key}"));
                     }

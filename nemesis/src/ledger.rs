@@ -175,7 +175,7 @@ impl Ledger {
     }
 
     pub(crate) fn open_kinds(&self) -> impl Iterator<Item = FaultKind> {
-        self.open.iter().map(|fault| fault.effect.kind)
+        self.open.iter().map(|fault| fault.effect.kind.family())
     }
 
     /// Returns `true` if an unhealed fault affects the processes, clocks or disk of `host`.
@@ -191,7 +191,7 @@ impl Ledger {
             FaultKind::Kill | FaultKind::Pause | FaultKind::Disk | FaultKind::Terminate
         );
         let fits = |open| (fits_point && open == FaultKind::Point) || (joins_clock && open == FaultKind::Clock);
-        (self.open.iter()).any(|fault| fault.effect.affects(host) && !fits(fault.effect.kind))
+        (self.open.iter()).any(|fault| fault.effect.affects(host) && !fits(fault.effect.kind.family()))
     }
 
     /// Returns `true` while a clock is being set, or is being healed, which can restart its host.

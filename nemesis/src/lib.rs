@@ -37,7 +37,6 @@
 //! killed, because it keeps its state in memory. When it looks for the leader, the nemesis skips hosts that are paused
 //! or have a disk fault. These hosts may be unable to answer.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod applicability;
 mod catalog;
@@ -48,22 +47,18 @@ mod leader_targeting;
 mod ledger;
 mod pending_fault;
 mod recorded;
-mod released;
 mod sampler;
 mod schedule;
 mod topology;
 mod triggers;
 
 use episodes::{Episodes, Step};
-#[doc(hidden)]
 pub use faults::downtime;
 pub use faults::{HostSupport, InjectionSupport, Platform, host_support, injection_support};
 use leader_targeting::LeaderTargeting;
 use ledger::Ledger;
 use pending_fault::{LEADER_TIMEOUT, PendingFault, fault_rng};
-#[doc(hidden)]
-pub use recorded::lost_faults;
-pub use released::{faults_that_seed_lost, recorded_faults};
+pub use recorded::{faults_that_seed_lost, recorded_faults};
 pub use sampler::FaultSampler;
 use schedule::{PlannedFault, Schedule};
 use splitbrain_analysis::caught_writes::CaughtWrites;
@@ -71,10 +66,9 @@ use splitbrain_analysis::steps::CaughtSteps;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Kind, RunPhase, TargetMatch};
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::script::{Injection, ScheduledFault};
 use splitbrain_core::{
-    Body, ClientKind, Command, Event, FaultKind, Generator, HostSpec, Name, Nanos, NextCommand, Op, RunView,
+    Body, ClientKind, Command, Event, FaultKind, Generator, HostSpec, Name, Nanos, NextCommand, Op, Plan, RunView,
 };
 use std::collections::{BTreeMap, VecDeque};
 use topology::Topology;
@@ -124,8 +118,7 @@ pub struct Nemesis {
 
 impl Nemesis {
     /// Like [`Nemesis::new`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn of_model(plan: &Model, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
+    pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
         let topology = Topology::of_plan(plan, hosts);
         let (mut schedule, mut script) = Schedule::new(plan, seed, &topology)?;
         let episodes = Episodes::extract(&mut script, plan)?;
@@ -177,7 +170,6 @@ impl Nemesis {
     ///
     /// # Errors
     /// Returns an error if the fault is not possible on the hosts.
-    #[doc(hidden)]
     pub fn inject(&mut self, entry: &ScheduledFault) -> Result<(), String> {
         self.idle_until = Nanos::ZERO;
         self.schedule.insert(entry, &self.topology)
@@ -192,7 +184,7 @@ impl Nemesis {
         let of_episodes = self.episodes.take().into_iter().flat_map(Episodes::into_faults);
         let timed = std::iter::from_fn(move || {
             let planned = self.schedule.pop(|| kinds.clone())?;
-            kinds.insert(planned.entry.fault);
+            kinds.insert(planned.entry.fault.family());
             Some(planned)
         });
         timed.chain(triggered).chain(of_episodes).map(|planned| planned.entry)
@@ -329,7 +321,7 @@ impl Nemesis {
         let record = self.recorded.len();
         // A drawn fault has a seed or no position, and avoids a host with a clock fault. A written one must come, so it
         // is recorded without a seed, and comes in the replay too.
-        let (kind, entry) = (planned.entry.fault, &mut planned.entry);
+        let (kind, entry) = (planned.entry.fault.family(), &mut planned.entry);
         let joins_clock = matches!(kind, FaultKind::Kill | FaultKind::Pause | FaultKind::Terminate)
             && (entry.seed.is_none() && !entry.upgrade && planned.position < PlannedFault::DERIVED)
             && self.ledger.open_kinds().any(|open| open == FaultKind::Clock);
@@ -381,7 +373,7 @@ impl Nemesis {
         self.faults_start.map(|start| time - start - self.offset)
     }
 
-    fn follow_steps(&mut self, event: &TypedEvent) {
+    fn follow_steps(&mut self, event: &Event) {
         let shape = self.leaders.holders.shape();
         self.caught_steps.apply_event(event, shape);
         for (fault, catch) in &self.caught_steps.0 {
@@ -405,7 +397,7 @@ impl Nemesis {
     }
 
     #[inline(never)]
-    fn apply_event(&mut self, event: &TypedEvent) {
+    fn apply_event(&mut self, event: &Event) {
         self.idle_until = Nanos::ZERO;
         self.ledger.notify(event);
         self.caught_writes.apply_event(event, self.leaders.holders.shape());
@@ -491,7 +483,7 @@ impl Generator for Nemesis {
         episodes.unadmitted()
     }
 
-    fn key_of_fault(&self, fault: u32) -> Option<&'static str> {
+    fn key_of_fault(&self, fault: u32) -> Option<&str> {
         self.leaders.watched_key(fault)
     }
 
@@ -500,10 +492,6 @@ impl Generator for Nemesis {
     }
 
     fn notify(&mut self, event: &Event) {
-        self.notify_typed(&TypedEvent::of(event));
-    }
-
-    fn notify_typed(&mut self, event: &TypedEvent) {
         // These events are frequent, and most parts of the nemesis do not depend on them.
         match (&event.body, event.kind) {
             (Body::Observe { .. }, Kind::Ok) => _ = self.leaders.notify(event),

@@ -32,7 +32,7 @@ pub(crate) struct PendingFault {
     /// Name of the process, if the fault affects only one process of its host.
     process: Option<Name>,
     /// Key of the target `leader:KEY`.
-    key: Option<&'static str>,
+    key: Option<String>,
     /// The target `standby` or `standbys`, which narrows the target `non-leader` in `planned`.
     standby: Option<Target>,
     /// Index of the fault in the recorded schedule.
@@ -73,8 +73,8 @@ impl PendingFault {
     pub(crate) fn new(planned: PlannedFault, record: usize, rng: Rng, leader_deadline: Nanos) -> PendingFault {
         let (target, process) = planned.target.split_process_name();
         PendingFault {
-            key: planned.target.key(),
-            standby: Some(planned.target).filter(|target| target.is_standby()),
+            key: planned.target.key().map(String::from),
+            standby: Some(planned.target.clone()).filter(|target| target.is_standby()),
             planned: PlannedFault { target, ..planned },
             process,
             record,
@@ -177,7 +177,9 @@ impl PendingFault {
         leaders: &LeaderTargeting,
     ) -> Option<Nanos> {
         let lacks_leader = self.planned.target == Target::Leader
-            && leaders.leader(&self.available(topology, ledger), self.key).is_none();
+            && leaders
+                .leader(&self.available(topology, ledger), self.key.as_deref())
+                .is_none();
         if lacks_leader && self.planned.entry.or_any_host {
             if !self.planned.scope.targets.contains(&Target::One) {
                 return None;
@@ -208,7 +210,7 @@ impl PendingFault {
         roles: RecentRoles,
         selected: &mut Vec<Name>,
     ) -> Option<Command> {
-        let target = self.planned.target;
+        let target = self.planned.target.clone();
         if self.planned.entry.fault.needed_operation().is_some() && ledger.is_reconfiguring() {
             return Some(Command::RecordInfo(Body::Aim {
                 fault: ledger.next_number(),
@@ -217,7 +219,7 @@ impl PendingFault {
                 why: "another membership change, resignation or upgrade is in progress".to_string(),
             }));
         }
-        let aim = self.key.map_or(target, Target::leader_of);
+        let aim = self.key.clone().map_or(target.clone(), Target::LeaderOf);
         let (targets, chosen) = match self.choose(topology, ledger, leaders, roles) {
             Choice::Targets(targets, chosen) => (targets, chosen),
             Choice::NoMatchingHost => return Some(Command::RecordInfo(leaders.missed(ledger.next_number(), aim))),
@@ -261,7 +263,7 @@ impl PendingFault {
     }
 
     fn without_occupied(&self, mut hosts: Vec<Name>, ledger: &Ledger) -> Vec<Name> {
-        let is_occupied = |host| ledger.is_occupied_for(host, self.planned.entry.fault, self.joins_clock);
+        let is_occupied = |host| ledger.is_occupied_for(host, self.planned.entry.fault.family(), self.joins_clock);
         hosts.retain(|&host| !(self.planned.scope.exclusive && is_occupied(host)));
         hosts
     }
@@ -279,7 +281,7 @@ impl PendingFault {
         }
         let n = self.planned.scope.candidates(topology).len();
         let rng = &mut self.rng;
-        let targets = match self.planned.target {
+        let targets = match &self.planned.target {
             Target::One => pick(&available, 1, rng),
             Target::Minority => pick(&available, grudges::minority(n, rng), rng),
             Target::Majority => {
@@ -289,7 +291,7 @@ impl PendingFault {
             }
             Target::All => available,
             Target::Leader => {
-                let Some((leader, claim)) = leaders.leader(&available, self.key) else {
+                let Some((leader, claim)) = leaders.leader(&available, self.key.as_deref()) else {
                     return Choice::NoMatchingHost;
                 };
                 return Choice::Targets(vec![leader], Some((leader, Some(claim))));
@@ -299,7 +301,7 @@ impl PendingFault {
                     Some(_) => leaders.standbys(&topology.observable(&available)),
                     None => available.into_iter().filter(|&host| !leaders.leads(host)).collect(),
                 };
-                if self.standby == Some(Target::standbys()) && !others.is_empty() {
+                if self.standby == Some(Target::Standbys) && !others.is_empty() {
                     return Choice::Targets(others, None);
                 }
                 let Some(&one) = others.choose(rng) else {
@@ -329,14 +331,17 @@ impl PendingFault {
                 followers.retain(|host| available.contains(host) && roles.raft_leader != Some(*host));
                 pick(&followers, 1, rng)
             }
-            Target::Role(role) => self.without_occupied(topology.with_role(role), ledger),
-            Target::Host(host) => self.without_occupied(vec![host], ledger),
-            Target::Process(..) => unreachable!("the constructor has replaced this target"),
+            Target::Role(role) => self.without_occupied(topology.with_role(*role), ledger),
+            Target::Host(host) => self.without_occupied(vec![*host], ledger),
+            Target::Process(..) | Target::Standby | Target::Standbys | Target::LeaderOf(_) => {
+                unreachable!("the constructor has replaced this target")
+            }
         };
         // The random selection is made in both cases, so that the later random choices of a replay are the same.
-        let targets = match self.planned.entry.hosts.as_slice() {
-            [] => targets,
-            hosts => self.without_occupied(hosts.to_vec(), ledger),
+        let named = self.planned.entry.named_hosts();
+        let targets = match named.is_empty() {
+            true => targets,
+            false => self.without_occupied(named, ledger),
         };
         if targets.is_empty() {
             Choice::AllHaveFaults

@@ -12,12 +12,11 @@ use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use crate::{Nemesis, faults::Streams};
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::added::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::event::{FaultStep, Kind, RunPhase, TargetMatch};
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::Model;
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Action, Body, Command, Environment, History, Nanos};
+use splitbrain_core::{Action, Body, Command, Environment, FaultKind, History, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of seeds that are tried for the sides of one partition.
@@ -26,19 +25,20 @@ const SEEDS_PER_PARTITION: u32 = 5_000;
 const TOLERANCE: Nanos = Nanos::millis(100);
 
 /// Returns the recorded faults of a run as a script, if the seed of the run no longer draws these faults.
-/// `plan` is the plan in its header.
-pub fn lost_faults(history: &History, plan: &Model) -> Option<Vec<ScheduledFault>> {
+pub fn faults_that_seed_lost(history: &History) -> Option<Vec<ScheduledFault>> {
     let header = &history.header;
     if header.harness.is_some() || header.plan.faults.kinds.is_empty() {
         return None;
     }
-    let recorded = script_of(history, plan);
-    let random = plan.with(|plan| (plan.script, plan.upgrade_to) = (Vec::new(), None));
-    let nemesis = Nemesis::of_model(&random, header.seed, &header.hosts).ok()?;
+    let recorded = recorded_faults(history);
+    let random = header
+        .plan
+        .with(|plan| (plan.script, plan.upgrade_to) = (Vec::new(), None));
+    let nemesis = Nemesis::new(&random, header.seed, &header.hosts).ok()?;
     let is_recorded = |planned: ScheduledFault| {
         recorded.iter().any(|fault| {
             let lasting = planned.lasting.min(header.plan.time_limit.since(fault.at));
-            fault.fault == planned.fault
+            fault.fault == planned.fault.family()
                 && (planned.at.since(TOLERANCE)..=planned.at + LEADER_TIMEOUT).contains(&fault.at)
                 && Nanos(fault.lasting.0.abs_diff(lasting.0)) <= TOLERANCE
         })
@@ -47,8 +47,10 @@ pub fn lost_faults(history: &History, plan: &Model) -> Option<Vec<ScheduledFault
     (!is_drawn && !recorded.is_empty()).then_some(recorded)
 }
 
-/// Implements [`recorded_faults`](crate::recorded_faults).
-pub(crate) fn script_of(history: &History, plan: &Model) -> Vec<ScheduledFault> {
+/// Returns a script that injects the faults of `history` at the same times and on the same hosts. On real hosts, an
+/// election has a different winner in each run, so a fault that hit the leader targets the leader again.
+pub fn recorded_faults(history: &History) -> Vec<ScheduledFault> {
+    let plan = &history.header.plan;
     let header = &history.header;
     let topology = Topology::of_plan(plan, &header.hosts);
     let (mut start, mut script, mut healed) = (Nanos::ZERO, BTreeMap::new(), Vec::new());
@@ -59,7 +61,7 @@ pub(crate) fn script_of(history: &History, plan: &Model) -> Vec<ScheduledFault> 
                 phase: RunPhase::Faults,
             } => start = event.time,
             Body::Fault(step) if event.kind == Kind::Invoke && at < header.plan.time_limit => {
-                let unhealed = ScheduledFault::new(step.kind, at, header.plan.time_limit - at);
+                let unhealed = ScheduledFault::new(step.kind.family(), at, header.plan.time_limit - at);
                 script.extend(with_action(unhealed, step, &topology, header.seed).map(|entry| (step.fault, entry)));
             }
             // The duration of a fault counts from the confirmation of its injection.
@@ -77,7 +79,7 @@ pub(crate) fn script_of(history: &History, plan: &Model) -> Vec<ScheduledFault> 
                 ..
             } if header.plan.environment != Environment::Sim => {
                 if let Some(entry) = script.get_mut(fault) {
-                    let process = entry.target.and_then(|target| target.split_process_name().1);
+                    let process = entry.target.as_ref().and_then(|target| target.split_process_name().1);
                     let target = process.map_or(Target::Leader, |process| Target::Process(process, None));
                     *entry = entry.clone().with_target(target);
                 }

@@ -3,10 +3,9 @@ use crate::catalog::Catalog;
 use crate::faults::{self, Streams};
 use crate::schedule::PlannedFault;
 use crate::topology::Topology;
-use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::model::Model;
+use splitbrain_core::fault::Target;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{HostSpec, Nanos};
+use splitbrain_core::{FaultKind, HostSpec, Nanos, Plan};
 
 /// Generates random faults. The plan determines which faults and targets are allowed.
 pub struct FaultSampler {
@@ -18,8 +17,7 @@ pub struct FaultSampler {
 
 impl FaultSampler {
     /// Like [`FaultSampler::new`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn of_model(plan: &Model, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
+    pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
         let topology = Topology::of_plan(plan, hosts);
         Ok(FaultSampler {
             catalog: Catalog::new(&plan.faults, &topology)?,
@@ -41,7 +39,10 @@ impl FaultSampler {
 
     /// Returns `true` if the given fault can be injected in this cluster and has a target that the plan allows.
     pub fn is_fault_allowed(&mut self, entry: &ScheduledFault) -> bool {
-        let is_named = entry.target.is_some_and(|target| self.named_targets.contains(&target));
+        let is_named = entry
+            .target
+            .as_ref()
+            .is_some_and(|target| self.named_targets.contains(target));
         (is_named || self.named_targets.is_empty())
             && PlannedFault::from_entry(entry, &self.topology, &mut self.streams).is_ok()
     }

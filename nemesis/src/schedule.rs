@@ -10,11 +10,10 @@ use crate::faults::{self, Fault, Streams};
 use crate::topology::Topology;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::Model;
+use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{HostRole, Name, Nanos};
+use splitbrain_core::{FaultKind, HostRole, Name, Nanos, Plan};
 use std::collections::{BTreeSet, VecDeque};
 
 /// Maximum number of additional rounds for kinds of fault that had no effect.
@@ -43,7 +42,11 @@ impl PlannedFault {
     pub(crate) const DERIVED: usize = usize::MAX - 1;
 
     fn new(mut entry: ScheduledFault, scope: FaultScope, target: Target, fault: Box<dyn Fault>) -> PlannedFault {
-        (entry.shape, entry.target, entry.injected) = (scope.shape, Some(target), None);
+        if entry.cut.is_none() {
+            entry.shape = scope.shape;
+            entry.target = Some(target.clone());
+        }
+        entry.injected = None;
         fault.write_keys(&mut entry);
         PlannedFault {
             entry,
@@ -65,19 +68,21 @@ impl PlannedFault {
         check_keys(entry)?;
         check_trigger(entry, topology)?;
         let fault = faults::of_entry(entry, streams, topology.units.is_some())?;
-        let mut scope = fault.possible_targets(&[entry.shape.unwrap_or(Grudge::IsolateOne)])[0];
+        let mut scope = fault.possible_targets(&[entry.partition_shape().unwrap_or(Grudge::IsolateOne)])[0];
         // Servers beside candidates have no tap.
         if entry.write_fault().is_some() && !topology.with_role(HostRole::Candidate).is_empty() {
             scope.roles = &[HostRole::Candidate];
         }
-        let target = entry.target.unwrap_or(scope.default_target);
-        scope.check_target(topology, target)?;
+        let target = match entry.cut {
+            Some(_) => Target::All,
+            None => entry.target.clone().unwrap_or_else(|| scope.default_target.clone()),
+        };
+        scope.check_target(topology, target.clone())?;
         if entry.cut().is_none() {
-            check_hosts(entry, &scope, target, topology)?;
+            check_hosts(entry, &scope, target.clone(), topology)?;
         }
         faults::check_named_hosts(entry, topology)?;
-        let connection = entry.connection_table();
-        if let Some(peer) = connection.and_then(|it| it.failing_requests().map_or(it.peer, |requests| requests.peer)) {
+        if let Some(peer) = entry.connection.as_ref().and_then(|table| table.peer) {
             let known = || crate::grudges::list(&topology.all());
             let unknown = || format!("unknown host '{peer}' in connection.peer: expected one of {}", known());
             topology.role(peer).ok_or_else(unknown)?;
@@ -85,7 +90,7 @@ impl PlannedFault {
         let mut planned = PlannedFault::new(entry.clone(), scope, target, fault);
         match faults::StandIns::of(entry, topology) {
             uses if uses.leader => planned.target = Target::Leader,
-            uses if uses.standby => planned.target = Target::standby(),
+            uses if uses.standby => planned.target = Target::Standby,
             _ => {}
         }
         Ok(planned)
@@ -121,13 +126,17 @@ struct Random {
 impl Schedule {
     /// Creates a schedule with the random faults of `plan`. The scripted faults are returned in order of time, for
     /// [`Schedule::add`]. Returns an error if a fault in `plan` is not possible on the hosts.
-    pub(crate) fn new(plan: &Model, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
+    pub(crate) fn new(plan: &Plan, seed: u64, topology: &Topology) -> Result<(Schedule, Vec<PlannedFault>), String> {
+        plan.faults
+            .kinds
+            .iter()
+            .try_for_each(|kind| kind.at_random().map(drop))?;
         let mut streams = Streams::new(seed);
         let mut script = Vec::with_capacity(plan.script.len());
         for (position, entry) in plan.script_with_upgrades(topology.hosts()).iter().enumerate() {
             let of_write = entry.write_fault().and_then(|fault| plan.obstacle_to(fault));
             if let Some(obstacle) = of_write.or(entry.step_fault().and(plan.obstacle_to_steps())) {
-                return Err(format!("the fault {} needs {obstacle}", entry.own_kind().name()));
+                return Err(format!("the fault {} needs {obstacle}", entry.fault.name()));
             }
             let planned = match entry.at < plan.time_limit {
                 _ if entry.upgrade && plan.upgrade_to.is_none() => {
@@ -313,15 +322,15 @@ impl Random {
 /// Replaces a rolling termination by one termination for each host.
 fn roll(
     all: &PlannedFault,
-    plan: &Model,
+    plan: &Plan,
     topology: &Topology,
     streams: &mut Streams,
 ) -> Result<Vec<PlannedFault>, String> {
     let entry = &all.entry;
-    let hosts = match all.target {
+    let hosts = match &all.target {
         _ if entry.when.is_some() => return Err("rolling needs a fixed time: remove the key `when`".to_string()),
         Target::All => all.scope.candidates(topology),
-        Target::Role(role) => topology.with_role(role),
+        Target::Role(role) => topology.with_role(*role),
         other => return Err(format!("rolling needs the target all or role:ROLE, not {other}")),
     };
     let (time_limit, gap) = (plan.time_limit, entry.rolling.unwrap_or_default());
@@ -369,11 +378,11 @@ fn check_trigger(entry: &ScheduledFault, topology: &Topology) -> Result<(), Stri
     if let Some((key, _)) = dependent.iter().find(|(_, is_used)| *is_used && entry.when.is_none()) {
         return Err(format!("{key} needs the key `when`"));
     }
-    match entry.of {
+    match &entry.of {
         None | Some(Target::Leader | Target::NonLeader | Target::OldLeader) => Ok(()),
         Some(of) if of.key().is_some() => Ok(()),
-        Some(Target::Host(host)) if topology.role(host).is_some() => Ok(()),
-        Some(Target::Role(role)) if !topology.with_role(role).is_empty() => Ok(()),
+        Some(Target::Host(host)) if topology.role(*host).is_some() => Ok(()),
+        Some(Target::Role(role)) if !topology.with_role(*role).is_empty() => Ok(()),
         Some(of @ (Target::Host(_) | Target::Role(_))) => Err(format!("of = {of} selects no host of the run")),
         Some(of) => Err(format!(
             "invalid of = {of}: expected leader, leader:KEY, non-leader, old-leader, role:ROLE or host:NAME"
@@ -413,9 +422,10 @@ fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topol
 
 /// Returns an error if `script` sets a parameter that belongs to a different kind of fault.
 fn check_keys(script: &ScheduledFault) -> Result<(), String> {
-    for kind in FaultKind::ALL.into_iter().filter(|kind| *kind != script.fault) {
+    script.check_keys()?;
+    for kind in FaultKind::families().filter(|kind| *kind != script.fault) {
         if let Some(key) = faults::of_kind(kind).used_key(script) {
-            let (own, other) = (script.own_kind().display_name(), kind.display_name());
+            let (own, other) = (script.fault.display_name(), kind.display_name());
             return Err(format!("{key} is not a key of a {own}, only of a {other}"));
         }
     }

@@ -1,8 +1,7 @@
 //! Lists of the hosts of a run, selected by role.
-use splitbrain_core::added::machines::{ALL_UNITS, EACH_UNIT, process_of_unit};
 use splitbrain_core::deploy::OBSERVED_PROCESS;
-use splitbrain_core::model::Model;
-use splitbrain_core::{FaultKind, HostRole, HostSpec, Name};
+use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT, process_of_unit};
+use splitbrain_core::{FaultKind, HostRole, HostSpec, Name, Plan};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
@@ -45,7 +44,7 @@ impl Topology {
         }
     }
 
-    pub(crate) fn of_plan(plan: &Model, hosts: &[HostSpec]) -> Topology {
+    pub(crate) fn of_plan(plan: &Plan, hosts: &[HostSpec]) -> Topology {
         let units = plan.deploy.has_units().then(|| {
             let observed = plan.deploy.programs().flat_map(|program| &program.units).next();
             Units {
@@ -57,7 +56,7 @@ impl Topology {
             _ if !plan.deploy.signal_outlives_program() => &[][..],
             Some(_) => &[FaultKind::Pause, FaultKind::Kill, FaultKind::Terminate],
             // The addresses and mounts of a container end with it.
-            None if plan.placement.has_containers_of_user() => &[FaultKind::Pause],
+            None if plan.placement().has_containers_of_user() => &[FaultKind::Pause],
             None => &[FaultKind::Pause, FaultKind::Kill],
         };
         Topology {

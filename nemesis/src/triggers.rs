@@ -6,7 +6,6 @@ use crate::schedule::PlannedFault;
 use crate::topology::Topology;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Body, Event, HostRole, Name, Nanos, SmallMap};
 use std::collections::VecDeque;
@@ -66,7 +65,7 @@ fn matching_hosts<'a>(condition: &Condition, event: &'a Event, topology: &Topolo
 fn leader_of_key(
     condition: &Condition,
     key: &str,
-    event: &TypedEvent,
+    event: &Event,
     topology: &Topology,
     holders: &Holders,
 ) -> Option<Name> {
@@ -75,7 +74,7 @@ fn leader_of_key(
         let own = Event {
             body,
             error: None,
-            ..**event
+            ..*event
         };
         return condition.matching_hosts(&own).first().copied();
     }
@@ -115,13 +114,7 @@ impl Triggers {
 
     /// Schedules the injection of each fault that `event` triggers. `elapsed` is the time since the fault injection
     /// phase began, or `None` outside that phase.
-    pub(crate) fn notify(
-        &mut self,
-        event: &TypedEvent,
-        elapsed: Option<Nanos>,
-        topology: &Topology,
-        holders: &Holders,
-    ) {
+    pub(crate) fn notify(&mut self, event: &Event, elapsed: Option<Nanos>, topology: &Topology, holders: &Holders) {
         let before = self.roles;
         self.roles.apply_event(event, topology);
         self.track_sessions(event, topology);
@@ -139,10 +132,10 @@ impl Triggers {
         let mut at = 0;
         while let Some((planned, missing)) = self.waiting.get_mut(at).filter(|(next, _)| next.entry.at <= elapsed) {
             let when = planned.entry.when.as_ref();
-            let host = when.and_then(|when| match planned.entry.of.and_then(Target::key) {
+            let host = when.and_then(|when| match planned.entry.of.as_ref().and_then(Target::key) {
                 Some(key) => leader_of_key(when, key, event, topology, holders),
                 None => (matching_hosts(when, event, topology).iter().copied())
-                    .find(|host| is_selected(planned.entry.of, *host)),
+                    .find(|host| is_selected(planned.entry.of.clone(), *host)),
             });
             if let Some(host) = host {
                 planned.event_host = Some(host);

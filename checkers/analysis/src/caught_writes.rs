@@ -1,10 +1,10 @@
 //! Follows the faults `late-write` and `lost-answer`: which writes they have caught, and what came after these.
 //!
 //! One fault catches several writes if they share a packet or a transaction.
-use splitbrain_core::added::{AddedEvent, WriteEvent, WriteFault, WriteOutcome};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{LeaderShape, TypedEvent};
-use splitbrain_core::{Body, Kind, Name, Nanos};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::writes::{WriteEvent, WriteFault, WriteOutcome};
+use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// What two writes must share to compete: the pattern, the key, and in some runs the job.
@@ -119,22 +119,22 @@ impl Gaps {
 }
 
 impl CaughtWrites {
-    pub fn apply_event(&mut self, event: &TypedEvent, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
         let at = event.position();
-        match (event.added(), &event.body, event.kind) {
-            (Some((_, AddedEvent::WriteHeld(write))), ..) => {
+        match (&event.body, &event.body, event.kind) {
+            (Body::WriteHeld(_, write), ..) => {
                 if let Some(catch) = write.fault.and_then(|fault| self.0.get_mut(&fault)) {
                     catch.add_subject(write, at);
                 }
             }
-            (Some((host, AddedEvent::Wrote(write))), ..) => {
+            (Body::Wrote(host, write), ..) => {
                 if self.0.is_empty() {
-                    self.1.add(host, at.time);
+                    self.1.add(*host, at.time);
                 }
                 for (fault, catch) in &mut self.0 {
                     match write.fault == Some(*fault) {
-                        true => catch.add_own(host, at, write),
-                        false => catch.add_other(host, at, write),
+                        true => catch.add_own(*host, at, write),
+                        false => catch.add_other(*host, at, write),
                     }
                 }
             }

@@ -6,10 +6,9 @@
 //!
 //! Some servers do not tell who holds a lock. Such a grant belongs to the only host that was elected at its start.
 use crate::grants::{Grant, GrantLog};
-use splitbrain_core::added::LockChange;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::model::Model;
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{Name, Nanos, Plan};
 use std::collections::BTreeMap;
 
 /// Longest time between a grant and the election that it causes.
@@ -144,12 +143,12 @@ pub fn find<'a>(log: &'a GrantLog, reigns: &[ReignInterval], is_single: bool) ->
 
 /// Returns the servers that have the lock, if the plan has several kinds of built-in servers and the run can tell. In a
 /// pool of workers, each lock counts.
-pub fn lock_servers(plan: &Model, log: &GrantLog, reigns: &[ReignInterval]) -> Option<Vec<Name>> {
+pub fn lock_servers(plan: &Plan, log: &GrantLog, reigns: &[ReignInterval]) -> Option<Vec<Name>> {
     let mut kinds = Some(plan.deploy.server_kinds()).filter(|kinds| !kinds.is_empty())?;
     let named = plan.deploy.witness.as_ref().and_then(|keys| keys.server);
-    let grants = match plan.shape.has_leaders() {
+    let grants = match plan.shape().has_leaders() {
         true => {
-            let locks = find(log, reigns, plan.shape.is_single()).into_iter();
+            let locks = find(log, reigns, plan.shape().is_single()).into_iter();
             Vec::from_iter(locks.flat_map(|lock| lock.holds).map(|hold| hold.grant))
         }
         false => log.grants().iter().collect(),

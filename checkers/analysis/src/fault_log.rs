@@ -4,11 +4,10 @@
 //! exits by itself, that STONITH stops, or that the healing of a clock fault restarts, counts as killed until its host
 //! starts again.
 use splitbrain_core::availability::Failover;
-use splitbrain_core::event::{Body, Event, Kind};
+use splitbrain_core::event::Kind;
 use splitbrain_core::failover::{Outages, Percentiles, group_name, separates, servers, stops};
 use splitbrain_core::fault_periods::FaultPeriods;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Action, FaultKind, HostSpec, Name, Nanos, UnsyncedWrites};
+use splitbrain_core::{Action, Body, Event, FaultKind, HostSpec, Name, Nanos, UnsyncedWrites};
 use std::collections::BTreeSet;
 
 /// One fault, or one exit of a process.
@@ -66,7 +65,7 @@ pub struct FaultLog {
 
 impl FaultLog {
     /// Reads all events of a history.
-    pub fn from_events(events: &[TypedEvent]) -> FaultLog {
+    pub fn from_events(events: &[Event]) -> FaultLog {
         let (mut log, mut periods) = (FaultLog::default(), FaultPeriods::default());
         for event in events {
             periods.apply_event(event);
@@ -80,7 +79,7 @@ impl FaultLog {
         match &event.body {
             Body::Fault(step) if event.kind == Kind::Invoke => self.faults.push(LoggedFault {
                 id: Some(step.fault),
-                kind: step.kind,
+                kind: step.kind.family(),
                 description: step.description.clone(),
                 action: step.action.clone(),
                 from: event.time,

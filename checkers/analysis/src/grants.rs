@@ -2,10 +2,9 @@
 //!
 //! A grant is certain from its first event to the last report that confirmed it. Each server has its own grants, so the
 //! three members of an etcd cluster show one lock three times.
-use splitbrain_core::added::{AddedEvent, DefaultReads, Demand, LockChange, LockEvent, WitnessReport};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Name, Nanos};
+use splitbrain_core::witness::{DefaultReads, Demand, LockChange, LockEvent, WitnessReport};
+use splitbrain_core::{Body, Event, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// One unbroken time in which a server showed a lock as held by one holder.
@@ -89,18 +88,18 @@ pub struct GrantLog {
 
 impl GrantLog {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         let at = event.position();
-        match (event.added(), &event.body) {
-            (Some((server, AddedEvent::Lock(lock))), _) => self.change(server, at, lock),
-            (Some((server, AddedEvent::Witness(report))), _) => self.report(server, at, report),
-            (Some((server, AddedEvent::LockWanted(wanted))), _) => {
+        match &event.body {
+            Body::Lock(server, lock) => self.change(*server, at, lock),
+            Body::Witness(server, report) => self.report(*server, at, report),
+            Body::LockWanted(server, wanted) => {
                 if let Some(index) = self.open.get(&server).and_then(|open| open.get(&wanted.key)) {
                     self.grants[*index].demands.push((wanted.by, wanted.demand));
                 }
             }
             _ if self.witnesses.is_empty() => {}
-            (_, Body::Started { host, .. }) => self.lose_contact(*host, at),
+            Body::Started { host, .. } => self.lose_contact(*host, at),
             _ => (event.killed_or_exited_hosts().iter()).for_each(|host| self.lose_contact(*host, at)),
         }
     }

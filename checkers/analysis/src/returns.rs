@@ -5,9 +5,8 @@
 //! silent, and gets a lock that another one has held since its own last grant. Readers get a step-down and an election
 //! with the position of this grant, and higher numbers for the later reigns of this process. The first line can come
 //! before the event of the grant, so a line after such a silence is a return too if that lock is free.
-use splitbrain_core::added::{AddedEvent, LockChange, LockEvent};
-use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Process, Reign};
+use splitbrain_core::witness::{LockChange, LockEvent};
+use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A leader works at least this often.
@@ -81,25 +80,25 @@ fn is_unusual(first: Nanos, second: Nanos, third: Nanos) -> bool {
 
 impl Returns {
     /// Returns `None` if the plan has another signal, no witness, or several leaders.
-    pub(crate) fn of(plan: &Model) -> Option<Returns> {
-        (is_work_the_signal(plan) && plan.has_witnesses() && plan.shape.is_single()).then(Returns::default)
+    pub(crate) fn of(plan: &Plan) -> Option<Returns> {
+        (is_work_the_signal(plan) && plan.has_witnesses() && plan.shape().is_single()).then(Returns::default)
     }
 
     /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
-    pub(crate) fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
+    pub(crate) fn read(&mut self, event: &Event, visit: &mut dyn FnMut(&Event)) {
         let mut tell = |process, kind, body| {
-            visit(&TypedEvent::of(&Event {
+            visit(&Event {
                 index: event.index,
                 time: event.time,
                 process,
                 kind,
                 body,
                 error: None,
-            }))
+            })
         };
-        let returned = match (&event.body, event.added()) {
-            (&Body::Worked { host, .. }, _) => self.note_line(host, event.time),
-            (_, Some((_, AddedEvent::Lock(lock)))) => self.note_lock(lock, event.time),
+        let returned = match &event.body {
+            &Body::Worked { host, .. } => self.note_line(host, event.time),
+            Body::Lock(_, lock) => self.note_lock(lock, event.time),
             _ => None,
         };
         if let Some((host, changes)) = returned {
@@ -173,10 +172,10 @@ impl Returns {
 }
 
 /// Returns `true` if an observer answers that its replica leads only after a further line of work.
-pub(crate) fn is_work_the_signal(plan: &Model) -> bool {
+pub(crate) fn is_work_the_signal(plan: &Plan) -> bool {
     let signal = plan.deploy.judged_signal();
     signal.is_some_and(|signal| signal.work.is_some() && signal.elected.is_none() && !signal.is_sampled())
-        && plan.shape.has_leaders()
-        && !plan.shape.follows_writes()
+        && plan.shape().has_leaders()
+        && !plan.shape().follows_writes()
         && !plan.deploy.leads_by_writes()
 }

@@ -1,8 +1,7 @@
 //! Says at which speed the time of a run has passed.
-use splitbrain_core::added::{AddedEvent, Skip};
+use splitbrain_core::calendar::Skip;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Nanos, Process};
+use splitbrain_core::{Body, Event, Nanos, Process};
 
 /// The speed of one run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -24,7 +23,7 @@ pub struct SpeedLog {
 
 impl SpeedLog {
     /// Reads a history.
-    pub fn of(events: &[TypedEvent]) -> SpeedLog {
+    pub fn of(events: &[Event]) -> SpeedLog {
         let mut log = SpeedLog::default();
         for event in events.iter().filter(|event| event.process == Process::Control) {
             let (before, speed) = log.last;
@@ -39,16 +38,16 @@ impl SpeedLog {
             } = event.body
             {
                 log.faults_start = Some(event.time);
-            } else if let Some((
+            } else if let Body::Skipped(
                 _,
-                AddedEvent::Skipped(Skip {
+                Skip {
                     duration,
                     counted: true,
-                }),
-            )) = event.added()
+                },
+            ) = &event.body
             {
                 log.last.0 += *duration;
-            } else if let Some((_, AddedEvent::Speed(report))) = event.added() {
+            } else if let Body::Speed(_, report) = &event.body {
                 (log.last.1, log.obstacle) = (report.factor, log.obstacle.or(report.obstacle.clone()));
                 let since_start = event.time - log.faults_start.unwrap_or(event.time);
                 log.changes.push((since_start, report.factor));
@@ -83,18 +82,18 @@ impl SpeedLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use splitbrain_core::added::SpeedReport;
+    use splitbrain_core::speed::SpeedReport;
     use splitbrain_core::{Event, Kind};
 
     #[test]
     fn the_mean_is_the_ratio_of_both_times() {
         let speed = |factor| {
             let (proof, obstacle) = (None, None);
-            AddedEvent::Speed(SpeedReport {
+            splitbrain_core::UnsolicitedEvent::Speed(Box::new(SpeedReport {
                 factor,
                 proof,
                 obstacle,
-            })
+            }))
             .into_body("n1".parse().unwrap())
         };
         let phase = |phase| Body::Phase { phase };
@@ -112,8 +111,8 @@ mod tests {
             body,
             error: None,
         });
-        let events = TypedEvent::of_all(&events);
-        let log = SpeedLog::of(&events);
+        let events = &events;
+        let log = SpeedLog::of(events);
         assert_eq!((log.mean(), log.real_until), (4.0, Some(Nanos::secs(10))));
         assert!(log.was_real_until(Nanos::secs(9)) && !log.was_real_until(Nanos::secs(11)));
         let was_real = |(from, to)| log.was_real_between(Nanos::secs(from), Nanos::secs(to));

@@ -2,10 +2,11 @@
 //!
 //! A job belongs to the tick that has opened last. It *catches up* an earlier tick if it has the name of that tick, or
 //! if the ticks are frequent and the current one has another job already.
-use splitbrain_core::added::{AddedEvent, TickEvent, TickStep};
+use splitbrain_core::Body;
+use splitbrain_core::calendar::{TickEvent, TickStep};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{LeaderShape, TypedEvent};
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Event, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// What has happened at one tick.
@@ -35,14 +36,15 @@ pub struct TickLog {
 
 impl TickLog {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent, shape: LeaderShape) {
-        let (Some((host, added)), at) = (event.added(), event.position()) else {
+    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
+        let at = event.position();
+        let Some(host) = event.body.reporter() else {
             return;
         };
-        match (added, shape.started_job(added)) {
-            (AddedEvent::Skipped(skip), _) => self.skips.push((at, skip.duration)),
-            (AddedEvent::Tick(tick), _) => self.add_step(tick, at),
-            (AddedEvent::JobFinished { key }, _) => {
+        match (&event.body, shape.started_job(&event.body)) {
+            (Body::Skipped(_, skip), _) => self.skips.push((at, skip.duration)),
+            (Body::Tick(_, tick), _) => self.add_step(tick, at),
+            (Body::JobFinished { key, .. }, _) => {
                 if let Some(Some(tick)) = self.keys.get(key) {
                     self.ticks[*tick].is_finished = true;
                 }

@@ -1,10 +1,9 @@
 //! Finds the connections to hosts of the run that the tap cannot read, and those of them that may carry the lock.
 use crate::election_locks::find;
 use crate::grants::GrantLog;
-use splitbrain_core::added::{AddedEvent, UnreadTraffic};
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{HostRole, Name};
+use splitbrain_core::writes::UnreadTraffic;
+use splitbrain_core::{Body, Event, Header, HostRole, Name};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first connection to one port that the tap could not read.
@@ -31,8 +30,8 @@ pub struct UnreadConnections(BTreeMap<String, UnreadConnection>);
 
 impl UnreadConnections {
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
-        if let Some((from, AddedEvent::Unread(traffic))) = event.added()
+    pub fn apply_event(&mut self, event: &Event) {
+        if let Body::Unread(from, traffic) = &event.body
             && !traffic.lost
             && traffic.why != UnreadTraffic::CUT_REQUEST
             && let Some(to) = traffic.peer.rsplit_once(':').and_then(|(host, _)| host.parse().ok())
@@ -42,8 +41,14 @@ impl UnreadConnections {
             let known = self.0.get(&traffic.peer);
             if known.is_none_or(|known| is_encrypted(traffic) && !is_encrypted(&known.traffic)) {
                 let traffic = traffic.clone();
-                self.0
-                    .insert(traffic.peer.clone(), UnreadConnection { from, to, traffic });
+                self.0.insert(
+                    traffic.peer.clone(),
+                    UnreadConnection {
+                        from: *from,
+                        to,
+                        traffic: *traffic,
+                    },
+                );
             }
         }
     }
@@ -54,11 +59,11 @@ impl UnreadConnections {
     }
 
     /// Returns the connections to the servers at which a witness has seen the lock, or to any server if none has.
-    pub fn of_lock(&self, header: &TypedHeader, log: &GrantLog, reigns: &[ReignInterval]) -> Vec<&UnreadConnection> {
+    pub fn of_lock(&self, header: &Header, log: &GrantLog, reigns: &[ReignInterval]) -> Vec<&UnreadConnection> {
         if self.0.is_empty() {
             return Vec::new();
         }
-        let shape = header.plan.shape;
+        let shape = header.plan.shape();
         let mut servers: BTreeSet<Name> = if shape.has_leaders() && shape.is_single() {
             let holds = find(log, reigns, true).into_iter().flat_map(|lock| lock.holds);
             holds.map(|hold| hold.grant.server).collect()

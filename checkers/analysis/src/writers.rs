@@ -7,9 +7,11 @@
 //!
 //! Caveat: a reign lasts beyond its last write, so two reigns that overlap prove nothing.
 use crate::returns::Returns;
-use splitbrain_core::added::{AddedEvent, WriteEvent};
-use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
-use splitbrain_core::{Body, Epoch, Event, Kind, Name, Nanos, Process, Reign, Role, Status, Token};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::writes::WriteEvent;
+use splitbrain_core::{
+    Body, Epoch, Event, Kind, Name, Nanos, Plan, Process, Reign, Role, Status, Token, UnsolicitedEvent,
+};
 use std::collections::BTreeMap;
 
 /// Fewest consecutive writes, and their shortest time, with which a replica replaces another one.
@@ -22,7 +24,7 @@ const MAX_REPLACEMENTS: u32 = 2;
 const SWEEP: Nanos = Nanos::millis(100);
 
 /// Passes the events of a run to `visit`, together with the reigns that follow from its writes or its grants.
-pub fn with_reigns(plan: &Model, events: &[TypedEvent], mut visit: impl FnMut(&TypedEvent)) {
+pub fn with_reigns(plan: &Plan, events: &[Event], mut visit: impl FnMut(&Event)) {
     match DerivedReigns::of(plan) {
         Some(mut reigns) => events.iter().for_each(|event| reigns.read(event, &mut visit)),
         None => events.iter().for_each(visit),
@@ -39,15 +41,15 @@ pub enum DerivedReigns {
 
 impl DerivedReigns {
     /// Returns `None` if the observers report all reigns.
-    pub fn of(plan: &Model) -> Option<DerivedReigns> {
-        match plan.shape.follows_writes() {
-            true => Some(DerivedReigns::Writers(Writers::new(plan.shape, plan.write_idle()))),
+    pub fn of(plan: &Plan) -> Option<DerivedReigns> {
+        match plan.shape().follows_writes() {
+            true => Some(DerivedReigns::Writers(Writers::new(plan.shape(), plan.write_idle()))),
             false => Returns::of(plan).map(DerivedReigns::Returns),
         }
     }
 
     /// Passes the changes of the reigns that precede `event` to `visit`, and then the event itself.
-    pub fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
+    pub fn read(&mut self, event: &Event, visit: &mut dyn FnMut(&Event)) {
         match self {
             DerivedReigns::Writers(writers) => writers.read(event, visit),
             DerivedReigns::Returns(returns) => returns.read(event, visit),
@@ -98,11 +100,11 @@ impl Writers {
         }
     }
 
-    fn read(&mut self, event: &TypedEvent, visit: &mut dyn FnMut(&TypedEvent)) {
-        let is_of_key = |it| matches!(it, &AddedEvent::KeyElected { .. } | &AddedEvent::KeyDeposed { .. });
-        if matches!(event.body, Body::Elected { .. } | Body::Deposed { .. })
-            || event.added().is_some_and(|(_, added)| is_of_key(added))
-        {
+    fn read(&mut self, event: &Event, visit: &mut dyn FnMut(&Event)) {
+        if matches!(
+            event.body,
+            Body::Elected { .. } | Body::Deposed { .. } | Body::KeyElected { .. } | Body::KeyDeposed { .. }
+        ) {
             return;
         }
         let mut changes = self.expire(event.time);
@@ -111,14 +113,14 @@ impl Writers {
         }
         let mut tell = |process, kind, body| {
             let (index, time, error) = (event.index, event.time, None);
-            visit(&TypedEvent::of(&Event {
+            visit(&Event {
                 index,
                 time,
                 process,
                 kind,
                 body,
                 error,
-            }))
+            })
         };
         for (host, body) in changes {
             tell(Process::Host(host), Kind::Info, body);
@@ -223,7 +225,7 @@ impl Writers {
         }
         if self.shape.is_keyed() {
             let key = key.to_string();
-            let elected = AddedEvent::KeyElected {
+            let elected = UnsolicitedEvent::KeyElected {
                 key,
                 epoch,
                 token,
@@ -246,7 +248,7 @@ impl Writers {
         let Writer { host, reign, .. } = *writer;
         if self.shape.is_keyed() {
             let (key, why) = (key.to_string(), why.to_string());
-            events.push((host, AddedEvent::KeyDeposed { key, reign, why }.into_body(host)));
+            events.push((host, UnsolicitedEvent::KeyDeposed { key, reign, why }.into_body(host)));
         }
         let replica = self.hosts.get_mut(&host).expect("a reign ends with its process");
         replica.keys -= 1;
@@ -266,7 +268,7 @@ mod tests {
     /// write has a time in milliseconds, a host and further fields. Only c1 and c2 run.
     fn changes(is_keyed: bool, writes: impl IntoIterator<Item = (u64, &'static str, Value)>) -> String {
         let shape = match is_keyed {
-            true => LeaderShape::Keys(splitbrain_core::model::Leaders::ONE, None),
+            true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
             false => LeaderShape::default(),
         };
         let (mut writers, mut events) = (Writers::new(shape, Nanos::secs(5)), Vec::new());
@@ -278,10 +280,10 @@ mod tests {
             events.extend(writers.expire(now));
             events.extend(writers.note_write(host.parse().unwrap(), &serde_json::from_value(write).unwrap(), now));
         }
-        let name = |(host, body): (Name, Body)| match (body.added(), body) {
-            (Some((_, AddedEvent::KeyElected { key, .. })), _) => format!("+{host}:{key}"),
-            (Some((_, AddedEvent::KeyDeposed { key, .. })), _) => format!("-{host}:{key}"),
-            (_, Body::Elected { .. }) => format!("+{host}"),
+        let name = |(host, body): (Name, Body)| match body {
+            Body::KeyElected { key, .. } => format!("+{host}:{key}"),
+            Body::KeyDeposed { key, .. } => format!("-{host}:{key}"),
+            Body::Elected { .. } => format!("+{host}"),
             _ => format!("-{host}"),
         };
         Vec::from_iter(events.into_iter().map(name)).join(" ")

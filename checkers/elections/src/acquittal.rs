@@ -5,7 +5,7 @@
 //! keep its ticks. Two leaders and a stuck lock stay proven.
 use crate::state::State;
 use crate::stuck_lock;
-use splitbrain_core::model::Subject;
+use splitbrain_core::plan::Subject;
 use splitbrain_core::{Guarantee, Validity, Verdict};
 
 const WHY: &str = "no fault took effect, but the leader or the jobs were missing: check that the plan observes a \
@@ -14,7 +14,7 @@ const WHY: &str = "no fault took effect, but the leader or the jobs were missing
 pub(crate) fn acquit_without_faults(verdicts: &mut [Verdict], state: &State) {
     let fails = |it: &Verdict, guarantee: Guarantee| it.validity == Validity::Invalid && it.checker == guarantee.name();
     let plan = &state.header.plan;
-    let needs_no_signal = plan.subject == Subject::Candidates || plan.deploy.has_clients();
+    let needs_no_signal = plan.subject() == Subject::Candidates || plan.deploy.has_clients();
     if !verdicts.iter().any(|it| fails(it, Guarantee::Recovery))
         || state.shape.is_once()
         || state.fault_effects.effective_faults().next().is_some()

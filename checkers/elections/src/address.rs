@@ -6,10 +6,8 @@
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::figures::figure;
 use crate::state::State;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Kind, Name, Nanos, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Kind, Name, Nanos, SmallMap, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -60,7 +58,8 @@ impl Address {
                     .extend((is_new && !is_hit && self.answerers.last() != Some(&by)).then_some(by));
             }
             None if has_begun && !is_hit && self.connected.contains(&client) => {
-                self.silent.get_or_insert(client, || time - AddedEvent::SILENCE);
+                self.silent
+                    .get_or_insert(client, || time - splitbrain_core::event::SILENCE);
             }
             None => {}
         }
@@ -72,21 +71,21 @@ impl Checker for Address {
         &[Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
-        match (&event.body, event.added()) {
-            (_, Some((client, AddedEvent::Reached { by }))) => self.note(client, *by, event.time, state),
-            (Body::Fault(step), _) if event.kind == Kind::Invoke => {
+    fn process_event(&mut self, event: &Event, state: &State) {
+        match &event.body {
+            Body::Reached { host: client, by } => self.note(*client, *by, event.time, state),
+            Body::Fault(step) if event.kind == Kind::Invoke => {
                 (step.targets.iter()).for_each(|target| self.end_silence(*target, event.time));
                 self.targets.insert(step.fault, step.targets.clone());
             }
-            (Body::Heal(step), _) if event.kind == Kind::Ok && step.ends_fault() => {
+            Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => {
                 for client in self.targets.remove(&step.fault).unwrap_or_default() {
                     if self.unanswered.contains(&client) {
-                        self.note(client, None, event.time + AddedEvent::SILENCE, state);
+                        self.note(client, None, event.time + splitbrain_core::event::SILENCE, state);
                     }
                 }
             }
-            (Body::Exited { host, .. } | Body::Started { host, .. }, _) => {
+            Body::Exited { host, .. } | Body::Started { host, .. } => {
                 self.end_silence(*host, event.time);
                 self.unanswered.remove(host);
             }
@@ -104,7 +103,7 @@ impl Checker for Address {
         let mut named = Vec::from_iter(self.answerers.iter().take(MAX_NAMED).map(Name::as_str));
         named.extend((self.answerers.len() > MAX_NAMED).then_some("others"));
         let silence = match longest {
-            Nanos::ZERO => format!("no client waited for {}", AddedEvent::SILENCE),
+            Nanos::ZERO => format!("no client waited for {}", splitbrain_core::event::SILENCE),
             longest => format!("nobody answered for up to {longest}"),
         };
         let summary = format!("clients reached {}; {silence}", named.join(", then "));

@@ -4,29 +4,28 @@
 //! therefore needs a repetition at real speed, unless one of the [`PROOFS`] holds for it.
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::grants::{Grant, GrantLog};
-use splitbrain_core::added::{AddedEvent, Disturbance};
-use splitbrain_core::model::{OwnGuarantee, TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Body, FaultKind, Guarantee, Nanos, Severity, Verdict};
+use splitbrain_core::steps::Disturbance;
+use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee, Header, Nanos, Severity, Verdict};
 
 /// Number of failure timeouts for which two replicas must work.
 const LONG_OVERLAP: u64 = 3;
 
-type Proof = fn(OwnGuarantee, &Anomaly, &Run) -> bool;
+type Proof = fn(Guarantee, &Anomaly, &Run) -> bool;
 
 /// The findings that hold at any speed. The manual prints the texts.
 pub(crate) const PROOFS: [(&str, Proof); 4] = [
     (
         "A request is wrong in itself: it ends or renews the lock of another replica, or takes a lock without an \
          expiry.",
-        |guarantee, _, _| matches!(guarantee, OwnGuarantee::LockOwner | OwnGuarantee::LockExpiry),
+        |guarantee, _, _| matches!(guarantee, Guarantee::LockOwner | Guarantee::LockExpiry),
     ),
     (
         "Two leaders violate `exclusive-work` for three failure timeouts after each fault that has slowed a host, and \
          no stall of the machine was longer than a quarter of a timeout.",
         |guarantee, anomaly, run| {
-            guarantee == Guarantee::ExclusiveWork.into()
+            guarantee == Guarantee::ExclusiveWork
                 && anomaly.severity == Severity::Violation
-                && run.header.plan.shape.has_leaders()
+                && run.header.plan.shape().has_leaders()
                 && run.has_only_short_stalls()
                 && run.time_at_full_pace(anomaly) >= run.header.failure_timeout() * LONG_OVERLAP
         },
@@ -34,18 +33,18 @@ pub(crate) const PROOFS: [(&str, Proof); 4] = [
     (
         "`recovery` is violated, and a lock without an expiry has outlived the process of its holder until the end.",
         |guarantee, anomaly, run| {
-            guarantee == Guarantee::Recovery.into() && anomaly.severity == Severity::Violation && run.has_dead_lock()
+            guarantee == Guarantee::Recovery && anomaly.severity == Severity::Violation && run.has_dead_lock()
         },
     ),
     (
         "A turn comes too early, and the previous one was not late: its replica has had real speed since its start.",
-        |guarantee, anomaly, run| guarantee == OwnGuarantee::Period && run.was_real_since_start(anomaly),
+        |guarantee, anomaly, run| guarantee == Guarantee::Period && run.was_real_since_start(anomaly),
     ),
 ];
 
 pub(crate) struct Run<'a> {
-    header: &'a TypedHeader,
-    events: &'a [TypedEvent<'a>],
+    header: &'a Header,
+    events: &'a [Event],
     verdicts: &'a [Verdict],
     faults: FaultLog,
 }
@@ -75,11 +74,11 @@ impl Run<'_> {
             .events
             .partition_point(|it| Some(&it.index) <= anomaly.evidence.first())];
         let own = events.last().and_then(|it| it.body.host());
-        let speed = |event: &TypedEvent| match event.added()? {
-            (_, AddedEvent::Speed(report)) => Some(report.factor),
+        let speed = |event: &Event| match &event.body {
+            Body::Speed(_, report) => Some(report.factor),
             _ => None,
         };
-        let is_start = |it: &TypedEvent| matches!(it.body, Body::Started { host, .. } if Some(host) == own);
+        let is_start = |it: &Event| matches!(it.body, Body::Started { host, .. } if Some(host) == own);
         events.iter().rposition(is_start).is_some_and(|start| {
             let (before, since) = events.split_at(start);
             before.iter().rev().find_map(speed) == Some(1) && since.iter().filter_map(speed).all(|it| it == 1)
@@ -89,7 +88,7 @@ impl Run<'_> {
     fn has_dead_lock(&self) -> bool {
         let mut log = GrantLog::default();
         self.events.iter().for_each(|event| log.apply_event(event));
-        let verdicts = (self.verdicts.iter()).filter(|it| it.checker == OwnGuarantee::LockExpiry.name());
+        let verdicts = (self.verdicts.iter()).filter(|it| it.checker == Guarantee::LockExpiry.name());
         let evidence = Vec::from_iter(verdicts.flat_map(|it| &it.anomalies).flat_map(|it| &it.evidence));
         let is_accused = |grant: &&Grant| grant.events.iter().any(|(at, _)| evidence.contains(&&at.index));
         let keys = Vec::from_iter(log.grants().iter().filter(is_accused).map(Grant::key));
@@ -115,8 +114,8 @@ impl Run<'_> {
 
 /// Returns the checker and the anomaly of each finding that needs no repetition at real speed.
 pub fn proven_at_any_speed<'a>(
-    header: &TypedHeader,
-    events: &[TypedEvent],
+    header: &Header,
+    events: &[Event],
     verdicts: &'a [Verdict],
 ) -> Vec<(&'a str, &'a Anomaly)> {
     let faults = FaultLog::from_events(events);
@@ -128,7 +127,7 @@ pub fn proven_at_any_speed<'a>(
     };
     let mut proven = Vec::new();
     for verdict in verdicts {
-        if let Some(guarantee) = OwnGuarantee::all().find(|it| it.name() == verdict.checker) {
+        if let Some(guarantee) = Guarantee::ALL.into_iter().find(|it| it.name() == verdict.checker) {
             let holds = |anomaly: &&Anomaly| PROOFS.iter().any(|(_, holds)| holds(guarantee, anomaly, &run));
             proven.extend(
                 verdict

@@ -13,8 +13,7 @@ use crate::facts::{Fact, fact};
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, Name, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -49,7 +48,7 @@ impl Checker for AppliedAgreement {
         &[Topic::Applied]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let Body::Applied {
             host,
             index,

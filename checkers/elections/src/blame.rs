@@ -13,9 +13,9 @@
 use crate::excuses::{Rivals, notice_time};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
+use splitbrain_core::FaultKind;
 use splitbrain_core::belief::{ReignEndReason, ReignInterval};
-use splitbrain_core::impairment::Impairment;
-use splitbrain_core::{FaultKind, Name, Nanos};
+use splitbrain_core::{Name, Nanos};
 
 /// Time after the end of a fault in which a new claim can be a late effect of this fault.
 const LATE_CLAIM: Nanos = Nanos::millis(500);
@@ -102,10 +102,8 @@ fn overlap_start(own: &ReignInterval, other: &ReignInterval) -> Nanos {
 
 fn is_hit(state: &State, host: Name, from: Nanos, to: Nanos) -> bool {
     let hits = |fault: &LoggedFault| {
-        let is_impaired = matches!(
-            fault.action.impairment(),
-            Some(Impairment::Connection(_) | Impairment::Dns(_) | Impairment::Cpu(_))
-        );
+        let family = fault.action.impairment().map(|impairment| impairment.kind().family());
+        let is_impaired = matches!(family, Some(FaultKind::Connection | FaultKind::Dns | FaultKind::Cpu));
         fault.disables(host, &state.header.hosts) || (is_impaired && fault.action.hosts().contains(&host))
     };
     // A host that was killed has no old belief.

@@ -4,8 +4,8 @@ use crate::state::{State, StrongEvidence};
 use crate::{keys, lock_promises};
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_analysis::writers::DerivedReigns;
-use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Body, Event, Guarantee, Verdict};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Header, Verdict};
 
 /// Category of events to which a checker can subscribe. Only events that occur often belong to a category.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ const STRONG_EVIDENCE: [Guarantee; 3] = [
 /// Checks one property of a history, event by event, and returns a verdict.
 pub(crate) trait Checker {
     /// The caller updates `state` with `event` before this call.
-    fn process_event(&mut self, event: &TypedEvent, state: &State);
+    fn process_event(&mut self, event: &Event, state: &State);
 
     fn finish(&mut self, state: &State) -> Verdict;
 
@@ -83,7 +83,7 @@ impl Checker for AtEnd {
         &[]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         self.0(state)
@@ -98,7 +98,7 @@ pub struct CheckerInfo {
     /// Property that the checker verifies, in one sentence.
     pub about: &'static str,
     /// Whether the checker applies to a history with this header.
-    pub(crate) applies: fn(&TypedHeader) -> bool,
+    pub(crate) applies: fn(&Header) -> bool,
     pub(crate) new: fn() -> Box<dyn Checker>,
 }
 
@@ -116,8 +116,7 @@ pub struct Judge {
 
 impl Judge {
     /// Creates a judge with all checkers that apply to a history with this header.
-    #[doc(hidden)]
-    pub fn of(header: TypedHeader) -> Judge {
+    pub fn new(header: Header) -> Judge {
         let state = State::new(header);
         let checkers = crate::checkers_of(&state.header);
         Judge {
@@ -146,19 +145,13 @@ impl Judge {
     /// Like `new`, but every checker receives every event.
     #[cfg(test)]
     pub(crate) fn without_topics(header: &splitbrain_core::Header) -> Judge {
-        let mut judge = Judge::new(header);
+        let mut judge = Judge::new(header.clone());
         judge.receivers.fill((0..judge.checkers.len()).collect());
         judge
     }
 
     /// Passes the next event to the checkers that need it.
     pub fn process_event(&mut self, event: &Event) {
-        self.process_typed(&TypedEvent::of(event));
-    }
-
-    /// Like [`Judge::process_event`], for an event that is decoded.
-    #[doc(hidden)]
-    pub fn process_typed(&mut self, event: &TypedEvent) {
         let Some(mut reigns) = self.derived_reigns.take() else {
             return self.pass_on(event);
         };
@@ -166,7 +159,7 @@ impl Judge {
         self.derived_reigns = Some(reigns);
     }
 
-    fn pass_on(&mut self, event: &TypedEvent) {
+    fn pass_on(&mut self, event: &Event) {
         self.state.apply_event(event);
         let Judge {
             state,
@@ -231,7 +224,7 @@ impl Judge {
             let (header, shape) = (&self.state.header, self.state.shape.of_one_key());
             keys::merge(&keyed, &self.state, &mut verdicts, |key| {
                 let mut judge = Judge::with(State::of_shape(header.clone(), shape), &checkers);
-                keyed.replay(key, |event| judge.process_typed(event));
+                keyed.replay(key, |event| judge.process_event(event));
                 judge.state.grants = self.state.grants.clone();
                 judge.state.writes = self.state.writes.clone();
                 judge.state.fault_effects = self.state.fault_effects.clone();

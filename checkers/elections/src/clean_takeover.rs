@@ -5,7 +5,7 @@
 //! The faults then last until the old leader has kept still for a failure timeout, half of it beside its successor.
 use crate::excuses::notice_time;
 use crate::state::State;
-use splitbrain_core::model::Subject;
+use splitbrain_core::plan::Subject;
 use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 
 #[derive(Default)]
@@ -27,7 +27,7 @@ impl CleanTakeover {
         match (&event.body, event.kind) {
             (Body::Episode { number }, _) => {
                 // Jobs, clients, rows and writes can show harm of which the signal knows nothing.
-                let has_only_signal = plan.subject == Subject::ObservedProgram
+                let has_only_signal = plan.subject() == Subject::ObservedProgram
                     && !state.shape.has_jobs()
                     && !plan.deploy.has_clients()
                     && plan.deploy.effects.is_none()

@@ -20,13 +20,13 @@ use crate::rate::RateMeter;
 use crate::state::State;
 use crate::witness::idle_clock_jump;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::added::UnreadTraffic;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{RunPhase, TargetMatch};
-use splitbrain_core::fault::{FaultKind, Target};
-use splitbrain_core::model::{Subject, TypedEvent};
+use splitbrain_core::fault::Target;
+use splitbrain_core::plan::Subject;
 use splitbrain_core::verdict::SCHEDULING_DELAY;
-use splitbrain_core::{Body, Kind, Nanos, Verdict};
+use splitbrain_core::writes::UnreadTraffic;
+use splitbrain_core::{Body, Event, FaultKind, Kind, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -94,7 +94,7 @@ impl Coverage {
             why.push("the history is incomplete: it ends before the end of the run".to_string());
         }
         // Acknowledged writes need not show an election. The checker `clients` asks for the writes themselves.
-        let shows_elections = state.shape.has_leaders() && state.header.plan.subject != Subject::Database;
+        let shows_elections = state.shape.has_leaders() && state.header.plan.subject() != Subject::Database;
         if shows_elections && elections(state) == 0 {
             why.push("no leader was elected".to_string());
         }
@@ -128,7 +128,7 @@ impl Coverage {
                 "only {done} of {upgrades} upgrades took place before the time limit"
             ));
         }
-        why.extend(missing_election(state).filter(|_| shows_elections && !state.header.plan.awaits_takeover));
+        why.extend(missing_election(state).filter(|_| shows_elections && !state.header.plan.awaits_takeover()));
         why.extend(hidden_lock(state).filter(|_| shows_elections));
         if let Some((fault, what)) = self.pending.first_key_value() {
             why.push(format!("the history contains no outcome of fault {fault} ({what})"));
@@ -191,7 +191,7 @@ impl Checker for Coverage {
         &[Topic::Write, Topic::Register, Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.rate.apply_event(event, &state.header.plan);
         self.may_end.apply_event(event);
         self.upgrades += usize::from(matches!(
@@ -291,7 +291,7 @@ impl Checker for Coverage {
         }
         let mut add = |name: &str, n: usize| verdict.measurements.push(figure(name, n as f64, ""));
         add("elections", elections(state));
-        for kind in FaultKind::ALL {
+        for kind in FaultKind::families() {
             let n = state
                 .fault_effects
                 .effective_faults()

@@ -18,9 +18,8 @@ use crate::state::State;
 use crate::storage_order::is_stale;
 use splitbrain_core::belief::ReignEndReason;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Storage;
-use splitbrain_core::{Body, Guarantee, Kind, Name, Token, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Token, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -275,7 +274,7 @@ impl Checker for Damage {
         &[Topic::Write]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if state.unreliable_storage_reason().is_some() {
             return;
         }

@@ -12,8 +12,7 @@ use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::action::Reconfiguration;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Epoch, Guarantee, HostRole, Name, SmallMap, Verdict};
+use splitbrain_core::{Epoch, Event, Guarantee, Header, HostRole, Name, SmallMap, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const REIGNS: CheckerInfo = CheckerInfo {
@@ -30,7 +29,7 @@ pub(crate) const EPOCHS: CheckerInfo = CheckerInfo {
     new: || Box::<DurableEpochs>::default(),
 };
 
-fn applies(header: &TypedHeader, guarantee: Guarantee) -> bool {
+fn applies(header: &Header, guarantee: Guarantee) -> bool {
     crate::is_promised(header, guarantee) && header.hosts.len() > 1
 }
 
@@ -54,7 +53,7 @@ impl Checker for ReignPerEpoch {
         &[Topic::Leader]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, state: &State) {
+    fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.leadership_claim().and_then(|claim| claim.epoch.to_option()) else {
             return;
@@ -99,7 +98,7 @@ impl Checker for DurableEpochs {
         &[Topic::Follower, Topic::Leader, Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if let Some((host, Reconfiguration::Replace(_))) = event.completed_reconfiguration() {
             self.highest.remove(&host);
         }

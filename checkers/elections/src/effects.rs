@@ -25,10 +25,9 @@ use crate::state::{State, StrongEvidence};
 use crate::table;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::deploy::WriterRun;
+use splitbrain_core::deploy::{Observe, WriterRun};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Observe, TypedEvent};
-use splitbrain_core::{Anomaly, Body, Guarantee, Kind, Name, Nanos, Severity, SmallMap, Verdict};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Severity, SmallMap, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -226,7 +225,7 @@ impl Checker for Effects {
         &[Topic::Query, Topic::Follower, Topic::Leader, Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         for host in event.killed_or_exited_hosts() {
             self.readable.remove(host);
             *self.blind_periods.or_default(*host) += 1;

@@ -1,5 +1,4 @@
 //! Estimates of time bounds. The reader of an anomaly learns when the exceeded bound is no figure of the system.
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Guarantee, Header, Nanos, Verdict};
 
@@ -21,15 +20,15 @@ pub(crate) fn lease_bound(header: &Header) -> Option<Nanos> {
 /// Adds a sentence to each anomaly whose guarantee has an estimated bound.
 pub(crate) fn label(mut verdict: Verdict, header: &Header) -> Verdict {
     for anomaly in &mut verdict.anomalies {
-        let guarantee = OwnGuarantee::of(&verdict.checker, anomaly);
+        let guarantee = anomaly.guarantee;
         let promise = header.promises.iter().find(|p| guarantee == p.guarantee.into());
         let Some(bound) = promise.filter(|p| p.is_estimate).and_then(|p| p.time_bound) else {
             continue;
         };
-        let of_lease = lease_bound(header).filter(|_| anomaly.guarantee == Guarantee::Progress);
+        let of_lease = lease_bound(header).filter(|_| anomaly.guarantee.family() == Guarantee::Progress);
         let bound = format_exact(of_lease.filter(|_| anomaly.to - anomaly.from <= bound).unwrap_or(bound));
         let mut note = format!("The bound of {bound} is Splitbrain's estimate. The system documents none.");
-        if anomaly.guarantee == Guarantee::Progress {
+        if anomaly.guarantee.family() == Guarantee::Progress {
             note += &format!(" To make it a promise, use -o failover={bound}.");
         }
         anomaly.explanation.push(note);

@@ -19,7 +19,6 @@ use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Body, Event, Guarantee, Kind, Name, SmallMap, Verdict, name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,7 +165,7 @@ fn ran_after_fail(number: u64, job: &Job) -> Option<Fact> {
 }
 
 impl Checker for ExactlyOnce {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
             Body::Run { host, job, seq, .. } => {
                 self.request(host, job, seq, event, state.phases.contains_key(&RunPhase::Final));

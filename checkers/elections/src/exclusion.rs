@@ -29,7 +29,6 @@ use crate::overlap_activity::{self, RivalWrites};
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::promise::Holds;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Kind, Name, Nanos, Process, SmallMap, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -361,7 +360,7 @@ impl Checker for Exclusion {
         &[Topic::Leader, Topic::Write]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.rival_writes.apply_event(event, state);
         match event.body {
             Body::Write { host, token, .. } | Body::Run { host, token, .. } => self.write(event, host, token, state),

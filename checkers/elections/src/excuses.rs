@@ -156,7 +156,7 @@ pub(crate) fn of_rows<'a>(state: &'a State, fact: &Fact, wrong: u64, all: u64) -
     let (reigns, notice) = (state.beliefs.reigns(), notice_time(state));
     let mut excuse = Excuse::default();
     for time in reigns.iter().skip(1).map(|reign| reign.first_evidence.time) {
-        let fault = of_period(state, fact.guarantee.nearest(), Reach::Rows, &fact.hosts, time, time);
+        let fault = of_period(state, fact.guarantee.family(), Reach::Rows, &fact.hosts, time, time);
         fault.into_iter().for_each(|fault| excuse.add(fault));
     }
     let duration = fact.to - state.phases.get(&RunPhase::Faults).map_or(Nanos::ZERO, |at| at.time);

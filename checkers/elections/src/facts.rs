@@ -2,9 +2,8 @@
 use crate::table::Kind;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::verdict::OverlapActivity;
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::{Guarantee, Name, Nanos};
 use std::collections::BTreeSet;
 
 /// Most characters of the description of a fault.
@@ -14,7 +13,7 @@ const MAX_CHARACTERS: usize = 60;
 #[derive(Clone)]
 pub(crate) struct Fact {
     pub kind: Kind,
-    pub guarantee: OwnGuarantee,
+    pub guarantee: Guarantee,
     pub title: String,
     pub explanation: Vec<String>,
     pub evidence: Vec<u64>,
@@ -26,7 +25,7 @@ pub(crate) struct Fact {
 
 /// States a fact of the default kind of `guarantee`, which lasts from its first event to its last one.
 pub(crate) fn fact(
-    guarantee: impl Into<OwnGuarantee>,
+    guarantee: impl Into<Guarantee>,
     title: String,
     story: Vec<String>,
     evidence: &[Position],

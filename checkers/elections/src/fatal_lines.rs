@@ -11,8 +11,7 @@ use crate::state::State;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::fatal_lines::{has_fatal_level, signature};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Environment, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Body, Environment, Event, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -49,7 +48,7 @@ impl Checker for FatalLines {
         &[Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         self.expected_exits.apply_event(event);
         if let Body::Fatal { host, line } = &event.body
             && !self.expected_exits.contains(*host)

@@ -13,8 +13,7 @@ use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::Belief;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Epoch, Guarantee, Name, Role, Verdict, name};
+use splitbrain_core::{Epoch, Event, Guarantee, Name, Role, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::FinalAgreement.name(),
@@ -30,7 +29,7 @@ impl Checker for FinalAgreement {
         &[]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let unknown = |why: &str| state.no_evidence_verdict(CHECKER.name, Guarantee::FinalAgreement, why);

@@ -9,8 +9,7 @@ use crate::facts::fact;
 use crate::findings::Findings;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Guarantee, Verdict};
+use splitbrain_core::{Event, Guarantee, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::HighestLeads.name(),
@@ -22,7 +21,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
 struct HighestLeads;
 
 impl Checker for HighestLeads {
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let highest = state

@@ -11,9 +11,9 @@ use crate::facts::{Fact, fact};
 use crate::findings::count;
 use crate::state::State;
 use splitbrain_analysis::election_locks::NEAR;
-use splitbrain_core::added::LockChange;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Guarantee, Name, Nanos};
 
 /// Shortest gap that counts. Waiting replicas often ask the server only this often.
@@ -33,7 +33,7 @@ struct Gap {
 }
 
 fn applies(state: &State) -> bool {
-    let (deploy, shape) = (&state.header.plan.deploy, state.header.plan.shape);
+    let (deploy, shape) = (&state.header.plan.deploy, state.header.plan.shape());
     deploy
         .judged_signal()
         .is_some_and(|signal| signal.elected.is_some() || signal.is_sampled())

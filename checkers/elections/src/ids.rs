@@ -11,7 +11,6 @@ use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict};
 use std::collections::BTreeMap;
@@ -104,7 +103,7 @@ struct UniqueIds {
 }
 
 impl Checker for UniqueIds {
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         self.unknown += u64::from(event.kind == Kind::Info && matches!(event.body, Body::Next { .. }));
         let Some((new, ())) = self.requests.event(event, ()) else {
             return;
@@ -158,7 +157,7 @@ struct IncreasingIds {
 }
 
 impl Checker for IncreasingIds {
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let Some((new, before)) = self.requests.event(event, self.highest) else {
             return;
         };

@@ -9,14 +9,13 @@ use crate::state::{Check, State};
 use crate::table::Kind;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Holds, Nanos, Verdict};
+use splitbrain_core::{Guarantee, Holds, Nanos, Verdict};
 
-pub(crate) const NAME: &str = OwnGuarantee::Invariants.name();
+pub(crate) const NAME: &str = Guarantee::Invariants.name();
 
 /// Returns a fault from `since` to `until` that the plan accepts as an excuse.
 fn excuse(state: &State, since: Nanos, until: Nanos) -> Option<&LoggedFault> {
-    let Holds::Unless(kinds) = &state.header.plan.deploy.promises.get(&OwnGuarantee::Invariants)?.0 else {
+    let Holds::Unless(kinds) = &state.header.plan.deploy.promises.get(&Guarantee::Invariants)?.0 else {
         return None;
     };
     let faults = state.fault_log.faults().iter();
@@ -56,7 +55,7 @@ pub(crate) fn judge(state: &State) -> Verdict {
         let mut story = vec![format!("{host} checked it {when} (#{}), and found:", at.index)];
         story.extend(check.rows.iter().cloned());
         let title = format!("the invariant '{name}' is broken {when}: {:.100}", check.rows[0]);
-        let found = fact(OwnGuarantee::Invariants, title, story, &[*at], &[*host]).lasting(since, at.time);
+        let found = fact(Guarantee::Invariants, title, story, &[*at], &[*host]).lasting(since, at.time);
         findings.add(match excuse(state, since, at.time) {
             Some(fault) => found.excused_by(fault).of_kind(Kind::ExcusedInvariant),
             None => found,

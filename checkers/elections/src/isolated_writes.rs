@@ -16,8 +16,7 @@ use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, Kind, Name, Nanos, Process, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, Process, SmallMap, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -107,7 +106,7 @@ impl IsolatedWrites {
 }
 
 impl Checker for IsolatedWrites {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
         match (&event.body, event.kind, event.process) {
             (Body::Fault(step) | Body::Heal(step), Kind::Ok, _) => {

@@ -18,7 +18,7 @@ use splitbrain_core::{Anomaly, Guarantee, Nanos, Verdict};
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "jobs resume within the promised time whenever all faults are healed",
-    applies: |header| header.plan.shape.has_steady_jobs(),
+    applies: |header| header.plan.shape().has_steady_jobs(),
     new: || Box::new(AtEnd(|state| judge(state.jobs(), state))),
 };
 

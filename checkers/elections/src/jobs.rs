@@ -28,14 +28,14 @@ use std::collections::BTreeSet;
 pub(crate) const ONCE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExactlyOnce.name(),
     about: "no job runs twice",
-    applies: |header| header.plan.shape.has_jobs(),
+    applies: |header| header.plan.shape().has_jobs(),
     new: || Box::new(AtEnd(|state| once(state.jobs(), state))),
 };
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no job runs on two hosts at the same time",
-    applies: |header| header.plan.shape.has_job_ends(),
+    applies: |header| header.plan.shape().has_job_ends(),
     new: || Box::new(AtEnd(|state| alone(state.jobs(), state))),
 };
 
@@ -86,7 +86,7 @@ fn may_be_harmless(runs: &[JobRun], state: &State) -> bool {
                 && state.fault_log.faults().iter().any(|it| it.is_active_in(from, to)))
     };
     let promises = &state.header.plan.deploy.promises;
-    !promises.contains_key(&Guarantee::ExactlyOnce.into()) && runs.windows(2).all(is_retry)
+    !promises.contains_key(&Guarantee::ExactlyOnce) && runs.windows(2).all(is_retry)
 }
 
 fn repeated_runs<'a>(all: &'a Runs, state: &State) -> Vec<(&'a str, Anomaly)> {

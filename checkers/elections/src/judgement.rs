@@ -10,7 +10,6 @@ use crate::excuses::{self, Excuse, Part};
 use crate::facts::Fact;
 use crate::state::State;
 use crate::table::{Kind, Reach, TABLE, Weight};
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Action, Anomaly, FaultKind, Guarantee, Holds, Nanos, Severity, promise};
 
 type Doubt = fn(&Fact, &State) -> bool;
@@ -22,7 +21,7 @@ const DOUBTS: [(&str, Doubt); 7] = [
          pattern. This doubt ends if work or effects prove two leaders.",
         |fact, state| {
             let is_proven = |host: &&_| state.strong_evidence.active_rivals.contains(*host);
-            matches!(fact.guarantee, OwnGuarantee::Released(it) if state.step_downs.is_in_doubt(it))
+            state.step_downs.is_in_doubt(fact.guarantee)
                 && fact.kind != Kind::Contradiction
                 && fact.hosts.iter().filter(is_proven).count() < 2
         },
@@ -37,7 +36,7 @@ const DOUBTS: [(&str, Doubt); 7] = [
     ),
     (
         "Only writes show the leaders, and they stop during a fault. The leader may exist, and have no work.",
-        |fact, state| fact.guarantee == Guarantee::Progress.into() && state.shape.has_only_writers(),
+        |fact, state| fact.guarantee == Guarantee::Progress && state.shape.has_only_writers(),
     ),
     (
         "Jobs are missing after a clock was ahead, but more have run since then than the earlier rhythm asks for. They \
@@ -94,7 +93,7 @@ impl Fact {
     /// Judges a fact of which each part needs its own excuse.
     pub fn judge_parts<'a>(self, parts: impl IntoIterator<Item = Part<'a>>, state: &State) -> Anomaly {
         let reach = self.open_reach(state);
-        let excuse = reach.map(|reach| excuses::of_parts(state, self.guarantee.nearest(), reach, parts));
+        let excuse = reach.map(|reach| excuses::of_parts(state, self.guarantee.family(), reach, parts));
         self.conclude(excuse, state)
     }
 
@@ -109,7 +108,7 @@ impl Fact {
     pub fn judge_early(&self, state: &State) -> Option<Anomaly> {
         let is_certain = match self.rule(state).0 {
             Weight::Violation => true,
-            Weight::Promised => state.is_promised_throughout_run(self.guarantee.nearest()),
+            Weight::Promised => state.is_promised_throughout_run(self.guarantee.family()),
             Weight::Hazard => false,
         };
         is_certain.then(|| self.clone().into_anomaly(Severity::Violation))
@@ -119,7 +118,8 @@ impl Fact {
         debug_assert!(self.kind.can_break(self.guarantee), "{:?}", self.kind);
         let (_, weight, reach, _) = TABLE[self.kind as usize];
         match (self.guarantee, state.header.plan.deploy.promises.get(&self.guarantee)) {
-            (OwnGuarantee::Released(_), _) | (_, None) => (weight, reach),
+            (_, None) => (weight, reach),
+            (own, _) if own.family() == own => (weight, reach),
             _ if self.kind == Kind::ExcusedInvariant => (weight, reach),
             (_, Some(holds)) if holds.0 == Holds::Never => (Weight::Hazard, Reach::None),
             (_, Some(_)) => (Weight::Violation, Reach::None),
@@ -129,7 +129,7 @@ impl Fact {
     /// Returns `true` if the fact breaks a promise beyond doubt, unless a fault excuses it.
     fn is_binding(&self, state: &State) -> bool {
         let is_promised = self.rule(state).0 == Weight::Violation
-            || promise::severity(&state.header.promises, self.guarantee.nearest(), |_| false) == Severity::Violation;
+            || promise::severity(&state.header.promises, self.guarantee.family(), |_| false) == Severity::Violation;
         is_promised && !DOUBTS.iter().any(|(_, holds)| holds(self, state))
     }
 
@@ -146,7 +146,7 @@ impl Fact {
             }
             _ if self.rule(state).0 == Weight::Hazard || !self.is_binding(state) => Severity::Hazard,
             _ => {
-                let limit = excuse.and_then(|excuse| excuse.describe_limit(state, self.guarantee.nearest()));
+                let limit = excuse.and_then(|excuse| excuse.describe_limit(state, self.guarantee.family()));
                 self.explanation.extend(limit);
                 Severity::Violation
             }
@@ -157,7 +157,7 @@ impl Fact {
     fn into_anomaly(self, severity: Severity) -> Anomaly {
         Anomaly {
             severity,
-            guarantee: self.guarantee.nearest(),
+            guarantee: self.guarantee,
             title: self.title,
             explanation: self.explanation,
             evidence: self.evidence,
@@ -170,11 +170,10 @@ impl Fact {
 }
 
 /// Returns the rules as Markdown, for the manual.
-#[doc(hidden)]
 pub fn rules() -> String {
     let mut text = String::from("| fact | guarantee | severity | excuse |\n|---|---|---|---|\n");
     for (kind, weight, reach, fact) in TABLE {
-        let broken = OwnGuarantee::all().filter(|it| kind.can_break(*it));
+        let broken = Guarantee::ALL.into_iter().filter(|it| kind.can_break(*it));
         let broken = Vec::from_iter(broken.map(|it| format!("`{}`", it.name()))).join(", ");
         let severity = match weight {
             Weight::Violation => "violation",

@@ -14,7 +14,7 @@ use crate::lock_promises;
 use crate::state::State;
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::too_many_keys;
+use splitbrain_core::shape::too_many_keys;
 use splitbrain_core::verdict::Measurement;
 use splitbrain_core::{Anomaly, Body, Event, Guarantee, Severity, Validity, Verdict};
 use std::collections::BTreeSet;

@@ -11,8 +11,7 @@ use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Epoch, Guarantee, Name, Verdict};
+use splitbrain_core::{Epoch, Event, Guarantee, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -36,7 +35,7 @@ impl Checker for LeaderPerEpoch {
         &[Topic::Leader]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, state: &State) {
+    fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(claim) = belief.leadership_claim().filter(|claim| !claim.epoch.is_none()) else {
             return;

@@ -11,8 +11,7 @@ use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, Name, Nanos, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, SmallMap, Verdict};
 
 pub(crate) const DURATION: CheckerInfo = CheckerInfo {
     name: Guarantee::LeaseDuration.name(),
@@ -45,7 +44,7 @@ impl Checker for LeaseDuration {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let at = event.position();
         match event.body {
             Body::Started { host, .. } => drop(self.renewed.remove(&host)),
@@ -103,7 +102,7 @@ impl Checker for ElectionKey {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if let Body::KeyMissing { host, epoch } = event.body
             && let Some(reign) = state
                 .beliefs

@@ -18,7 +18,6 @@
 //!
 //! To add a checker, write a module with a [`CheckerInfo`] constant and add this constant to [`CHECKERS`].
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod acquittal;
 mod active_faults;
@@ -71,7 +70,6 @@ mod quiet_periods;
 mod rate;
 mod real_time;
 mod recovery;
-mod released;
 mod replicas;
 mod restart;
 mod revisions;
@@ -102,24 +100,24 @@ mod write_order;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use any_speed::proven_at_any_speed;
 pub use checker::{CheckerInfo, Judge};
-#[doc(hidden)]
 pub use coverage::IDLE_CLOCK_JUMPS;
-#[doc(hidden)]
 pub use job_gaps::JOB_OUTAGE;
-#[doc(hidden)]
 pub use judgement::rules;
-#[doc(hidden)]
 pub use lookout::lookout;
-pub use released::judge;
-use splitbrain_core::model::TypedHeader;
+
+/// Judges a complete history and returns one verdict for each checker that applies.
+pub fn judge<'a>(header: &Header, events: impl IntoIterator<Item = &'a Event>) -> Vec<Verdict> {
+    let mut judge = Judge::new(header.clone());
+    events.into_iter().for_each(|event| judge.process_event(event));
+    judge.finish()
+}
+
 use splitbrain_core::plan::Workload;
+use splitbrain_core::{Event, Verdict};
 use splitbrain_core::{Guarantee, Header, Holds, HostRole};
-#[doc(hidden)]
 pub use step_faults::STEPS;
-#[doc(hidden)]
 pub use takeovers::{WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 pub use unjudged::check_promises;
 
@@ -200,15 +198,15 @@ const JOB_CHECKERS: &[CheckerInfo] = &[
 ];
 
 /// Returns `true` if a replica counts as a leader only because it works.
-fn has_only_work(header: &TypedHeader) -> bool {
+fn has_only_work(header: &Header) -> bool {
     let signal = header.plan.deploy.judged_signal();
     signal.is_some_and(|signal| signal.elected.is_none() && !signal.is_sampled())
 }
 
 /// Returns the checkers that judge a history with this header.
-fn checkers_of(header: &TypedHeader) -> Vec<CheckerInfo> {
+fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
     use Guarantee::*;
-    let shape = header.plan.shape;
+    let shape = header.plan.shape();
     let fits_shape = |checker: &&CheckerInfo| match checker.name.parse() {
         Ok(OrderedEffects) if shape.has_job_rows() => false,
         Ok(Progress) if shape.has_steady_jobs() => true,
@@ -242,8 +240,8 @@ fn is_declared(header: &Header, guarantee: Guarantee) -> bool {
     header.promises.iter().any(|promise| promise.guarantee == guarantee)
 }
 
-fn writes_to_storage(header: &TypedHeader) -> bool {
+fn writes_to_storage(header: &Header) -> bool {
     let storage = header.hosts.iter().any(|host| host.role == HostRole::Storage);
     let has_writes = header.plan.rate > 0.0 && header.plan.workload != Workload::Register;
-    storage && has_writes && header.plan.shape.is_single()
+    storage && has_writes && header.plan.shape().is_single()
 }

@@ -17,7 +17,6 @@ use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Process, SmallMap, Verdict, name};
 use splitbrain_linear::models::register::{NIL, Register, RegisterOp, merge_unobserved_values};
@@ -303,7 +302,7 @@ impl Checker for Linearizable {
         &[Topic::Register]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         if matches!(event.body, Body::Get { .. }) && !self.checks_reads() {
             return;
         }

@@ -14,7 +14,6 @@ use crate::state::State;
 use crate::table;
 use splitbrain_core::event::Position;
 use splitbrain_core::failover::Percentiles;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Nanos, Process, Reign, SmallMap, Verdict};
 
@@ -83,7 +82,7 @@ impl Lock {
 }
 
 impl Checker for Lock {
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         match (event.process, &event.body) {
             (Process::Client(client), Body::Acquire { host, reign, .. }) => self.request(*host, *reign, client, event),
             (_, Body::Release { host }) if event.kind == Kind::Invoke => {

@@ -14,9 +14,8 @@ use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Storage;
-use splitbrain_core::{Body, Guarantee, Name, Token, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Token, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -43,7 +42,7 @@ impl Checker for LockOut {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let Body::Rejected { token, highest, by, .. } = event.body else {
             return;
         };

@@ -13,8 +13,8 @@ use crate::fault_sizes::{damages_files, is_of_network, notice_time};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::{LockChange, LockServer};
 use splitbrain_core::failover::servers;
+use splitbrain_core::witness::{LockChange, LockServer};
 use splitbrain_core::{Action, FaultKind, HostRole, Link, Name, Nanos};
 
 pub(crate) fn is_server(state: &State, name: Name) -> bool {

@@ -28,8 +28,8 @@ use splitbrain_analysis::activity::Rhythm;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::generator::Lookout;
-use splitbrain_core::model::{Subject, TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Guarantee, Name, Nanos};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of lines of a host that should not work, with which a proof of double work has some to spare.
@@ -46,9 +46,8 @@ const MIN_SILENCE: Nanos = Nanos::millis(700);
 const JOB_INTERVAL: Nanos = Nanos::millis(200);
 
 /// Returns the lookout for a run, or `None` if no rule applies to it.
-#[doc(hidden)]
-pub fn lookout(header: &TypedHeader) -> Option<Box<dyn Lookout>> {
-    let (signal, awaits_takeover) = (header.plan.deploy.judged_signal(), header.plan.awaits_takeover);
+pub fn lookout(header: &Header) -> Option<Box<dyn Lookout>> {
+    let (signal, awaits_takeover) = (header.plan.deploy.judged_signal(), header.plan.awaits_takeover());
     // In a survey, `init` chooses the times of the faults. Its hosts include servers, which send no request.
     if signal.map_or(!awaits_takeover, |signal| signal.survey) {
         return None;
@@ -117,7 +116,7 @@ impl OpenAnomalies {
             && self.worked_keys.iter().any(is_silent)
     }
 
-    fn note_work(&mut self, event: &TypedEvent) {
+    fn note_work(&mut self, event: &Event) {
         let (Some(host), time) = (event.worker(), event.time) else {
             return;
         };
@@ -255,7 +254,7 @@ impl OpenAnomalies {
 }
 
 impl Lookout for OpenAnomalies {
-    fn notify(&mut self, event: &TypedEvent) {
+    fn notify(&mut self, event: &Event) {
         self.state.apply_event(event);
         self.holders.apply_event(event);
         self.clean_takeover.apply_event(event, &self.state);
@@ -283,7 +282,7 @@ impl Lookout for OpenAnomalies {
     }
 
     fn prolongs_phase(&mut self, now: Nanos) -> bool {
-        if self.state.header.plan.subject == Subject::Candidates {
+        if self.state.header.plan.subject() == Subject::Candidates {
             return false;
         }
         let Some(began) = self.state.phases.get(&RunPhase::Recovery).map(|began| began.time) else {

@@ -174,7 +174,8 @@ fn other_value(body: &Body) -> (&'static str, Value) {
         Body::Aim { why, .. } => ("aim", text(why)),
         Body::Phase { phase } => ("phase", text(&format!("{phase:?}").to_lowercase())),
         Body::Aborted { why } => ("aborted", text(why)),
-        other => unreachable!("operation_value handles all operations: {other:?}"),
+        // No model reads what the witnesses, the taps and the observers of keys report.
+        _ => ("reported", Value::Nil),
     }
 }
 

@@ -10,8 +10,7 @@ use crate::facts::{Fact, fact};
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Epoch, Guarantee, Name, SmallMap, Verdict};
+use splitbrain_core::{Epoch, Event, Guarantee, Name, SmallMap, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::EpochsPerObserver.name(),
@@ -33,7 +32,7 @@ impl Checker for EpochsPerObserver {
         &[Topic::Follower, Topic::Leader]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, state: &State) {
+    fn process_event(&mut self, _: &Event, state: &State) {
         let Some(belief) = &state.belief_from_event else { return };
         let Some(epoch) = belief.status.epoch else { return };
         let (host, at) = (belief.host, belief.recorded_at);

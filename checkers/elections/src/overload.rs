@@ -4,21 +4,19 @@
 //! the failure timeout. Like a pause, it then explains what ends within the notice time.
 use crate::excuses::notice_time;
 use crate::state::State;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Severity, Verdict};
 
 pub(crate) fn doubt_after_stall(verdicts: &mut [Verdict], state: &State) {
     let stall = state.scheduling_delay;
     // Programs renew their leases after a third or a half of their time.
-    if stall * 2 <= state.header.failure_timeout() || !state.header.plan.shape.has_leaders() {
+    if stall * 2 <= state.header.failure_timeout() || !state.header.plan.shape().has_leaders() {
         return;
     }
     for verdict in verdicts {
         let is_explained = |anomaly: &Anomaly| {
-            let depends_on_time = match OwnGuarantee::of(&verdict.checker, anomaly) {
-                OwnGuarantee::Released(guarantee) => state.header.depends_on_time(guarantee),
-                OwnGuarantee::LockedWork => state.header.depends_on_time(Guarantee::ExclusiveWork),
-                _ => false,
+            let depends_on_time = match anomaly.guarantee {
+                Guarantee::LockedWork => state.header.depends_on_time(Guarantee::ExclusiveWork),
+                own => own.family() == own && state.header.depends_on_time(own),
             };
             depends_on_time && anomaly.to - anomaly.from <= stall + notice_time(state)
         };

@@ -30,9 +30,8 @@ use crate::table;
 use crate::work_gaps::Hangs;
 use splitbrain_core::event::Position;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Body, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, SmallMap, Verdict, name};
+use splitbrain_core::{Body, Event, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, SmallMap, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Progress.name(),
@@ -171,7 +170,7 @@ impl Checker for Progress {
         &[Topic::Follower, Topic::Leader, Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let at = event.position();
         self.hangs.update(state);
         self.is_outdated |= match (&event.body, event.kind) {

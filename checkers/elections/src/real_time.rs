@@ -18,9 +18,8 @@ use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::belief::{Belief, Claim};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Body, Guarantee, Kind, Name, Reign, SmallMap, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Reign, SmallMap, Verdict};
 use std::collections::VecDeque;
 
 pub(crate) const EPOCHS: CheckerInfo = CheckerInfo {
@@ -205,7 +204,7 @@ impl Checker for RealTime {
         &[Topic::Follower, Topic::Leader, Topic::Write]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if let Some(belief) = &state.belief_from_event {
             return self.believe(belief);
         }

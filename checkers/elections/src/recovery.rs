@@ -24,9 +24,8 @@ use crate::quiet_periods::QuietPeriods;
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::verdict::Measurement;
-use splitbrain_core::{Epoch, Guarantee, Name, Nanos, Role, SmallMap, Verdict, name};
+use splitbrain_core::{Epoch, Event, Guarantee, Name, Nanos, Role, SmallMap, Verdict, name};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -155,7 +154,7 @@ impl Checker for Recovery {
         &[Topic::Follower, Topic::Leader]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.quiet_periods.apply_event(event, state);
         let (Some(belief), Some(began)) = (&state.belief_from_event, state.phases.get(&RunPhase::Recovery)) else {
             return;

@@ -8,11 +8,10 @@ use crate::facts::fact;
 use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
-use splitbrain_core::added::{AddedEvent, MemberRevision};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::replicas::ReportedRevisions;
-use splitbrain_core::{Body, Guarantee, Name, Nanos, Verdict, name};
+use splitbrain_core::revisions::MemberRevision;
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Verdict, name};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -65,19 +64,19 @@ impl Checker for ReplicaAgreement {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         self.revisions.apply_event(event);
         if let (Body::Digest { .. }, Some(error)) = (&event.body, &event.error) {
             self.last_error = Some(error.clone());
         }
-        match (event.added(), &mut self.background_writes) {
-            (Some((server, AddedEvent::Revision(state))), _) => {
-                self.compare_positions(server, *state, event.position());
+        match (&event.body, &mut self.background_writes) {
+            (Body::Revision(server, state), _) => {
+                self.compare_positions(*server, *state, event.position());
             }
-            (Some((_, AddedEvent::BackgroundWrites { count })), Some((_, last, writes))) => {
+            (Body::BackgroundWrites { count, .. }, Some((_, last, writes))) => {
                 (*last, *writes) = (event.time, writes.saturating_add(*count));
             }
-            (Some((_, AddedEvent::BackgroundWrites { .. })), none) => *none = Some((event.time, event.time, 0)),
+            (Body::BackgroundWrites { .. }, none) => *none = Some((event.time, event.time, 0)),
             _ => {}
         }
         let Body::Replica {

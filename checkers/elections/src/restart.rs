@@ -17,8 +17,8 @@ use crate::state::State;
 use crate::table::Kind;
 use splitbrain_core::disk::ExpectedExits;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::{Subject, TypedEvent};
-use splitbrain_core::{Action, Anomaly, Body, FaultKind, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -43,7 +43,7 @@ impl Checker for Restart {
         &[Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.expected_exits.apply_event(event);
         match &event.body {
             Body::Heal(step) if step.kind == FaultKind::Clock && !matches!(step.action, Action::Clock { .. }) => {
@@ -131,7 +131,7 @@ fn describe(host: Name, crashes: &[(Position, String)], state: &State) -> Anomal
         .faults()
         .iter()
         .all(|fault| fault.id.is_none() || fault.from > first.time);
-    let is_program = state.header.plan.subject == Subject::ObservedProgram;
+    let is_program = state.header.plan.subject() == Subject::ObservedProgram;
     match is_program && is_calm && first_log.contains("exit status 0") {
         true => title = format!("{host} exited with 0: if the program is meant to end, set shape = \"once\""),
         false => title += &format!(": {:.160}", last_error(last_log)),

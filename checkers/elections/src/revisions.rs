@@ -9,10 +9,9 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::{Fact, fact};
 use crate::findings::{Findings, count};
 use crate::state::State;
-use splitbrain_core::added::{AddedEvent, KeyChange, WatchBatch};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Guarantee, Name, Verdict};
+use splitbrain_core::revisions::{KeyChange, WatchBatch};
+use splitbrain_core::{Body, Event, Guarantee, Header, Name, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const REVISIONS: CheckerInfo = CheckerInfo {
@@ -31,7 +30,7 @@ pub(crate) const WATCHES: CheckerInfo = CheckerInfo {
 
 const NO_TRAFFIC: &str = "it needs the workload register, or an option such as writers";
 
-fn is_etcd(header: &TypedHeader) -> bool {
+fn is_etcd(header: &Header) -> bool {
     header.plan.system == "etcd"
 }
 
@@ -57,14 +56,12 @@ struct Changes {
 }
 
 impl Changes {
-    fn apply_event(&mut self, event: &TypedEvent) {
-        let Some((host, AddedEvent::Changed { changes } | AddedEvent::Watched(WatchBatch { changes, .. }))) =
-            event.added()
-        else {
+    fn apply_event(&mut self, event: &Event) {
+        let (Body::Changed { host, changes } | Body::Watched(host, WatchBatch { changes, .. })) = &event.body else {
             return;
         };
         for change in changes {
-            let new = (*change, host, event.position());
+            let new = (*change, *host, event.position());
             let known = [
                 *self.by_key.entry((change.key, change.deleted)).or_insert(new),
                 *self.by_revision.entry(change.revision).or_insert(new),
@@ -100,15 +97,15 @@ impl Checker for Revisions {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let had_conflict = self.changes.conflict.is_some();
         self.changes.apply_event(event);
         if let Some(pair) = self.changes.conflict.filter(|_| !had_conflict) {
             self.findings.add(conflict(pair));
         }
-        if let Some((host, AddedEvent::Revision(state))) = event.added()
+        if let Body::Revision(host, state) = &event.body
             && let (new, at) = (state.revision, event.position())
-            && let Some((old, before)) = self.latest.insert(host, (new, at))
+            && let Some((old, before)) = self.latest.insert(*host, (new, at))
             && new < old
         {
             let story = [(old, before), (new, at)]
@@ -119,7 +116,7 @@ impl Checker for Revisions {
                 title,
                 story.into(),
                 &[before, at],
-                &[host],
+                &[*host],
             ));
         }
     }
@@ -150,12 +147,12 @@ impl Checker for Watches {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         self.changes.apply_event(event);
-        if let Some((host, AddedEvent::Watched(batch))) = event.added() {
+        if let Body::Watched(host, batch) = &event.body {
             let mut last = batch.after;
             for change in &batch.changes {
-                self.steps.push((host, event.position(), last, change.revision));
+                self.steps.push((*host, event.position(), last, change.revision));
                 last = change.revision;
             }
         }

@@ -15,13 +15,11 @@
 //! The summary quotes the most similar lines that the program has written. The checker never reports a violation.
 use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::state::State;
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::added::machines::{LINES_DROPPED_LINE, UNREACHABLE};
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::deploy::SignalKey;
+use splitbrain_core::deploy::{Observe, SignalKey};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{Observe, TypedEvent};
-use splitbrain_core::{Body, Name, Verdict};
+use splitbrain_core::machines::{LINES_DROPPED_LINE, UNREACHABLE};
+use splitbrain_core::{Body, Event, Name, Verdict};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -130,14 +128,14 @@ impl Checker for Signals {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let is_setup = state.phases.keys().eq([&RunPhase::Setup]);
         self.has_failed_to_start |= is_setup && matches!(event.body, Body::Exited { .. });
-        self.is_served |= matches!(event.added(), Some((_, AddedEvent::Load { error: None })));
-        if let Some((host, AddedEvent::Unread(traffic))) = event.added()
+        self.is_served |= matches!(&event.body, Body::Load { error: None, .. });
+        if let Body::Unread(host, traffic) = &event.body
             && traffic.why == LINES_DROPPED_LINE
         {
-            self.with_dropped_lines = Some(host);
+            self.with_dropped_lines = Some(*host);
         }
         let Body::Pattern {
             key, line, similarity, ..

@@ -13,11 +13,9 @@ use crate::findings::{Findings, count};
 use crate::idle_lock;
 use crate::state::State;
 use splitbrain_core::belief::ReignInterval;
-use splitbrain_core::event::Position;
-use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::TypedEvent;
+use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Epoch, Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Epoch, Event, Guarantee, Name, Nanos, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Stability.name(),
@@ -59,7 +57,7 @@ impl Changes {
 }
 
 impl Checker for Stability {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let mut elapsed = event.time - std::mem::replace(&mut self.last_time, event.time);
         let belief = state.belief_from_event.as_ref();
         let epoch = belief
@@ -75,7 +73,7 @@ impl Checker for Stability {
         // The history of a key can have no event for long, also around the end of the time for a failover.
         if let Some(end) = state.faults.last_change.map(|healed| healed.time + bound)
             && (event.time - elapsed..event.time).contains(&end)
-            && state.header.plan.shape.is_keyed()
+            && state.header.plan.shape().is_keyed()
         {
             self.after_healing.duration += elapsed - (event.time - end);
             elapsed = event.time - end;

@@ -6,8 +6,7 @@ use crate::checker::{Checker, CheckerInfo, Topic};
 use crate::facts::fact;
 use crate::findings::count;
 use crate::state::State;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Body, Guarantee, Verdict};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Standbys.name(),
@@ -27,7 +26,7 @@ impl Checker for Standbys {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
             Body::Standby { elected: true, .. } => self.elected += 1,
             Body::Standby { host, duration, .. } => {

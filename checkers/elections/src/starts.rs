@@ -11,16 +11,14 @@ use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, Name, Verdict, name};
+use splitbrain_core::{Body, Event, Guarantee, Name, Verdict, name};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "each replica gets through its start",
-    applies: |header| header.plan.shape.is_once(),
+    applies: |header| header.plan.shape().is_once(),
     new: || Box::<Starts>::default(),
 };
 
@@ -36,11 +34,11 @@ impl Checker for Starts {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let is_replica = |name: Name| (state.header.hosts.iter()).any(|it| it.name == name && it.accepts_operations);
-        match (&event.body, event.added()) {
-            (&Body::Started { host, .. }, _) if is_replica(host) => _ = self.open.insert(host, event.position()),
-            (_, Some((host, AddedEvent::StartCompleted { .. }))) => {
+        match &event.body {
+            &Body::Started { host, .. } if is_replica(host) => _ = self.open.insert(host, event.position()),
+            Body::StartCompleted { host, .. } => {
                 self.completed += u64::from(self.open.remove(&host).is_some());
             }
             _ => {}
@@ -93,7 +91,7 @@ impl Checker for Starts {
         let found =
             fact(Guarantee::Recovery, title, starts.collect(), &evidence, &hosts).lasting(healed.time, end.time);
         // A scorecard has a run without faults, which shows a wrong pattern.
-        let is_proven = self.completed > 0 || state.header.plan.awaits_takeover;
+        let is_proven = self.completed > 0 || state.header.plan.awaits_takeover();
         let mut findings = Findings::default();
         findings.add(found.of_kind(if is_proven { Kind::StuckStart } else { Kind::UnseenStart }));
         findings.verdict(CHECKER.name, state, format!("{names} did not get through the start"))

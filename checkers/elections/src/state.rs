@@ -8,18 +8,20 @@ use splitbrain_analysis::fault_log::FaultLog;
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::steps::CaughtSteps;
-use splitbrain_core::added::{AddedEvent, InvariantCheck, WriteOutcome};
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Belief, Beliefs};
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::{Position, RunPhase};
 use splitbrain_core::failover::{LeaderHits, Outages};
-use splitbrain_core::fault::FaultKind;
-use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
-use splitbrain_core::promise::{self, Holds};
-use splitbrain_core::{Body, Guarantee, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict};
-use splitbrain_core::{deploy, name};
+use splitbrain_core::promise::Holds;
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::turns::InvariantCheck;
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{
+    Body, Event, FaultKind, Guarantee, Header, HostRole, Name, Nanos, Promise, Severity, SmallMap, Verdict, deploy,
+    name, promise,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -42,7 +44,7 @@ pub(crate) struct StrongEvidence {
 
 pub(crate) struct State {
     /// The states of all keys share the header.
-    pub header: Rc<TypedHeader>,
+    pub header: Rc<Header>,
     pub shape: LeaderShape,
     pub beliefs: Beliefs,
     holders: Holders,
@@ -105,12 +107,12 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub fn new(header: TypedHeader) -> State {
-        let shape = header.plan.shape;
+    pub fn new(header: Header) -> State {
+        let shape = header.plan.shape();
         State::of_shape(Rc::new(header), shape)
     }
 
-    pub fn of_shape(shared: Rc<TypedHeader>, shape: LeaderShape) -> State {
+    pub fn of_shape(shared: Rc<Header>, shape: LeaderShape) -> State {
         let header = &*shared;
         let storage = header.hosts.iter().find(|host| host.role == HostRole::Storage);
         State {
@@ -179,7 +181,7 @@ impl State {
             .all(|hosts| hosts.contains(&a) == hosts.contains(&b))
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         self.last_position = Some(event.position());
         self.activity.apply_event(event, &self.fault_log);
         if self.has_clients {
@@ -213,7 +215,7 @@ impl State {
     }
 
     /// Applies an event that can change the phase, a fault or a process.
-    fn apply_change(&mut self, event: &TypedEvent) {
+    fn apply_change(&mut self, event: &Event) {
         let at = event.position();
         self.step_downs.apply_event(event, &self.beliefs, &self.faults);
         self.faults.apply_event(event, &self.beliefs, &self.header.hosts);
@@ -225,15 +227,15 @@ impl State {
         self.fault_effects.apply_event(event);
         self.caught_steps.apply_event(event, self.shape);
         Rc::make_mut(&mut self.grants).apply_event(event);
-        if event.added().is_some() {
+        if matches!(event.body, Body::Wrote(..) | Body::Requested { .. } | Body::Unread(..)) {
             Rc::make_mut(&mut self.writes).apply_event(event, &self.header.plan);
         }
-        match event.added() {
-            Some((host, AddedEvent::Invariant(check))) => self.invariants.push((at, host, check.clone())),
-            Some((host, AddedEvent::Step(step))) => {
-                self.first_requests.get_or_insert(host, || at.time);
+        match &event.body {
+            Body::Invariant(host, check) => self.invariants.push((at, *host, check.as_ref().clone())),
+            Body::Step(host, step) => {
+                self.first_requests.get_or_insert(*host, || at.time);
                 if step.outcome == WriteOutcome::Fail {
-                    self.last_refusals.insert(host, (at.time, step.step.clone()));
+                    self.last_refusals.insert(*host, (at.time, step.step.clone()));
                 }
             }
             _ => {}

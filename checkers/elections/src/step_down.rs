@@ -26,8 +26,7 @@ use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Action, Anomaly, Body, FaultKind, Guarantee, Name, Nanos, Verdict, name};
+use splitbrain_core::{Action, Anomaly, Body, Event, FaultKind, Guarantee, Name, Nanos, Verdict, name};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::StepDown.name(),
@@ -103,9 +102,9 @@ fn delays(fault: &LoggedFault, host: Name, state: &State) -> bool {
         (Action::Signal { .. }, _) if state.header.plan.deploy.signal_outlives_program() => false,
         (Action::Shape { .. }, _) => excuses::touches(state, fault, &[host]),
         // A connection that is lost at the leader itself is the same as a partition.
-        (action, Some(Impairment::Connection(connection))) => {
-            excuses::touches(state, fault, &[host])
-                && (connection.mode == ConnectionMode::Hold || !action.hosts().contains(&host))
+        (action, Some(impairment)) if impairment.kind().family() == FaultKind::Connection => {
+            let holds = matches!(impairment, Impairment::Connection(fault) if fault.mode == ConnectionMode::Hold);
+            excuses::touches(state, fault, &[host]) && (holds || !action.hosts().contains(&host))
         }
         (action, _) => action.hosts().contains(&host) && action.cut_links().is_none(),
     }
@@ -357,7 +356,7 @@ impl Checker for StepDown {
         &[Topic::Leader, Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.contact.apply_event(event);
         if matches!(event.body, Body::Stalled { .. }) {
             self.closed.append(&mut self.open);

@@ -1,10 +1,8 @@
 //! Tracks whether an observed program has shown how it steps down: with a log line, a status, or an exit.
 use crate::active_faults::ActiveFaults;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::SignalKey;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Guarantee, Name, Nanos};
+use splitbrain_core::{Body, Event, Guarantee, Header, Name, Nanos};
 use std::collections::BTreeSet;
 
 /// Longest time between a fault or a step-down, and an exit that it explains.
@@ -28,7 +26,7 @@ pub(crate) struct StepDownEvidence {
 }
 
 impl StepDownEvidence {
-    pub fn new(header: &TypedHeader) -> StepDownEvidence {
+    pub fn new(header: &Header) -> StepDownEvidence {
         let deploy = &header.plan.deploy;
         StepDownEvidence {
             is_missing: (deploy.judged_signal()).is_some_and(|signal| signal.elected.is_some() || signal.is_sampled()),
@@ -39,7 +37,7 @@ impl StepDownEvidence {
     }
 
     /// Call this method before `event` is applied to `beliefs` and `faults`.
-    pub fn apply_event(&mut self, event: &TypedEvent, beliefs: &Beliefs, faults: &ActiveFaults) {
+    pub fn apply_event(&mut self, event: &Event, beliefs: &Beliefs, faults: &ActiveFaults) {
         match event.body {
             Body::Pattern {
                 key: SignalKey::Deposed,
@@ -66,8 +64,8 @@ impl StepDownEvidence {
             Body::Elected { host, .. } => drop(self.outcasts.remove(&host)),
             Body::Fault(_) if !faults.has_injections() => self.outcasts.clear(),
             _ => {
-                if let Some((host, AddedEvent::Contradicted { line })) = event.added() {
-                    self.contradiction.get_or_insert((host, line.clone()));
+                if let Body::Contradicted { host, line } = &event.body {
+                    self.contradiction.get_or_insert((*host, line.clone()));
                 }
             }
         }

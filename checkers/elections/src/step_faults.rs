@@ -7,9 +7,8 @@ use crate::facts::Fact;
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::steps::StepCatch;
-use splitbrain_core::added::Disturbance;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Guarantee, Verdict};
+use splitbrain_core::steps::Disturbance;
+use splitbrain_core::{Event, Guarantee, Verdict};
 
 /// Name of the checker.
 pub const STEPS: &str = "steps";
@@ -28,7 +27,7 @@ struct StepFaults;
 pub(crate) fn follows_held_work(fact: &Fact, state: &State) -> bool {
     use Guarantee::*;
     let is_of_work = matches!(
-        fact.guarantee.nearest(),
+        fact.guarantee.family(),
         Exclusion | StepDown | ExclusiveWork | ExactlyOnce
     ) && fact.kind != Kind::BrokenTurn;
     let explains = |catch: &StepCatch| {
@@ -63,7 +62,7 @@ fn describe(catch: &StepCatch) -> Option<String> {
 }
 
 impl Checker for StepFaults {
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let mut catches = state.caught_steps.0.values();

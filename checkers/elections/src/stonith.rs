@@ -14,9 +14,8 @@ use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::agreement::Agreement;
 use splitbrain_core::event::{Position, StonithStep};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::FencingDevice;
-use splitbrain_core::{Body, Guarantee, Name, Nanos, SmallMap, Token, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, SmallMap, Token, Verdict};
 use std::collections::BTreeMap;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -148,7 +147,7 @@ impl Stonith {
 }
 
 impl Checker for Stonith {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         match event.body {
             Body::Stonith { host, step, .. } => self.apply_step(host, step, event.position(), state),
             Body::Stored { by, token, .. } => self.apply_write(by, token, event.position()),

@@ -21,7 +21,6 @@ use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{Body, Event, Guarantee, Kind, Name, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -250,7 +249,7 @@ impl Checker for StorageOrder {
         &[Topic::Write]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if state.unreliable_storage_reason().is_some() {
             return;
         }

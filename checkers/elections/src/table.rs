@@ -2,7 +2,6 @@
 //!
 //! The manual prints them. The comment of a row is its text there.
 use splitbrain_core::Guarantee;
-use splitbrain_core::model::OwnGuarantee;
 
 /// Defines [`Kind`] from rows of the form `Name: weight, reach, [guarantees];`.
 macro_rules! table {
@@ -17,10 +16,10 @@ macro_rules! table {
             &[$((Kind::$Kind, Weight::$weight, Reach::$reach, $text),)+];
 
         impl Kind {
-            pub fn can_break(self, guarantee: OwnGuarantee) -> bool {
-                use {Guarantee::*, OwnGuarantee::*};
+            pub fn can_break(self, guarantee: Guarantee) -> bool {
+                use Guarantee::*;
                 match self {
-                    $(Kind::$Kind => [$(OwnGuarantee::from($guarantee)),+].contains(&guarantee),)+
+                    $(Kind::$Kind => [$(Guarantee::from($guarantee)),+].contains(&guarantee),)+
                 }
             }
         }
@@ -191,7 +190,7 @@ impl Reach {
 
 impl Kind {
     /// Returns the default kind of a fact that breaks `guarantee`.
-    pub fn of(guarantee: OwnGuarantee) -> Kind {
+    pub fn of(guarantee: Guarantee) -> Kind {
         let mut kinds = TABLE.iter().map(|(kind, ..)| *kind);
         (kinds.find(|kind| kind.can_break(guarantee))).expect("each guarantee has a row")
     }
@@ -203,7 +202,7 @@ mod tests {
 
     #[test]
     fn each_guarantee_has_a_row() {
-        for guarantee in OwnGuarantee::all() {
+        for guarantee in Guarantee::ALL.into_iter() {
             assert!(Kind::of(guarantee).can_break(guarantee));
         }
     }

@@ -16,19 +16,18 @@ use crate::{table, witness};
 use splitbrain_analysis::election_locks::lock_servers;
 use splitbrain_analysis::keys::Holders;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::added::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::deploy::OBSERVED_PROCESS;
 use splitbrain_core::event::{FaultStep, Position};
 use splitbrain_core::failover::servers;
-use splitbrain_core::model::{Subject, TypedEvent};
+use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
+use splitbrain_core::plan::Subject;
 use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, HostRole, Kind, Link, Name, Nanos, Proof, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::Recovery.name(),
     about: "another replica takes over from a leader that a fault has removed",
-    applies: |header| header.plan.awaits_takeover,
+    applies: |header| header.plan.awaits_takeover(),
     new: || Box::<Takeovers>::default(),
 };
 
@@ -114,7 +113,7 @@ impl Removal {
             return false;
         }
         let is_lost = |host: Name| host == self.victim || state.faults.are_separated(self.victim, host);
-        let needs_servers = plan.subject == Subject::Candidates
+        let needs_servers = plan.subject() == Subject::Candidates
             || plan.deploy.server_system.is_some()
             || !state.grants.grants().is_empty();
         let servers = self.lock_servers.as_ref().unwrap_or(&self.voters);
@@ -145,7 +144,7 @@ impl Removal {
         };
         let is_pair = self.voters.len() == 2
             && self.voters.contains(&self.victim)
-            && state.header.plan.subject != Subject::Candidates;
+            && state.header.plan.subject() != Subject::Candidates;
         let has_majority = self.voters.iter().filter(is_reached).count() * 2 > self.voters.len()
             && state.has_majority_of_each_kind(|voter| is_reached(&voter));
         standby != self.victim
@@ -155,12 +154,14 @@ impl Removal {
             && (has_majority || (is_pair && self.is_stopped(state)))
     }
 
-    fn note_successor(&mut self, event: &TypedEvent, state: &State) {
+    fn note_successor(&mut self, event: &Event, state: &State) {
         self.fellows.retain(|host| state.beliefs.believes_it_leads(*host));
         let claim = state.belief_from_event.filter(|it| it.leadership_claim().is_some());
-        let (host, key) = match (event.added(), claim) {
-            (Some((host, AddedEvent::KeyElected { key, .. })), _) => (host, key.as_str()),
-            (Some((host, it)), _) if !state.shape.has_leaders() && state.shape.started_job(it).is_some() => (host, ""),
+        let (host, key) = match (&event.body, claim) {
+            (Body::KeyElected { host, key, .. }, _) => (*host, key.as_str()),
+            (body, _) if !state.shape.has_leaders() && state.shape.started_job(body).is_some() => {
+                (body.host().expect("a host reports each job"), "")
+            }
             (_, Some(claim)) if state.shape.is_cluster() => (claim.host, ""),
             _ => return,
         };
@@ -326,7 +327,7 @@ impl Takeovers {
 }
 
 impl Checker for Takeovers {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         let holders = self.holders.get_or_insert_with(|| Holders::new(&state.header.plan));
         holders.apply_event(event);
         if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind) {

@@ -12,8 +12,7 @@ use crate::facts::fact;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, HostRole, Name, Reign, Token, Verdict};
+use splitbrain_core::{Body, Event, Guarantee, HostRole, Name, Reign, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -85,7 +84,7 @@ impl Checker for TokenPerReign {
         &[Topic::Leader, Topic::Write]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if let Some(belief) = &state.belief_from_event {
             if let Some(claim) = belief.leadership_claim()
                 && let Some(token) = claim.token

@@ -1,16 +1,14 @@
 //! Finds the promises of a plan that no checker of the run can judge. Such a promise could never fail.
-use splitbrain_core::model::{OwnGuarantee, TypedHeader};
-use splitbrain_core::{Guarantee, Holds};
+use splitbrain_core::{Guarantee, Header, Holds};
 
 /// Returns an error if `[deploy.promises]` has a promise that no built-in checker can judge in a run with this header.
 ///
 /// # Errors
 /// The message names the promise, and what its checker needs.
-#[doc(hidden)]
-pub fn check_promises(header: &TypedHeader) -> Result<(), String> {
+pub fn check_promises(header: &Header) -> Result<(), String> {
     let promised = (header.plan.deploy.promises.iter()).filter(|(_, holds)| holds.0 != Holds::Never);
     for (&guarantee, holds) in promised {
-        let has_excuses = guarantee == guarantee.nearest().into() || guarantee == OwnGuarantee::Invariants;
+        let has_excuses = guarantee == guarantee.family() || guarantee == Guarantee::Invariants;
         if !has_excuses && holds.0 != Holds::Always {
             return Err(format!(
                 "no fault excuses a breach of {}: set this promise to always or never",
@@ -31,16 +29,12 @@ pub fn check_promises(header: &TypedHeader) -> Result<(), String> {
 }
 
 /// Returns `false` if the program cannot produce the events that the checker of `guarantee` reads.
-fn has_evidence(guarantee: OwnGuarantee, header: &TypedHeader) -> bool {
+fn has_evidence(guarantee: Guarantee, header: &Header) -> bool {
     use Guarantee::*;
     let deploy = &header.plan.deploy;
-    let guarantee = match guarantee {
-        OwnGuarantee::Released(released) => released,
-        OwnGuarantee::Outage => return deploy.client.iter().any(|client| client.max_outage.is_some()),
-        _ => return true,
-    };
     let signal = deploy.judged_signal();
     match guarantee {
+        Outage => deploy.client.iter().any(|client| client.max_outage.is_some()),
         DurableWrites | ReplicaAgreement if deploy.has_clients() => true,
         DurableWrites => deploy.workload.is_some(),
         TokenPerReign | TokensInRealTime | LeaseDuration | ElectionKey | AppliedAgreement | ReplicaAgreement => {
@@ -60,23 +54,16 @@ fn has_evidence(guarantee: OwnGuarantee, header: &TypedHeader) -> bool {
     }
 }
 
-fn requirement(guarantee: OwnGuarantee) -> &'static str {
+fn requirement(guarantee: Guarantee) -> &'static str {
     use Guarantee::*;
-    let guarantee = match guarantee {
-        OwnGuarantee::Released(released) => released,
-        OwnGuarantee::Outage => return "the key max-outage in [deploy.client]",
-        OwnGuarantee::Invariants => return "the table invariants in [deploy]",
-        OwnGuarantee::Period => return "the key period in [deploy]",
-        OwnGuarantee::WrittenValues => return "[deploy.client], or the commands set and get",
-        OwnGuarantee::LockedWork => return "a witness, one holder, and the key work or writes in the table observe",
-        OwnGuarantee::LockContinuity => {
-            return "a witness, one holder, and a status page or the keys elected and deposed";
-        }
-        OwnGuarantee::LockOwner | OwnGuarantee::LockExpiry | OwnGuarantee::BoundedExpiry => {
-            return "a witness, and a program with leaders";
-        }
-    };
     match guarantee {
+        Outage => "the key max-outage in [deploy.client]",
+        Invariants => "the table invariants in [deploy]",
+        Period => "the key period in [deploy]",
+        WrittenValues => "[deploy.client], or the commands set and get",
+        LockedWork => "a witness, one holder, and the key work or writes in the table observe",
+        LockContinuity => "a witness, one holder, and a status page or the keys elected and deposed",
+        LockOwner | LockExpiry | BoundedExpiry => "a witness, and a program with leaders",
         UniqueIds | RisingIds => "the candidate protocol and the workload sequence",
         ExactlyOnce => "the key job in the table observe, or the candidate protocol and the workload jobs",
         Linearizable | LinearizableWrites => "the workload register",

@@ -24,8 +24,7 @@ use crate::state::{State, StrongEvidence};
 use splitbrain_analysis::activity::{Line, Shift};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Severity, Verdict, name};
+use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos, Severity, Verdict, name};
 use std::collections::BTreeSet;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
@@ -240,7 +239,7 @@ impl Checker for Work {
         &[]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let (written, logged): (Vec<_>, Vec<_>) =

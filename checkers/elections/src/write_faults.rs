@@ -12,10 +12,9 @@ use crate::facts::{Fact, fact};
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::caught_writes::{Catch, CaughtWrites, SeenWrite};
-use splitbrain_core::added::{AddedEvent, WriteFault, WriteOutcome};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Guarantee, Name, Verdict};
+use splitbrain_core::writes::{WriteFault, WriteOutcome};
+use splitbrain_core::{Anomaly, Body, Event, Guarantee, Header, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const LATE_WRITE: CheckerInfo = CheckerInfo {
@@ -35,7 +34,7 @@ pub(crate) const LOST_ANSWER: CheckerInfo = CheckerInfo {
 /// Number of accepted writes after which a refusal is no longer usual for a host.
 const STEADY_WRITES: u64 = 5;
 
-fn is_planned(header: &TypedHeader, kind: WriteFault) -> bool {
+fn is_planned(header: &Header, kind: WriteFault) -> bool {
     header.plan.script.iter().any(|entry| entry.write_fault() == Some(kind))
 }
 
@@ -176,20 +175,20 @@ impl Checker for WriteFaults {
         &[Topic::Fault]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         self.log.apply_event(event, state.shape);
-        match event.added() {
-            Some((host, AddedEvent::Wrote(write))) if write.outcome == WriteOutcome::Fail => {
-                self.since_refusal.insert((host, write.pattern), 0);
+        match &event.body {
+            Body::Wrote(host, write) if write.outcome == WriteOutcome::Fail => {
+                self.since_refusal.insert((*host, write.pattern), 0);
             }
-            Some((host, AddedEvent::Wrote(write))) if write.is_accepted() => {
-                (self.since_refusal.entry((host, write.pattern))).and_modify(|n| *n = n.saturating_add(write.count()));
+            Body::Wrote(host, write) if write.is_accepted() => {
+                (self.since_refusal.entry((*host, write.pattern))).and_modify(|n| *n = n.saturating_add(write.count()));
             }
-            Some((host, AddedEvent::WriteHeld(held))) => {
-                let accepted = self.since_refusal.get(&(host, held.pattern));
+            Body::WriteHeld(host, held) => {
+                let accepted = self.since_refusal.get(&(*host, held.pattern));
                 (self.usually_refused).extend(accepted.filter(|n| **n < STEADY_WRITES).and(held.fault));
             }
-            Some((_, AddedEvent::Unread(traffic))) => self.has_lost_traffic |= traffic.lost,
+            Body::Unread(_, traffic) => self.has_lost_traffic |= traffic.lost,
             _ => {}
         }
     }

@@ -2,9 +2,10 @@
 use crate::figures::count;
 use splitbrain_analysis::fault_log::{FaultLog, LoggedFault};
 use splitbrain_analysis::unread::UnreadConnections;
-use splitbrain_core::added::{AddedEvent, Disturbance, UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
-use splitbrain_core::model::{Model, TypedEvent, TypedHeader, has_group};
-use splitbrain_core::{Body, FaultKind, Guarantee, Name, Nanos};
+use splitbrain_core::deploy::has_group;
+use splitbrain_core::steps::Disturbance;
+use splitbrain_core::writes::{UnreadTraffic, WriteChange, WriteEvent, WriteOutcome};
+use splitbrain_core::{Body, Event, FaultKind, Guarantee, Header, Name, Nanos, Plan};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,24 +86,24 @@ fn describe((host, traffic): &(Name, UnreadTraffic)) -> String {
 }
 
 impl WriteLog {
-    pub fn apply_event(&mut self, event: &TypedEvent, plan: &Model) {
+    pub fn apply_event(&mut self, event: &Event, plan: &Plan) {
         self.connections.apply_event(event);
-        match event.added() {
-            Some((host, AddedEvent::Wrote(write))) => self.add(host, write, event.time, plan),
-            Some((_, AddedEvent::Requested { kind })) => _ = self.kinds.insert(kind.clone()),
+        match &event.body {
+            Body::Wrote(host, write) => self.add(*host, write, event.time, plan),
+            Body::Requested { kind, .. } => _ = self.kinds.insert(kind.clone()),
             // A tap that only reads the steps misses no write.
-            Some((host, AddedEvent::Unread(traffic))) if !plan.deploy.write_patterns().is_empty() => {
+            Body::Unread(host, traffic) if !plan.deploy.write_patterns().is_empty() => {
                 let first = if traffic.lost {
                     &mut self.lost
                 } else {
                     &mut self.unreadable
                 };
-                first.get_or_insert_with(|| (host, traffic.clone()));
+                first.get_or_insert_with(|| (*host, traffic.as_ref().clone()));
             }
             _ => {}
         }
         if let Body::Started { host, incarnation: 2.. } = event.body
-            && plan.placement.has_attached_containers()
+            && plan.placement().has_attached_containers()
             && self.last.contains_key(&host)
         {
             let traffic = UnreadTraffic {
@@ -114,7 +115,7 @@ impl WriteLog {
         }
     }
 
-    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Model) {
+    fn add(&mut self, host: Name, write: &WriteEvent, time: Nanos, plan: &Plan) {
         self.last.insert(host, time);
         self.receivers.extend(write.to);
         let is_unjudged = write.outcome == WriteOutcome::Info;
@@ -143,9 +144,9 @@ impl WriteLog {
         matches.groups.extend(write.key.as_ref().map(|_| "key"));
         matches.groups.extend(write.job.as_ref().map(|_| "job"));
         matches.groups.extend(write.token.map(|_| "token"));
-        if plan.shape.has_only_writers()
+        if plan.shape().has_only_writers()
             && write.is_work()
-            && let Some(key) = plan.shape.key_of(write)
+            && let Some(key) = plan.shape().key_of(write)
             && let Some(last) = self.last_work.insert((host, key.to_string()), write.sent)
             && write.sent > last + plan.write_idle()
         {
@@ -182,9 +183,9 @@ impl WriteLog {
 
     /// Returns the reason why a job may have run twice. A fault explains that a write is repeated which adds nothing,
     /// or which its receiver is asked to ignore. Each correct program has these, so they are only caveats.
-    pub fn doubt_about_jobs(&self, plan: &Model, faults: &FaultLog) -> Option<String> {
+    pub fn doubt_about_jobs(&self, plan: &Plan, faults: &FaultLog) -> Option<String> {
         let has_fault_before = |time| faults.faults().iter().any(|fault| fault.from <= time);
-        let is_strict = plan.deploy.promises.contains_key(&Guarantee::ExactlyOnce.into());
+        let is_strict = plan.deploy.promises.contains_key(&Guarantee::ExactlyOnce);
         self.doubtful_jobs().find_map(|(job, all)| {
             let counts = |it: &&Attempt| {
                 let may_have_added = it.change == Some(WriteChange::Addition)
@@ -260,7 +261,7 @@ impl WriteLog {
     }
 
     /// Two replicas whose reigns end after each write would never be seen to work at once.
-    fn rare_writes(&self, header: &TypedHeader, faults: &FaultLog) -> Option<String> {
+    fn rare_writes(&self, header: &Header, faults: &FaultLog) -> Option<String> {
         let is_calm = |&&(host, from, to): &&(Name, Nanos, Nanos)| {
             let from = from - header.failure_timeout() - REACTION;
             let explains = |fault: &LoggedFault| {
@@ -280,7 +281,7 @@ impl WriteLog {
     }
 
     /// Returns the reason why a run without an anomaly proves nothing, with a remedy.
-    pub fn problem(&self, header: &TypedHeader, faults: &FaultLog) -> Option<String> {
+    pub fn problem(&self, header: &Header, faults: &FaultLog) -> Option<String> {
         let mut patterns = header.plan.deploy.write_patterns().iter().enumerate();
         let loss = |it: &(Name, UnreadTraffic)| {
             format!(

@@ -13,10 +13,9 @@ use crate::figures::figure;
 use crate::findings::{Findings, count};
 use crate::state::State;
 use crate::table::Kind;
-use splitbrain_core::added::WriteOutcome;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Guarantee, Name, Nanos, Token, Verdict};
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Body, Event, Guarantee, Name, Nanos, Token, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -145,7 +144,7 @@ impl Checker for WriteOrder {
         &[]
     }
 
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         let of_key = event.without_key();
         if let (key, Body::Elected { host, .. }) = of_key.as_ref().map_or(("", &event.body), |(key, it)| (*key, it)) {
             self.elections.entry(key.into()).or_default().push((*host, event.time));

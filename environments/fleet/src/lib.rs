@@ -6,7 +6,6 @@
 //! - [`docker`] provides containers of a docker engine.
 //! - [`kubernetes`] provides pods of a Kubernetes cluster.
 //! - [`ssh`] provides machines that are reachable over SSH, including Vagrant machines.
-#![deny(missing_docs)]
 
 pub mod docker;
 mod fleet;
@@ -20,6 +19,5 @@ pub mod ssh;
 mod user_containers;
 
 pub use fleet::{Fleet, HealReport, heal_host};
-#[doc(hidden)]
 pub use notes::note_once;
 pub use output::IsSignal;

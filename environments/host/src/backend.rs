@@ -127,18 +127,15 @@ pub trait HostBackend: Send + Sync {
     }
     /// Sends an order to the pacers of all hosts, and returns their answers. The first order must precede all
     /// processes.
-    #[doc(hidden)]
     fn pace(&self, _order: PaceOrder) -> Result<Vec<(Name, PaceReport)>, String> {
         Err("this environment cannot make time run faster".into())
     }
     /// Starts the tap of a host, which lasts for the run. `sink` gets times on the raw clock of the control process,
     /// and must not block.
-    #[doc(hidden)]
     fn start_tap(&self, _host: Name, _patterns: &[String], _sink: FindingSink) -> Result<(), String> {
         Err("this environment has no tap: use the key work or job instead".into())
     }
     /// Starts the stand-in of a host, after its tap and before its processes.
-    #[doc(hidden)]
     fn start_stand_in(&self, _host: Name, _settings: &stand_in::Settings) -> Result<(), String> {
         Err("this environment has none: use local, docker or compose".into())
     }

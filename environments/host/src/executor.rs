@@ -109,21 +109,18 @@ impl Executor {
 
     /// Sets all addresses of the other hosts, for the connection faults and rejections of `host`. The first address
     /// of a host is its main one.
-    #[doc(hidden)]
     pub fn set_peer_addresses(&mut self, host: Name, peers: &BTreeMap<Name, Vec<IpAddr>>) -> Result<(), String> {
         let owners = (peers.iter()).flat_map(|(name, all)| all.iter().skip(1).map(|ip| (*ip, *name)));
         self.impaired(host).0.set_further_addresses(owners.collect())
     }
 
     /// Starts the tap of `host`, which lasts until [`Executor::shut_down`].
-    #[doc(hidden)]
     pub fn start_tap(&mut self, host: Name, patterns: &[String], sink: FindingSink) -> Result<(), String> {
         let (impaired, table) = self.impaired(host);
         impaired.start_tap(table, patterns, sink).map_err(|e| e.to_string())
     }
 
     /// Starts the stand-in of `host`, which lasts as long as this process. A tap must start first.
-    #[doc(hidden)]
     pub fn start_stand_in(&mut self, host: Name, settings: stand_in::Settings) -> Result<(), String> {
         self.impaired(host)
             .0
@@ -232,7 +229,7 @@ impl Executor {
                     addresses,
                     seed: self.seed,
                     timeout,
-                    bypass: bypassed(impairment.kind()),
+                    bypass: bypassed(impairment.kind().family()),
                 };
                 self.on_impaired(hosts, |host, table| host.inject(table, &injection))
             }

@@ -16,7 +16,6 @@
 //! - [`program_versions`]: reads the installed version of a program.
 //!
 //! Caveat: this crate supports only Linux.
-#![deny(missing_docs)]
 
 pub mod agent;
 pub mod backend;

@@ -46,7 +46,6 @@ impl SchedulingDelayMeter {
     }
 
     /// Sets the time between two measurements, within the limits of the meter.
-    #[doc(hidden)]
     pub fn set_period(&self, period: Nanos) {
         self.0.period.store(period.0, Ordering::Relaxed);
     }
@@ -59,7 +58,6 @@ impl SchedulingDelayMeter {
 
 /// Returns `true` if so many processes have waited for a processor in the last minute that each one is several times
 /// slower than usual.
-#[doc(hidden)]
 pub fn is_crowded() -> bool {
     const PROCESSES_PER_PROCESSOR: usize = 4;
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
@@ -69,7 +67,6 @@ pub fn is_crowded() -> bool {
 }
 
 /// Returns how many threads run or wait for a processor at this moment, for each processor, without the caller.
-#[doc(hidden)]
 pub fn run_queue() -> f64 {
     parse_run_queue(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
 }

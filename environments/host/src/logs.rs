@@ -186,7 +186,6 @@ impl Log {
     }
 
     /// Like [`Log::start_timestamped_copy`], with the timestamps of `clock`.
-    #[doc(hidden)]
     pub fn start_copy_with_clock(&self, clock: LogClock) -> Result<()> {
         let mut log = self.flushed();
         let path = log.raw.path.with_extension(TIMED_EXTENSION);

@@ -41,25 +41,19 @@ pub const MAX_FRAME_BODY_BYTES: usize = 16 << 20;
 pub const MAX_DATA_BYTES: usize = 64 * 1024;
 
 /// Stream whose chunks are each a [`MachineNotice`] as JSON. It has no flow control.
-#[doc(hidden)]
 pub const NOTICE_STREAM: u32 = 0;
 /// Stream whose chunks are each an order for the pacer, or its answer, as JSON. It has no flow control.
-#[doc(hidden)]
 pub const PACE_STREAM: u32 = u32::MAX;
 /// Stream whose chunks are JSON: to the agent the id of a command with the patterns of a tap, and from the agent each
 /// finding of this tap. It has no flow control, because a tap limits its findings.
-#[doc(hidden)]
 pub const TAP_STREAM: u32 = u32::MAX - 1;
 /// Stream to the agent whose chunk is JSON: the id of a command, and the settings of the stand-in.
-#[doc(hidden)]
 pub const STAND_IN_STREAM: u32 = u32::MAX - 2;
 /// File beside the working directories with the addresses and the names of all hosts, as in `/etc/hosts`.
-#[doc(hidden)]
 pub const NAMES_FILE: &str = ".names";
 
 /// Message of the agent before its first answer to [`AgentCommand::Peers`]. An agent with units repeats it after each
 /// change.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MachineNotice {
     pub hostname: String,
@@ -67,7 +61,6 @@ pub struct MachineNotice {
 }
 
 /// Argument of an agent that attaches to systemd units, as JSON.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UnitSettings {
     pub units: Vec<String>,

@@ -42,7 +42,6 @@ pub trait Remote: Send + Sync {
 
     /// Removes the copies of the program that [`Remote::start_agent`] has left on the machine, and returns their folder
     /// if there were any. No run may use the machine.
-    #[doc(hidden)]
     fn remove_program(&self) -> Result<Option<String>> {
         Ok(None)
     }

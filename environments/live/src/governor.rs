@@ -15,9 +15,9 @@
 //! has computed a timeout and not yet begun its wait, would be misled. A step therefore waits until all threads sleep.
 use crate::clock::Clock;
 use crate::start::Start;
-use splitbrain_core::added::{Skip, SpeedReport};
+use splitbrain_core::calendar::Skip;
 use splitbrain_core::impairment::Impairment;
-use splitbrain_core::model::Pacing;
+use splitbrain_core::speed::{Pacing, SpeedReport};
 use splitbrain_core::{Action, Link, Name, Nanos, TrafficShape};
 use splitbrain_host::backend::HostBackend;
 use splitbrain_host::clock::pace::{PaceOrder, PaceReport, TimeLine, real_now};

@@ -35,9 +35,9 @@ use clock::Clock;
 use governor::{Dial, Governor, lock};
 use machine::{Machine, SharedWorldState, StdinWriters};
 use mailbox::{Item, Mailbox};
-use splitbrain_core::added::{Skip, SpeedReport, Tick};
-use splitbrain_core::model::Pacing;
+use splitbrain_core::calendar::{Skip, Tick};
 use splitbrain_core::secrets::Secrets;
+use splitbrain_core::speed::{Pacing, SpeedReport};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Action, ClusterLayout, Name, Nanos, Op, ProcessSpec, World, WorldEvent};
 use splitbrain_host::backend::HostBackend;
@@ -53,7 +53,6 @@ use std::thread::JoinHandle;
 
 pub use log_patterns::LogPattern;
 pub(crate) use streams::Lines;
-#[doc(hidden)]
 pub use taps::Taps;
 
 /// Initial limit on the total number of events that the hosts may report. Each request raises the limit by
@@ -154,7 +153,6 @@ impl LiveWorld {
     }
 
     /// Like [`LiveWorld::start_with_options`], for hosts whose time can run faster, and that can have taps.
-    #[doc(hidden)]
     pub fn start_at_speed(
         backend: Arc<dyn HostBackend>,
         processes: Vec<ProcessSpec>,
@@ -229,13 +227,11 @@ impl LiveWorld {
     }
 
     /// Measures the scheduling delay less often if the system has long timers. A governor has a meter of its own.
-    #[doc(hidden)]
     pub fn follow_heartbeat(&mut self, heartbeat: Option<Nanos>) {
         self.delay_meter.set_period(Nanos(heartbeat.unwrap_or_default().0 / 15));
     }
 
     /// Sets the ticks of a run whose pacing has a start.
-    #[doc(hidden)]
     pub fn set_ticks(&mut self, ticks: Vec<Tick>) {
         self.ticks = ticks;
     }

@@ -1,6 +1,6 @@
 //! Selects the requests that a survey records with their values.
-use splitbrain_core::Nanos;
-use splitbrain_core::added::{AddedEvent, SampledRequest};
+use splitbrain_core::writes::SampledRequest;
+use splitbrain_core::{Nanos, UnsolicitedEvent};
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
@@ -17,8 +17,8 @@ pub(crate) struct Samples(Mutex<HashMap<String, Nanos>>);
 
 impl Samples {
     /// Turns the write of a tap without patterns into a sample. Other events pass.
-    pub fn select(&self, event: AddedEvent) -> Option<AddedEvent> {
-        let AddedEvent::Wrote(write) = event else {
+    pub fn select(&self, event: UnsolicitedEvent) -> Option<UnsolicitedEvent> {
+        let UnsolicitedEvent::Wrote(write) = event else {
             return Some(event);
         };
         let line = write.job.filter(|_| write.ended > Nanos::ZERO)?;
@@ -37,13 +37,13 @@ impl Samples {
             return None;
         }
         *paid = write.ended.max(*paid) + GAP;
-        Some(AddedEvent::Sampled(SampledRequest {
+        Some(UnsolicitedEvent::Sampled(Box::new(SampledRequest {
             line: line.chars().take(SampledRequest::MAX_CHARACTERS).collect(),
             kind: write.kind,
             protocol: write.protocol,
             to: write.to,
             outcome: write.outcome,
             change: write.change,
-        }))
+        })))
     }
 }

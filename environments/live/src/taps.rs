@@ -3,9 +3,10 @@ use crate::clock::Clock;
 use crate::mailbox::{Item, Mailbox};
 use crate::samples::Samples;
 use anyhow::{Result, anyhow};
-use splitbrain_core::added::{AddedEvent, StepEvent, WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::secrets::Secrets;
-use splitbrain_core::{Name, Nanos, WorldEvent};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::writes::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
+use splitbrain_core::{Name, Nanos, UnsolicitedEvent, WorldEvent};
 use splitbrain_host::backend::HostBackend;
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::network::stand_in;
@@ -15,7 +16,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The taps of a run.
-#[doc(hidden)]
 #[derive(Default)]
 pub struct Taps {
     /// The hosts whose requests are read.
@@ -116,12 +116,13 @@ impl Translator {
         write
     }
 
-    fn wrote(&self, mut write: WriteEvent) -> Option<AddedEvent> {
+    fn wrote(&self, mut write: WriteEvent) -> Option<UnsolicitedEvent> {
         write
             .database
             .take_if(|_| self.is_attached && write.protocol == WriteProtocol::Postgres);
         // A write from before the history has no time in it. Only a job counts without one.
-        (write.ended > Nanos::ZERO || write.job.is_some()).then_some(AddedEvent::Wrote(self.masked(write)))
+        (write.ended > Nanos::ZERO || write.job.is_some())
+            .then_some(UnsolicitedEvent::Wrote(Box::new(self.masked(write))))
     }
 
     fn step(&self, to: SocketAddr, mut step: StepEvent) -> StepEvent {
@@ -150,7 +151,7 @@ impl Translator {
         }
     }
 
-    fn event(&self, mut finding: Finding) -> Option<AddedEvent> {
+    fn event(&self, mut finding: Finding) -> Option<UnsolicitedEvent> {
         if let Finding::Keyed(key, to, write) = &mut finding {
             self.compare_key(*key, to.is_none(), write);
         }
@@ -171,10 +172,10 @@ impl Translator {
                 if let Some(snapshot) = &mut begin.snapshot {
                     snapshot.server = self.names.get(&to.ip()).copied();
                 }
-                Some(AddedEvent::TurnBegan(begin))
+                Some(UnsolicitedEvent::TurnBegan(Box::new(begin)))
             }
-            Finding::Step(to, step) => Some(AddedEvent::Step(self.step(to, step))),
-            Finding::StepCaught(to, step) => Some(AddedEvent::StepCaught(self.step(to, step))),
+            Finding::Step(to, step) => Some(UnsolicitedEvent::Step(Box::new(self.step(to, step)))),
+            Finding::StepCaught(to, step) => Some(UnsolicitedEvent::StepCaught(Box::new(self.step(to, step)))),
             Finding::Wrote(to, mut write) => {
                 write.to = self.names.get(&to.ip()).copied();
                 self.wrote(write)
@@ -183,18 +184,18 @@ impl Translator {
                 write.to = to.and_then(|to| self.names.get(&to.ip()).copied());
                 self.wrote(write)
             }
-            Finding::Resolved(name) => Some(AddedEvent::Resolved {
+            Finding::Resolved(name) => Some(UnsolicitedEvent::Resolved {
                 name: self.secrets.mask(&name),
             }),
-            Finding::Held(write) => Some(AddedEvent::WriteHeld(self.masked(write))),
+            Finding::Held(write) => Some(UnsolicitedEvent::WriteHeld(Box::new(self.masked(write)))),
             Finding::Unread(to, mut traffic) => {
                 if let Some(to) = to {
                     let name = self.names.get(&to.ip());
                     traffic.peer = name.map_or(to.to_string(), |name| format!("{name}:{}", to.port()));
                 }
-                Some(AddedEvent::Unread(traffic))
+                Some(UnsolicitedEvent::Unread(Box::new(traffic)))
             }
-            Finding::Requested(kind) => Some(AddedEvent::Requested {
+            Finding::Requested(kind) => Some(UnsolicitedEvent::Requested {
                 kind: self.secrets.mask(&kind),
             }),
         }

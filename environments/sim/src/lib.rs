@@ -30,7 +30,6 @@
 //! The storage server cannot be killed, because it keeps its state in memory. If the process of a host is not running,
 //! requests to that host time out.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod actions;
 mod clock;

@@ -24,7 +24,7 @@ use help::{
 };
 pub use init::InitArgs;
 pub use matrix::MatrixArgs;
-use splitbrain_core::model::WrittenFaults;
+use splitbrain_core::plan::WrittenFaults;
 use splitbrain_core::{Environment, Nanos};
 use splitbrain_linear::formats::{Format, OrderBy, OutputFormat};
 use splitbrain_linear::models::{FailedCasMeaning, ModelKind};
@@ -47,7 +47,7 @@ const STYLES: Styles = Styles::styled()
 /// whether the system elected its leaders correctly. In each epoch (for example, in each Raft term), at most one host
 /// may lead.
 #[derive(Debug, Parser)]
-#[command(name = "splitbrain", version = crate::version::VERSION)]
+#[command(name = "splitbrain", version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("SPLITBRAIN_COMMIT"), ")"))]
 #[command(styles = STYLES, max_term_width = HELP_WIDTH)]
 #[command(after_help = format!("{FIRST_STEPS}\n\n{SHORT_HELP}"))]
 #[command(after_long_help = format!("{FIRST_STEPS}\n\n{RUN_HELP}"))]

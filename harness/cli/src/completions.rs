@@ -42,7 +42,7 @@ fn values(id: &str, systems: &[Manifest]) -> BTreeSet<&'static str> {
         "env" => splitbrain_core::Environment::ALL
             .map(|environment| environment.name())
             .into(),
-        "faults" | "fault" => FaultKind::ALL.map(FaultKind::name).into(),
+        "faults" | "fault" => FaultKind::families().map(FaultKind::name).collect(),
         "shapes" => Grudge::ALL.map(Grudge::name).into(),
         "targets" => Target::TEXT_FORMS
             .split(", ")

@@ -56,7 +56,7 @@ pub fn test_conformance(args: &ConformArgs) -> Result<ExitCode, Failure> {
     let storage =
         LoopbackStorage::start().map_err(|e| Failure::harness_error(format!("failed to start the storage: {e}")))?;
     let mut servers = match &args.plan {
-        Some(plan) => Some(Servers::start(plan_file::complete_model(&plan_file::read(plan)?)?)?),
+        Some(plan) => Some(Servers::start(plan_file::complete(plan_file::read(plan)?)?)?),
         None => args.servers.as_deref().map(Servers::start_service).transpose()?,
     };
     let started = servers

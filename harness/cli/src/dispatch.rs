@@ -29,6 +29,7 @@ fn share_heap_if_limited() {
 
 /// Executes the command line of this process. The process must have only one thread.
 pub fn main() -> ExitCode {
+    splitbrain_experiment::version::set_commit(env!("SPLITBRAIN_COMMIT"));
     share_heap_if_limited();
     // The sandbox and the agent call fork, which is safe only in a process with a single thread.
     if let Some(code) = host_commands::run_internal_process() {

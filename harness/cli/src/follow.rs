@@ -1,9 +1,8 @@
 //! Implements `splitbrain check --follow`, which checks a history while the run is still active.
 use crate::exit::Failure;
 use crate::output::print;
-use splitbrain_core::Verdict;
 use splitbrain_core::history::{History, Reader};
-use splitbrain_core::model::TypedHeader;
+use splitbrain_core::{Header, Verdict};
 use splitbrain_elections::Judge;
 use splitbrain_experiment::format_violation;
 use splitbrain_runner::run_store;
@@ -18,7 +17,7 @@ pub fn follow_run(path: &Path, memory: u64) -> Result<(History, Vec<Verdict>), F
         memory / 2,
     ))
     .map_err(invalid)?;
-    let mut judge = Judge::of(TypedHeader::of(&reader.header));
+    let mut judge = Judge::new(reader.header.clone());
     print(&format!(
         "checkers that report violations only at the end of the run: {checkers}\n",
         checkers = judge.end_of_history_checkers().join(", ")

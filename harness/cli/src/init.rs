@@ -11,7 +11,6 @@ use crate::status_line::StatusLine;
 use answers::{Answer, Answers};
 use splitbrain_core::deploy::SYSTEM_NAME;
 use splitbrain_core::escape::escape_lines;
-use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_experiment::asking::{Hints, Pick, Question};
 use splitbrain_experiment::plan_file::{read_without_kinds, shell_quote};
@@ -166,7 +165,7 @@ fn output_file(args: &InitArgs, stored: Option<&Answers>) -> Result<PathBuf, Fai
 /// Runs the survey. The user can answer while it goes on.
 fn discover(
     args: &InitArgs,
-    draft: &Model,
+    draft: &Plan,
     is_searching: Arc<AtomicBool>,
 ) -> Result<(Vec<Discovery>, Vec<Shown>), Failure> {
     let (news, received) = mpsc::channel();
@@ -200,7 +199,7 @@ fn discover(
         elected: args.elected.clone(),
         deposed: args.deposed.clone(),
     };
-    let discoveries = harness.discover_in(draft, hints, &|question| drop(news.send(News::Choices(question))));
+    let discoveries = harness.discover(draft, hints, &|question| drop(news.send(News::Choices(question))));
     let _ = news.send(News::End);
     // An open question must not outlast a signal.
     let shown = (!harness.cancellation().was_interrupted()).then(|| narrator.join().unwrap_or_default());
@@ -262,16 +261,13 @@ fn report(args: &InitArgs, question: &Question, answer: &Answer, more: &str) -> 
 }
 
 /// Returns a line about a further service.
-fn write_further_plan(args: &InitArgs, other: &Discovery, draft: &Model) -> Result<String, Failure> {
+fn write_further_plan(args: &InitArgs, other: &Discovery, draft: &Plan) -> Result<String, Failure> {
     let (service, file) = (escape_lines(&other.service), file_of(other, &args.output));
     let state = match &other.logs {
         Some(logs) => format!("showed no election. Its logs are in {}", logs.display()),
         None if file.exists() && !args.force => format!("has an election too, but {} exists", file.display()),
         None => {
-            write(
-                &file,
-                &other.plan_text_for(draft, file.parent().unwrap_or(Path::new(""))),
-            )?;
+            write(&file, &other.plan_text(draft, file.parent().unwrap_or(Path::new(""))))?;
             format!("has an election too. Its plan is {}", file.display())
         }
     };
@@ -355,7 +351,7 @@ fn write(file: &Path, text: &str) -> Result<(), Failure> {
 }
 
 /// Returns the plan that starts the program.
-fn draft(args: &InitArgs) -> Result<Model, Failure> {
+fn draft(args: &InitArgs) -> Result<Plan, Failure> {
     let mut plan = match &args.plan {
         Some(path) => read_without_kinds(path)?,
         None => Plan::new(SYSTEM_NAME, Environment::Local),
@@ -378,22 +374,20 @@ fn draft(args: &InitArgs) -> Result<Model, Failure> {
         probes: args.probes.as_deref(),
     };
     let mut plan = program.add_to(&plan)?;
-    plan.edit_deploy(|deploy| {
-        deploy.schedule = args.schedule.clone().or(deploy.schedule.take());
-        deploy.load = args.load.clone().or(deploy.load.take());
-        deploy.time_zone = args.time_zone.clone().or(deploy.time_zone.take());
-        if !args.outside.is_empty() {
-            deploy.outside = Some(args.outside.iter().filter(|name| *name != "none").cloned().collect());
+    plan.deploy.schedule = args.schedule.clone().or(plan.deploy.schedule.take());
+    plan.deploy.load = args.load.clone().or(plan.deploy.load.take());
+    plan.deploy.time_zone = args.time_zone.clone().or(plan.deploy.time_zone.take());
+    if !args.outside.is_empty() {
+        plan.deploy.outside = Some(args.outside.iter().filter(|name| *name != "none").cloned().collect());
+    }
+    for (key, flags) in [
+        (&mut plan.deploy.manifests, &args.manifests),
+        (&mut plan.deploy.shared, &args.shared),
+    ] {
+        if !flags.is_empty() {
+            key.clone_from(flags);
         }
-        for (key, flags) in [
-            (&mut deploy.manifests, &args.manifests),
-            (&mut deploy.shared, &args.shared),
-        ] {
-            if !flags.is_empty() {
-                key.clone_from(flags);
-            }
-        }
-    });
+    }
     Ok(plan)
 }
 

@@ -7,10 +7,9 @@ use crate::exit::Failure;
 use crate::output::{format_terminal_table, print, print_json};
 use crate::serve::{RunFilter, RunIndex, RunSummary};
 use serde_json::{Value, json};
-use splitbrain_core::Severity;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::OwnKind;
+use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_core::plan::Workload;
+use splitbrain_core::{FaultKind, Severity};
 use splitbrain_experiment::Scenarios;
 use splitbrain_experiment::named_plans::{NAMED_PLANS, NamedPlan};
 use splitbrain_linear::models::ModelKind;
@@ -79,7 +78,7 @@ fn index() -> String {
 pub fn entries(kind: ListTopic) -> Vec<(String, &'static str)> {
     let entries = match kind {
         ListTopic::Workloads => Workload::ALL.map(|w| (w.name(), w.describe())).to_vec(),
-        ListTopic::Faults => OwnKind::all().map(|k| (k.name(), k.describe())).collect(),
+        ListTopic::Faults => FaultKind::ALL.into_iter().map(|k| (k.name(), k.describe())).collect(),
         ListTopic::Checkers => splitbrain_elections::CHECKERS
             .iter()
             .map(|c| (c.name, c.about))

@@ -4,10 +4,9 @@
 use crate::args::scenarios::ScenarioArgs;
 use crate::args::{HealArgs, RunArgs};
 use crate::exit::Failure;
-use splitbrain_core::fault::FaultKind;
-use splitbrain_core::model::{Deploy, Written};
-use splitbrain_core::plan::{Faults, Storage};
-use splitbrain_core::{Environment, Plan};
+use splitbrain_core::deploy::Deploy;
+use splitbrain_core::plan::{Faults, Storage, Written};
+use splitbrain_core::{Environment, FaultKind, Plan};
 use splitbrain_experiment::plan_file::{WrittenPlan, read_without_kinds, read_written, shell_quote};
 use splitbrain_experiment::{Harness, Scenarios, backends};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
@@ -33,12 +32,11 @@ pub fn plan_for_run(args: &RunArgs, scenario: &ScenarioArgs, harness: &Harness) 
         ));
     }
     let written = written_plan(args)?;
-    let deploy = written.deploy();
     let plan = match &scenario.scenario {
         Some(name) => harness.scenario_plan(&written.plan, &Scenarios::read(folders)?, name)?,
         None => written.with_kinds().inspect(|plan| note_missing_faults(plan, args))?,
     };
-    let title = deploy.title_in(&plan);
+    let title = plan.title();
     Ok((plan, title))
 }
 

@@ -44,11 +44,11 @@ pub unsafe fn load_user_clients(folders: &[PathBuf]) -> Result<(), Failure> {
 
 /// Installs the programs that the plan expects in the cache, unless they are installed and up to date.
 pub fn install_missing(plan: &Plan) -> Result<(), Failure> {
-    let plan = plan_file::complete_model(plan)?;
+    let plan = plan_file::complete(plan.clone())?;
     if plan.environment == Environment::Sim {
         return Ok(());
     }
-    let requirements = Registry::new().system_of(&plan)?.requirements_for(&plan);
+    let requirements = Registry::new().system_of(&plan)?.requirements(&plan);
     let required = requirements.programs.iter().map(|(_, program)| &program.path);
     let paths = required.chain(plan.options.values()).chain(&plan.upgrade_to);
     install(paths.flat_map(|paths| paths.split(':')).map(Path::new)).map_err(|error| match error {

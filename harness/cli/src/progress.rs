@@ -2,9 +2,8 @@
 use crate::args::store::SingleRunArgs;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::escape::show_hidden_chars;
-use splitbrain_core::event::{Body, Event, Kind, RunPhase};
-use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{Action, Environment, FaultKind, Nanos};
+use splitbrain_core::event::{Kind, RunPhase};
+use splitbrain_core::{Action, Body, Environment, Event, FaultKind, Nanos, Plan};
 use splitbrain_runner::DerivedReigns;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Write};
@@ -56,7 +55,7 @@ pub struct RunProgress {
 
 impl RunProgress {
     /// Creates the progress output for a run of `plan`.
-    pub fn new(plan: &Model, style: ProgressStyle) -> RunProgress {
+    pub fn new(plan: &Plan, style: ProgressStyle) -> RunProgress {
         RunProgress {
             drawn: None,
             start: Instant::now(),
@@ -64,7 +63,7 @@ impl RunProgress {
             printed_at: Nanos::ZERO,
             phase: RunPhase::Setup,
             limit: plan.time_limit,
-            jobs: (!plan.shape.has_leaders()).then_some(0),
+            jobs: (!plan.shape().has_leaders()).then_some(0),
             beliefs: Beliefs::default(),
             derived_reigns: DerivedReigns::of(plan),
             open_faults: BTreeMap::new(),
@@ -135,7 +134,7 @@ impl RunProgress {
     fn update(&mut self, event: &Event) {
         match &mut self.derived_reigns {
             _ if self.jobs.is_some() => {}
-            Some(reigns) => reigns.read(&TypedEvent::of(event), &mut |event| _ = self.beliefs.apply_event(event)),
+            Some(reigns) => reigns.read(event, &mut |event| _ = self.beliefs.apply_event(event)),
             None => _ = self.beliefs.apply_event(event),
         }
         match &event.body {

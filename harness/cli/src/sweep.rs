@@ -6,7 +6,6 @@ use crate::output::{format_terminal_table, print, print_json};
 use crate::search::refuse_single_run_flags;
 use crate::status_line::StatusLine;
 use crate::{interrupts, plan_flags};
-use splitbrain_core::model::Deploy;
 use splitbrain_core::{Severity, Validity};
 use splitbrain_experiment::plan_file::shell_quote;
 use splitbrain_experiment::{
@@ -38,9 +37,8 @@ pub fn sweep(flags: &RunArgs, args: &SweepArgs) -> Result<ExitCode, Failure> {
         jobs: args.jobs,
         fail_on: flags.fail_on.to_fail_on(),
     };
-    let deploy = written.deploy();
     let harness =
-        Harness::of_the_binary(&flags.store).with_progress(move |step| show(&StatusLine::new(is_quiet), &deploy, step));
+        Harness::of_the_binary(&flags.store).with_progress(move |step| show(&StatusLine::new(is_quiet), step));
     interrupts::cancel_runs_on_interrupt(&harness)?;
     let outcome = harness.sweep(&written.plan, &options);
     StatusLine::new(is_quiet).clear();
@@ -54,11 +52,11 @@ pub fn sweep(flags: &RunArgs, args: &SweepArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(outcome.exit_code))
 }
 
-fn show(line: &StatusLine, deploy: &Deploy, progress: Progress<'_>) {
+fn show(line: &StatusLine, progress: Progress<'_>) {
     match progress {
         Progress::SweepStarted { plan, jobs } => line.print_permanent_line(&format!(
             "{} in {}, workload {}, seed {}, concurrent runs: {jobs}",
-            deploy.title_in(plan),
+            plan.title(),
             plan.environment,
             plan.workload.name(),
             plan.seed.unwrap_or(0)

@@ -391,6 +391,34 @@ pub enum Action {
 }
 
 impl Action {
+    fn injected_or_healed(&self) -> Option<&Impairment> {
+        match self {
+            Action::Impair { impairment, .. } | Action::Repair { impairment, .. } => Some(impairment),
+            _ => None,
+        }
+    }
+
+    /// Returns the fault of a write that the action injects or heals.
+    pub fn write_fault(&self) -> Option<crate::writes::WriteFault> {
+        match self.injected_or_healed()? {
+            Impairment::Write(fault) => Some(*fault),
+            _ => None,
+        }
+    }
+
+    /// Returns the fault of a step that the action injects or heals.
+    pub fn step_fault(&self) -> Option<&crate::steps::StepFault> {
+        match self.injected_or_healed()? {
+            Impairment::Step(fault) => Some(fault),
+            _ => None,
+        }
+    }
+
+    /// Returns `true` if the action injects or heals the fault `revoke`.
+    pub fn is_revocation(&self) -> bool {
+        self.injected_or_healed() == Some(&Impairment::Revoke)
+    }
+
     /// Returns the impairment that this action injects.
     pub fn impairment(&self) -> Option<&Impairment> {
         match self {
@@ -452,7 +480,6 @@ impl Proof {
     /// Text that is recorded if a fault found no running process on the host.
     pub const PROCESS_ALREADY_DEAD: &str = "already dead";
     /// Text that is recorded if a termination has ended the tested processes of a host.
-    #[doc(hidden)]
     pub const EXITED_AFTER_SIGTERM: &str = "the processes have exited after SIGTERM";
     /// Text that is recorded if a host was asked to resign but did not confirm.
     pub const RESIGNATION_UNCONFIRMED: &str = "the host has not confirmed the resignation";
@@ -466,10 +493,8 @@ impl Proof {
     /// Text that is recorded if the rules of a connection fault or a DNS fault have not matched any packet.
     pub const RULES_WITHOUT_EFFECT: &str = "the rules are in place, but have matched no packet";
     /// Text that is recorded while the fault of a write has caught none.
-    #[doc(hidden)]
     pub const NO_WRITE: &str = "the rules are in place, but have caught no write";
     /// The same for the fault of a step.
-    #[doc(hidden)]
     pub const NO_STEP: &str = "the rules are in place, but have caught no request of the step";
     /// Text that is recorded if a corruption found no file, or if the old copy equals the file.
     pub const NO_FILE_DAMAGED: &str = "the host was killed, but no matching file could be damaged";

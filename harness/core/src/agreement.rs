@@ -54,7 +54,6 @@ impl LatestStatuses {
     }
 
     /// Like [`LatestStatuses::agreement`], if up to `holders` hosts may lead. The result names the first of them.
-    #[doc(hidden)]
     pub fn agreement_of_holders(&self, hosts: impl IntoIterator<Item = Name>, holders: usize) -> Agreement {
         let missing: Vec<Name> = hosts.into_iter().filter(|host| self.0.get(host).is_none()).collect();
         let leaders: Vec<(&Belief, Claim)> = self

@@ -11,9 +11,8 @@
 //! Failover times are estimates, so no verdict depends on them.
 use crate::action::ProcessSignal;
 use crate::belief::ReignInterval;
-use crate::deploy::OBSERVED_PROCESS;
+use crate::deploy::{Deploy, OBSERVED_PROCESS};
 use crate::event::{Body, Event, Kind, Position};
-use crate::model::Deploy;
 use crate::{Action, Epoch, Name, Nanos};
 use std::collections::BTreeMap;
 
@@ -28,7 +27,6 @@ pub struct Pauses {
 
 impl Pauses {
     /// Returns an empty list for a run of `deploy`.
-    #[doc(hidden)]
     pub fn of(deploy: &Deploy) -> Pauses {
         Pauses {
             of: BTreeMap::new(),

@@ -10,7 +10,6 @@ pub const COPY_OUTPUT: &str = "cat >&2";
 /// Variable of the processes that run beside a container, and share its network.
 pub const SIDECAR_VARIABLE: &str = "SPLITBRAIN_SIDECAR";
 /// Variable of these processes with the password that the settings of the container give to Redis.
-#[doc(hidden)]
 pub const REDIS_PASSWORD_VARIABLE: &str = "SPLITBRAIN_REDIS_PASSWORD";
 
 /// Arguments of the splitbrain binary in a sidecar.
@@ -27,25 +26,82 @@ pub mod words {
     pub const SKEW: &str = "skew";
 }
 
-/// Settings for the environment `compose`. [`Compose::options`] returns the other keys of the table.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[serde(remote = "Self")]
+/// Settings for the environment `compose`. Paths other than `file` are relative to the compose file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    default,
+    expecting = "the table [compose]"
+)]
 pub struct Compose {
-    /// The key `file`.
+    /// Compose file, relative to the plan file; the other paths are relative to this file. Default: required without
+    /// `attach` or `COMPOSE_FILE`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: String,
-    /// The key `attach`.
+    /// Running containers to use instead of the file: a compose project, `label=KEY=VALUE` or `name=A,B` (`--attach`).
     #[serde(skip_serializing_if = "is_default")]
     pub attach: Option<String>,
-    /// The key `candidates`.
+    /// Services that take part in the election, separated by commas. Default: the services with several replicas.
     #[serde(skip_serializing_if = "is_default")]
     pub candidates: Option<String>,
-    /// The key `env`.
+    /// Variables for the interpolation of the compose file. Default: `{}`.
     #[serde(skip_serializing_if = "is_default")]
     pub env: BTreeMap<String, String>,
-    /// The key `containers`.
+    /// List of the hosts, each with `host`, `service`, `role`, and possibly `container` and `hostname`; a run stores it
+    /// with its plan. Default: from the compose file.
     #[serde(skip_serializing_if = "is_default")]
     pub containers: Vec<ComposeContainer>,
+    /// Files that are merged over `file`. Default: [those that Compose adds](../guides/compose.md#select-the-project).
+    #[serde(skip_serializing_if = "is_default")]
+    pub files: Option<Vec<String>>,
+    /// Profiles to activate.
+    #[serde(skip_serializing_if = "is_default")]
+    pub profiles: Vec<String>,
+    /// Files with variables for the interpolation.
+    #[serde(skip_serializing_if = "is_default")]
+    pub env_files: Vec<String>,
+    /// Number of replicas by service; 0 leaves a service out. Default: `{}`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub scale: BTreeMap<String, u64>,
+    /// Services that [run once](../guides/compose.md#the-start), and are no hosts. Default: the services that end with
+    /// 0 during the start.
+    #[serde(skip_serializing_if = "is_default")]
+    pub jobs: Option<Vec<String>>,
+    /// Largest size of the copies of the mounts, in MB. Default: `1024`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub copy_limit: Option<u64>,
+    /// Table of the `paths`, `volumes`, `networks` and `services` that
+    /// [keep their originals](../guides/compose.md#your-data). Default: nothing.
+    #[serde(skip_serializing_if = "is_default")]
+    pub share: Shared,
+    /// Hosts that have a restart policy; a run stores them with its plan. Default: from the compose file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restarting: Vec<Name>,
+    /// Name that a run has taken from the project, because the plan had no `name`. Default: from the compose file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub project: Option<String>,
+}
+
+/// Table `[compose.share]`: what a run uses as it is, although it may change it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Shared {
+    /// Files and folders that are mounted without a copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
+    /// Volumes, by their key in the compose file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes: Vec<String>,
+    /// External networks, by their key in the compose file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
+    /// Services that may use the docker socket, or the namespaces and devices of the machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<String>,
 }
 
 impl Compose {

@@ -25,55 +25,167 @@
 //! ```
 //!
 //! A program with the table `observe` runs unchanged, and does not implement the candidate protocol ([`Observe`]).
+mod answer;
+mod client;
+mod holds_text;
+mod keys;
 mod observe;
+mod selector;
+mod servers;
 mod survey;
 
-pub use observe::{Effects, Observe, Scalar, Selector, SignalKey, WorkloadCommands, WriterRun};
+pub use answer::{Answer, is_outside_name};
+pub use client::Client;
+pub use holds_text::HoldsText;
+pub use keys::{Column, KeyList, KeySelector};
+pub use observe::{Effects, Observe, SignalKey, WorkloadCommands, WriterRun, has_group};
+pub use selector::{Scalar, Selector};
+pub use servers::ServerKind;
 pub use survey::Sighting;
 
-use crate::fault::FaultKind;
-use crate::promise::{Guarantee, Holds};
-use crate::time::Nanos;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use crate::calendar::TimeChange;
+use crate::machines::Machine;
+use crate::trigger::Trigger;
+use crate::turns::{Invariant, WorkShape};
+use crate::witness::Witness;
+use crate::{Guarantee, Name, Nanos, is_default};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
+use std::num::NonZeroU32;
 
 /// Name of the system that runs a user's own service.
 pub const SYSTEM_NAME: &str = "candidate";
 /// Name of the process of an observed program.
-#[doc(hidden)]
 pub const OBSERVED_PROCESS: &str = "program";
 
-/// A user's own service, as described in the section `[deploy]` of a plan. [`Deploy::added`] returns its other keys.
-/// `splitbrain man deploy` explains all of them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(remote = "Self", rename_all = "kebab-case")]
+/// A user's own service, as described in the section `[deploy]` of a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Deploy {
-    /// The key `servers`.
+    /// [Built-in servers](servers.md) as `NAME[@VERSION][:COUNT]`, separated by commas, for example `"etcd@3.6.16:5"`
+    /// or `"redis,postgres"` (`--servers`).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "servers")]
     pub server_system: Option<String>,
-    /// The key `tokens`.
+    /// Whether leaders send fencing tokens with their writes.
     #[serde(rename = "tokens")]
     pub uses_fencing_tokens: bool,
-    /// The key `failure-timeout`.
+    /// Lease or session time of the program, from 10 ms to 1 h (`--failure-timeout`); see [time bounds](#time-bounds).
     #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub failure_timeout: Option<Nanos>,
-    /// The key `candidate`.
+    /// Table of the program on the candidate hosts `c1`, `c2`, ...; the top-level key `candidates` sets their number
+    /// (default: 3). Default: required, unless the servers are observed.
     pub candidate: DeployedProgram,
-    /// The key `server`.
+    /// Table of your own program on the server hosts `s1`, `s2`, ...; the top-level key `nodes` sets their number
+    /// (default: 3); cannot be combined with `servers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<DeployedProgram>,
-    /// The key `effects`.
+    /// With the servers `kubernetes`: files or folders with [objects to apply](servers.md#kubernetes) before the
+    /// candidates start, relative to the plan file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub manifests: Vec<String>,
+    /// `local` and `docker`: absolute paths at which all hosts see [the same folder](servers.md#a-shared-folder), which
+    /// is new in each run.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shared: Vec<String>,
+    /// [Table](#deployeffects) of a command that lists who wrote to the program's own resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effects: Option<Effects>,
-    /// The key `workload`.
+    /// [Table](#deployworkload) of commands that write to the system and read from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub workload: Option<WorkloadCommands>,
-    /// The key `promises`.
+    /// Table of the guarantees that your program promises. Default: [for each guarantee](#deploypromises).
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(extend("propertyNames" = {"$ref": "#/$defs/Guarantee"})))]
     pub promises: BTreeMap<Guarantee, HoldsText>,
+    /// What reports call the system, unless the plan has a `name`. Default: the name of the plan file, or of its folder
+    /// if the file has a general name such as `plan.toml`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub title: Option<String>,
+    /// Number of replicas that [may lead at once](keys.md#holders), for each key. Default: `1`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub holders: Option<NonZeroU32>,
+    /// [Keys](keys.md#keys) that must have a leader: a list, or a number N for 0 to N - 1. Default: those that had one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keys: Option<KeyList>,
+    /// Table of the [log lines that show events](triggers.md#events-of-your-own-program): a regular expression for each
+    /// of `vote`, `renewed`, `server-elected` and `session-moved`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub triggers: BTreeMap<Trigger, String>,
+    /// Lists of option tables, from each of which a [search](search.md#real-hosts) draws one for each run, as in
+    /// `[[{ ttl = "2s" }, {}]]`; an empty table keeps the defaults.
+    #[serde(skip_serializing_if = "is_default")]
+    pub variations: Vec<Vec<BTreeMap<String, String>>>,
+    /// [Table](clients.md) with the URL of a database, which Splitbrain writes to and reads from.
+    #[serde(skip_serializing_if = "is_default")]
+    pub client: Option<Client>,
+    /// With `units`: whether systemd may [restart a killed unit](../guides/machines.md#faults) as its `Restart=` says.
+    /// Default: `false`; the unit stays down for the time of the fault.
+    #[serde(skip_serializing_if = "is_default")]
+    pub systemd_restarts: bool,
+    /// Value of `{port}` for each host, as in `{ db1 = 5432, db2 = 5433 }`; it applies to `url` and `command` of the
+    /// signal, and to the URL of the clients.
+    #[serde(skip_serializing_if = "is_default")]
+    pub host_ports: BTreeMap<Name, u16>,
+    /// Shell command on the control host that [repairs an attached cluster](search.md#attached-clusters) that has not
+    /// recovered between two runs, for example by restoring a snapshot.
+    #[serde(skip_serializing_if = "is_default")]
+    pub restore: Option<String>,
+    /// List of the machines with `units`, each with `host`, `role`, `name`, `hostname`, `address`, `units` and
+    /// `virtual-address`; a run stores it with its plan, and a new run ignores it. Default: from the machines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub targets: Vec<Machine>,
+    /// [Table](witness.md) that says how the run asks the lock server who holds which lock. Default: the run asks each
+    /// server that it recognises.
+    #[serde(skip_serializing_if = "is_default")]
+    pub witness: Option<Witness>,
+    /// Names of the [outside services](outside.md) that a stand-in plays; `["*"]` stands for all, and leaves the copy
+    /// of a compose project no route out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outside: Option<Vec<String>>,
+    /// [Table](outside.md#answers) of what the stand-in answers for each path. Default: status 200 with the body `{}`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub answers: BTreeMap<String, Answer>,
+    /// Cron expression that says when the job is due, such as `"30 2 * * *"`; the run [moves its
+    /// clocks](calendar.md) to these times.
+    #[serde(skip_serializing_if = "is_default")]
+    pub schedule: Option<String>,
+    /// Time zone of `schedule`, such as `"Europe/Berlin"`. Default: `"UTC"`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_zone: Option<String>,
+    /// With `schedule`: time from the start of the faults, or of each episode, to its tick. Default: [from the
+    /// faults](calendar.md#where-the-tick-lies).
+    #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub tick_at: Option<Nanos>,
+    /// With `schedule`: the run takes place when the local time [changes](calendar.md#summer-time), at
+    /// `"summer-time-begins"` or `"summer-time-ends"`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub time_change: Option<TimeChange>,
+    /// Time from SIGTERM to SIGKILL in [scenarios](scenarios.md#deployments). Default: that of the compose service, the
+    /// pod or the unit; otherwise `"30s"`.
+    #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub grace: Option<Nanos>,
+    /// For a lock without a leader: [`"turns"`](turns.md#turns) or [`"once"`](turns.md#work-at-the-start). Default:
+    /// the signal decides.
+    #[serde(skip_serializing_if = "is_default")]
+    pub shape: Option<WorkShape>,
+    /// With turns: time from one turn to the next; a turn after less than half of it is [too
+    /// early](turns.md#a-period).
+    #[serde(with = "crate::time::optional_text", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
+    pub period: Option<Nanos>,
+    /// Shell command that the run [repeats against each replica](turns.md#load); `{name}` and `{ip}` stand for the
+    /// replica.
+    #[serde(skip_serializing_if = "is_default")]
+    pub load: Option<String>,
+    /// Table of what [must hold in the data](turns.md#invariants): for each name, a query that must return no row, or
+    /// a table with a command.
+    #[serde(skip_serializing_if = "is_default")]
+    pub invariants: BTreeMap<String, Invariant>,
 }
 
 impl Default for Deploy {
@@ -84,35 +196,38 @@ impl Default for Deploy {
             failure_timeout: None,
             candidate: DeployedProgram::default(),
             server: None,
+            manifests: Vec::new(),
+            shared: Vec::new(),
             effects: None,
             workload: None,
             promises: BTreeMap::new(),
+            title: None,
+            holders: None,
+            keys: None,
+            triggers: BTreeMap::new(),
+            variations: Vec::new(),
+            client: None,
+            systemd_restarts: false,
+            host_ports: BTreeMap::new(),
+            restore: None,
+            targets: Vec::new(),
+            witness: None,
+            outside: None,
+            answers: BTreeMap::new(),
+            schedule: None,
+            time_zone: None,
+            tick_at: None,
+            time_change: None,
+            grace: None,
+            shape: None,
+            period: None,
+            load: None,
+            invariants: BTreeMap::new(),
         }
     }
 }
 
 impl Deploy {
-    /// Returns the candidate program and the server program, each with the name of its section in the plan.
-    pub fn programs_mut(&mut self) -> impl Iterator<Item = (&'static str, &mut DeployedProgram)> {
-        let server = self.server.as_mut().map(|part| ("server", part));
-        std::iter::once(("candidate", &mut self.candidate)).chain(server)
-    }
-
-    /// Returns `false` if the plan has only observed servers, which elect a leader among themselves.
-    pub fn has_candidates(&self) -> bool {
-        let are_servers_observed = self.server.as_ref().is_some_and(|server| server.observe.is_some());
-        !are_servers_observed || !self.candidate.is_empty()
-    }
-
-    /// Returns the table `observe` of the election that the run judges. Returns `None` if the candidates implement the
-    /// candidate protocol.
-    pub fn judged_signal(&self) -> Option<&Observe> {
-        match self.has_candidates() {
-            true => self.candidate.observe.as_ref(),
-            false => self.server.as_ref()?.observe.as_ref(),
-        }
-    }
-
     /// Returns `true` if the programs must not run as root. Unmodified programs expect this, and PostgreSQL demands it.
     pub fn needs_unprivileged_user(&self) -> bool {
         let mut words = self.server_system.iter().flat_map(|text| text.split(['@', ':', ',']));
@@ -138,16 +253,10 @@ impl Deploy {
     }
 
     /// Returns all texts in which placeholders such as `{ip}` are replaced.
-    #[doc(hidden)]
     pub fn templates(&self) -> Vec<&String> {
         let mut texts = self.commands();
         for program in self.server.iter().chain([&self.candidate]) {
-            texts.extend(
-                program
-                    .env
-                    .values()
-                    .chain(program.lists().map(|(_, template)| template)),
-            );
+            texts.extend(program.env.values().chain(program.server_list_variables.values()));
             let Some(observe) = &program.observe else { continue };
             texts.extend([&observe.url, &observe.post, &observe.log].into_iter().flatten());
             for selector in observe.leader.iter().chain(&observe.epoch) {
@@ -168,108 +277,167 @@ impl Deploy {
         }
         texts
     }
+
+    /// A shape and a table of jobs need no signal, and their program does not implement the candidate protocol.
+    pub fn observe_job_rows(&mut self) {
+        if (self.shape.is_some() || self.has_column(Column::Job)) && self.judged_signal().is_none() {
+            self.candidate.observe = Some(Default::default());
+        }
+    }
+
+    /// Returns the candidate program, and the server program if the plan has one.
+    pub fn programs(&self) -> impl Iterator<Item = &DeployedProgram> + Clone {
+        std::iter::once(&self.candidate).chain(&self.server)
+    }
+
+    /// Like [`Deploy::programs`].
+    pub fn programs_mut(&mut self) -> impl Iterator<Item = &mut DeployedProgram> {
+        std::iter::once(&mut self.candidate).chain(&mut self.server)
+    }
+
+    /// Returns `false` if the plan has only observed servers, which elect a leader among themselves.
+    pub fn has_candidates(&self) -> bool {
+        let own = &self.candidate;
+        let has_keys = own.has_start() || own.observe.is_some() || own.setup.is_some() || own.ready.is_some();
+        has_keys || !own.env.is_empty() || self.server.as_ref().is_none_or(|server| server.observe.is_none())
+    }
+
+    /// Returns the table `observe` of the election that the run judges. Returns `None` if the candidates implement the
+    /// candidate protocol.
+    pub fn judged_signal(&self) -> Option<&Observe> {
+        match self.has_candidates() {
+            true => self.candidate.observe.as_ref(),
+            false => self.server.as_ref()?.observe.as_ref(),
+        }
+    }
+
+    /// Returns the patterns `writes` of the judged election. Without any, the run has no tap.
+    pub fn write_patterns(&self) -> &[String] {
+        self.judged_signal().map(Observe::write_patterns).unwrap_or_default()
+    }
+
+    /// Returns `true` if lines or writes show the work of a leader.
+    pub fn has_work(&self) -> bool {
+        let signal = self.judged_signal().filter(|_| self.shape.is_none());
+        signal.is_some_and(|it| it.work.is_some() || it.work_patterns().next().is_some())
+    }
+
+    /// Returns the key `grace`, or else the default grace period of a pod.
+    pub fn grace_period(&self) -> Nanos {
+        self.grace.unwrap_or(Nanos::secs(30))
+    }
+
+    /// Returns the pattern `begins` of the judged program.
+    pub fn begin_pattern(&self) -> Option<&str> {
+        self.judged_signal()?.begins.as_deref()
+    }
+
+    /// Returns `true` if the programs are systemd units that run already.
+    pub fn has_units(&self) -> bool {
+        self.programs().any(|program| !program.units.is_empty())
+    }
+
+    /// Returns `true` if clients on the hosts choose and record their own operations.
+    pub fn has_clients(&self) -> bool {
+        self.client.is_some() || self.workload.iter().any(|it| it.set.is_some() || it.get.is_some())
+    }
+
+    /// Returns `true` if the plan has no signal, so that a server leads while it acknowledges writes.
+    pub fn leads_by_writes(&self) -> bool {
+        self.has_clients()
+            && self.write_patterns().is_empty()
+            && self.judged_signal().is_some_and(|signal| signal.has_no_source())
+    }
+
+    /// Returns `true` if the judged signal is state of the machine.
+    pub fn signal_outlives_program(&self) -> bool {
+        self.judged_signal().is_some_and(Observe::outlives_program)
+    }
+
+    /// Returns `true` if the rows of the effects have this column.
+    pub fn has_column(&self, column: Column) -> bool {
+        let mut columns = self.effects.iter().flat_map(|effects| effects.columns.iter().flatten());
+        columns.any(|own| *own == column)
+    }
+
+    /// Returns the operations that the observers of an unmodified program support. Returns `None` if the candidates
+    /// implement the candidate protocol.
+    pub fn observer_operations(&self) -> Option<&'static [&'static str]> {
+        self.judged_signal().map(|_| match self.workload {
+            Some(_) if !self.has_clients() => &["observe", "insert", "scan"][..],
+            _ => &["observe"],
+        })
+    }
+
+    /// Replaces `{port}` with the port of `host`, if it has one.
+    pub fn with_port(&self, template: &str, host: Name) -> String {
+        let port = self.host_ports.get(&host);
+        port.map_or_else(|| template.into(), |port| template.replace("{port}", &port.to_string()))
+    }
 }
 
 /// A program that runs on all hosts of one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Program"))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct DeployedProgram {
-    /// The key `command`.
+    /// Shell code for `/bin/sh`; it may contain `&&`, `;` and pipes, and faults reach all its processes
+    /// (`--candidate`). Default: required.
     pub command: String,
-    /// The key `files`.
+    /// Regular files that are copied into the working directory, relative to the plan file; the copy of `a/b.py` is
+    /// `b.py`, so the names must differ (`--file`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<String>,
-    /// The key `ports`.
+    /// Only for the server: TCP ports; the first start of a candidate waits up to 25 s until all servers accept
+    /// connections on them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<u16>,
-    /// The key `logs`.
+    /// Files in the working directory that are copied into the logs of the run; their names must differ.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub logs: Vec<String>,
-    /// The key `env`.
+    /// Additional environment variables; [secret values](../../SECURITY.md#secrets) are masked in stored files.
+    /// Default: `{}`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// The key `lists`.
+    /// Environment variables with one entry per server, separated by commas; the value is a template in which `{ip}`
+    /// and `{name}` stand for the address and the name of a server. Default: `{}`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(rename = "lists")]
     pub server_list_variables: BTreeMap<String, String>,
-    /// The key `setup`.
+    /// Command that the first host of the role repeats until it succeeds, once in a run; it runs after the servers
+    /// accept connections, and before the candidates start.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub setup: Option<String>,
-    /// The key `ready`.
+    /// Command that each host repeats after its first start until it succeeds; candidates wait for the servers, and
+    /// faults wait for all hosts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
-    /// The key `observe`.
+    /// [Table](#observe) that says where the program shows that it leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observe: Option<Observe>,
+    /// systemd units that [run already](../guides/machines.md) on the machines of `ssh` or `vagrant`, instead of
+    /// `command`; `observe` reads the log of the first one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub units: Vec<String>,
+    /// With `units`: names of machines or of groups of the inventory, in which `*` stands for any text. Default: all
+    /// machines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub machines: Vec<String>,
+    /// `local` and `docker`: [folder of the project](#the-folder-of-a-project), relative to the plan file, whose
+    /// entries appear in the working directory.
+    #[serde(skip_serializing_if = "is_default")]
+    pub folder: Option<String>,
 }
 
-/// Text form of the conditions under which a promise holds, for example `always`, `never` or `unless pause,clock`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HoldsText(pub Holds);
-
-impl fmt::Display for HoldsText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Holds::Always => f.write_str("always"),
-            Holds::Never => f.write_str("never"),
-            Holds::Unless(kinds) => {
-                let names: Vec<_> = kinds.iter().map(|kind| kind.name()).collect();
-                write!(f, "unless {}", names.join(","))
-            }
-        }
+impl DeployedProgram {
+    fn has_start(&self) -> bool {
+        let has_files = !self.files.is_empty() || !self.logs.is_empty();
+        has_files || !self.command.is_empty() || !self.ports.is_empty() || !self.server_list_variables.is_empty()
     }
-}
 
-impl FromStr for HoldsText {
-    type Err = String;
-    fn from_str(s: &str) -> Result<HoldsText, String> {
-        let bad = || {
-            let kinds = FaultKind::ALL.map(FaultKind::name).join(", ");
-            format!("invalid promise '{s}': expected always, never, or 'unless' and a comma-separated list of {kinds}")
-        };
-        let kind = |name: &str| FaultKind::ALL.into_iter().find(|kind| kind.name() == name.trim());
-        match (s, s.strip_prefix("unless ")) {
-            ("always", _) => Ok(HoldsText(Holds::Always)),
-            ("never", _) => Ok(HoldsText(Holds::Never)),
-            (_, Some(kinds)) => {
-                let kinds: Option<Vec<FaultKind>> = kinds.split(',').map(kind).collect();
-                kinds.map(|kinds| HoldsText(Holds::Unless(kinds))).ok_or_else(bad)
-            }
-            _ => Err(bad()),
-        }
-    }
-}
-
-impl Serialize for HoldsText {
-    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for HoldsText {
-    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<HoldsText, D::Error> {
-        String::deserialize(d)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn promises_survive_a_round_trip() {
-        for text in ["always", "never", "unless pause", "unless pause,clock"] {
-            assert_eq!(text.parse::<HoldsText>().unwrap().to_string(), text);
-        }
-        assert_eq!(
-            "unless pause, clock".parse::<HoldsText>().unwrap().to_string(),
-            "unless pause,clock"
-        );
-        for text in ["", "sometimes", "unless", "unless ", "unless fire", "unless pause,"] {
-            assert!(
-                text.parse::<HoldsText>().unwrap_err().contains("partition, kill"),
-                "{text}"
-            );
-        }
+    /// Returns `true` if a key says how to start the program. An engine or systemd needs no such key.
+    pub fn describes_start(&self) -> bool {
+        let of_splitbrain = [Observe::TOKEN_VARIABLE, Client::PASSWORD_VARIABLE];
+        self.has_start() || self.env.keys().any(|name| !of_splitbrain.contains(&name.as_str()))
     }
 }

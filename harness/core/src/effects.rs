@@ -34,7 +34,7 @@ impl FaultEffects {
             }
             (Body::Fault(step), _) if self.without_target.contains(&step.fault) => {}
             (Body::Fault(step), Kind::Ok) if shows_effect(&step.proofs) => {
-                self.injected.insert(step.fault, step.kind);
+                self.injected.insert(step.fault, step.kind.family());
             }
             (Body::Verify(step), Kind::Ok) => {
                 *self.verified.entry(step.fault).or_default() |= shows_effect(&step.proofs)
@@ -43,13 +43,13 @@ impl FaultEffects {
         }
     }
 
-    /// Returns the id and the kind of each fault that had an effect.
+    /// Returns the id and the family of each fault that had an effect.
     pub fn effective_faults(&self) -> impl Iterator<Item = (u32, FaultKind)> {
         let injected = self.injected.iter().map(|(fault, kind)| (*fault, *kind));
         injected.filter(|(fault, _)| self.verified.get(fault) != Some(&false))
     }
 
-    /// Returns the kinds of the faults that had an effect.
+    /// Returns the families of the faults that had an effect.
     pub fn effective_kinds(&self) -> BTreeSet<FaultKind> {
         self.effective_faults().map(|(_, kind)| kind).collect()
     }

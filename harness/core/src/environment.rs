@@ -20,6 +20,7 @@
 //! [vagrant]
 //! dir = "environments/vagrant"
 //! ```
+use crate::is_default;
 use crate::named::named_enum;
 use crate::time::{self, Nanos};
 use serde::{Deserialize, Serialize};
@@ -223,32 +224,43 @@ impl Default for Kubernetes {
     }
 }
 
-/// Settings for the environment `ssh`. [`Ssh::added`] returns the other keys of the table.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
-#[serde(remote = "Self", rename_all = "kebab-case")]
+/// Settings for the environment `ssh`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Ssh {
-    /// The key `hosts`.
+    /// Machines as `[USER@]HOST[:PORT]` or as aliases of `~/.ssh/config`, at least one for each host of the plan, in
+    /// the same order (`--hosts`). Default: the hosts of `inventory`, or the `machines` of `[deploy]`.
     pub hosts: Vec<String>,
-    /// The key `identity`.
+    /// Private key without a passphrase; it is tried before the default keys (`--identity`). Default: keys of the SSH
+    /// agent, then of `~/.ssh`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub identity: Option<String>,
-    /// The key `known-hosts`.
+    /// File of the known host keys (`--known-hosts`). Default: `"~/.ssh/known_hosts"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_hosts: Option<String>,
-    /// The key `host-keys`.
+    /// `check` rejects unknown host keys, and `accept-new` stores them; a changed key is always rejected
+    /// (`--accept-new-host-keys`).
     pub host_keys: HostKeyPolicy,
-    /// The key `jump`.
+    /// Jump host for all connections, as `[USER@]HOST[:PORT]` (`--jump`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jump: Option<String>,
-    /// The key `network`.
+    /// Network that connects the hosts, for example `"10.0.0.0/24"`; set it if a host has several addresses and a
+    /// forwarded SSH port (`--network`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<String>,
-    /// The key `remote-dir`.
+    /// Absolute path of the folder for the `splitbrain` binary on the hosts (`--remote-dir`). Default:
+    /// `~/.cache/splitbrain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_dir: Option<String>,
-    /// The key `reset-command`.
+    /// Shell command on the control host that powers a machine off and boots it, for STONITH and for power cuts of
+    /// attached machines; its last argument is the position of the machine, counted from 1 (`--reset-command`).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset_command: Option<String>,
+    /// [Ansible inventory](../guides/ssh-and-vms.md#ansible-inventories), relative to the plan file; its hosts and
+    /// groups can then be named (`--inventory`).
+    #[serde(skip_serializing_if = "is_default")]
+    pub inventory: Option<String>,
 }
 
 /// Policy for unknown SSH host keys. A host key that differs from the known key is always rejected.

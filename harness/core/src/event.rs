@@ -13,14 +13,21 @@
 //! {"index":6,"time":1300000,"process":"n1","type":"info","f":"elected","value":{"host":"n1",...}}
 //! ```
 mod body;
+mod declare;
+mod line;
 
-pub use body::Body;
+pub use body::{Body, UnsolicitedEvent};
 
 use crate::action::{Action, Proof, Reconfiguration};
 use crate::fault::FaultKind;
 use crate::name::Name;
 use crate::time::Nanos;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use crate::writes::WriteEvent;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::fmt;
+
+/// Time without an answer at the virtual address after which a host reports that nobody answers.
+pub const SILENCE: Nanos = Nanos::millis(500);
 
 /// Source of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -48,18 +55,29 @@ impl Serialize for Process {
 
 impl<'de> Deserialize<'de> for Process {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Process, D::Error> {
-        #[derive(Deserialize)]
-        #[serde(untagged)]
-        enum Raw {
-            Number(u32),
-            Text(String),
+        d.deserialize_any(ProcessVisitor)
+    }
+}
+
+struct ProcessVisitor;
+
+impl de::Visitor<'_> for ProcessVisitor {
+    type Value = Process;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the number of a client, or a name")
+    }
+
+    fn visit_u64<E: de::Error>(self, number: u64) -> Result<Process, E> {
+        number.try_into().map(Process::Client).map_err(E::custom)
+    }
+
+    fn visit_str<E: de::Error>(self, name: &str) -> Result<Process, E> {
+        match name {
+            "nemesis" => Ok(Process::Nemesis),
+            "control" => Ok(Process::Control),
+            host => host.parse().map(Process::Host).map_err(E::custom),
         }
-        Ok(match Raw::deserialize(d)? {
-            Raw::Number(n) => Process::Client(n),
-            Raw::Text(s) if s == "nemesis" => Process::Nemesis,
-            Raw::Text(s) if s == "control" => Process::Control,
-            Raw::Text(s) => Process::Host(s.parse().map_err(serde::de::Error::custom)?),
-        })
     }
 }
 
@@ -125,19 +143,21 @@ pub enum StonithStep {
 }
 
 /// One step of a fault: an action that injects or heals the fault.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultStep {
     /// Id of the fault, counted from 1. The steps that inject and heal a fault have the same id.
     pub fault: u32,
     /// Kind of the fault.
     pub kind: FaultKind,
     /// Description of the fault, for example `isolate-one: n3 | n1 n2 n4 n5`.
+    #[serde(rename = "what")]
     pub description: String,
     /// Hosts that the fault affects.
     pub targets: Vec<Name>,
     /// Action that the environment executes.
     pub action: Action,
     /// Observations that prove the effect of the action. An `invoke` event contains no proofs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proofs: Vec<Proof>,
 }
 
@@ -167,7 +187,7 @@ pub struct Position {
 }
 
 /// Event of a history. Each event is one line of the history file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Event {
     /// Index of the event in the history: 0 for the first event.
     pub index: u64,
@@ -193,6 +213,72 @@ impl Event {
             index: self.index,
             time: self.time,
         }
+    }
+
+    /// Returns the sender and the content of a write that the tap has read.
+    #[inline]
+    pub fn write(&self) -> Option<(Name, &WriteEvent)> {
+        match &self.body {
+            Body::Wrote(host, write) => Some((*host, write)),
+            _ => None,
+        }
+    }
+
+    /// Returns the host that has done the work of a leader, as a line or an accepted write shows.
+    #[inline]
+    pub fn worker(&self) -> Option<Name> {
+        match &self.body {
+            Body::Worked { host, .. } | Body::KeyWorked { host, .. } => Some(*host),
+            Body::Wrote(host, write) => write.is_work().then_some(*host),
+            _ => None,
+        }
+    }
+
+    /// Returns the key of an event about leadership, and the event as a run without keys has it.
+    pub fn without_key(&self) -> Option<(&str, Body)> {
+        Some(match self.body {
+            Body::KeyElected {
+                host,
+                ref key,
+                epoch,
+                token,
+                reign,
+            } => (
+                key,
+                Body::Elected {
+                    host,
+                    epoch,
+                    token,
+                    reign,
+                },
+            ),
+            Body::KeyDeposed {
+                host,
+                ref key,
+                reign,
+                ref why,
+            } => {
+                let why = why.clone();
+                (key, Body::Deposed { host, reign, why })
+            }
+            Body::KeyWorked {
+                host,
+                ref key,
+                ref line,
+            } => {
+                let line = line.clone();
+                (key, Body::Worked { host, line })
+            }
+            Body::KeyEffects {
+                host,
+                ref key,
+                ref runs,
+            } => {
+                let runs = runs.clone();
+                (key, Body::Effects { host, runs })
+            }
+            _ => return None,
+        })
     }
 
     /// Returns the fields `host` and `step` if this event reports a successful `Reconfigure` action.

@@ -103,7 +103,6 @@ impl LeaderHits {
     }
 
     /// Returns the periods of all faults so far.
-    #[doc(hidden)]
     pub fn periods(&self) -> &FaultPeriods {
         &self.periods
     }
@@ -126,7 +125,7 @@ impl LeaderHits {
             if disables || disturbs(step, leader, &servers) {
                 self.hits.entry(leader).or_default().push(Hit {
                     fault: step.fault,
-                    kind: step.kind,
+                    kind: step.kind.family(),
                     invoked,
                     confirmed,
                     disables,
@@ -211,14 +210,13 @@ impl LeaderHits {
 }
 
 /// Returns the hosts that form majorities. Without servers, the candidates elect a leader among themselves.
-#[doc(hidden)]
 pub fn servers(hosts: &[HostSpec]) -> Vec<Name> {
     let has_servers = hosts.iter().any(HostSpec::is_replica);
     let votes = |host: &&HostSpec| host.is_replica() || (!has_servers && host.role == HostRole::Candidate);
     hosts.iter().filter(votes).map(|host| host.name).collect()
 }
 
-#[doc(hidden)]
+/// Returns `true` if the action ends, stops or removes a process of `host`.
 pub fn stops(action: &Action, host: Name) -> bool {
     let is_stop = matches!(
         action,
@@ -227,7 +225,7 @@ pub fn stops(action: &Action, host: Name) -> bool {
     (is_stop && action.hosts().contains(&host)) || action.killed_hosts().contains(&host)
 }
 
-#[doc(hidden)]
+/// Returns `true` if the action keeps `leader` and `server` from talking to each other.
 pub fn separates(action: &Action, leader: Name, server: Name) -> bool {
     match action.cut_links() {
         Some(links) => links_between(leader, server).iter().any(|link| links.contains(link)),
@@ -252,7 +250,7 @@ fn links_between(a: Name, b: Name) -> [Link; 2] {
     [Link { src: a, dst: b }, Link { src: b, dst: a }]
 }
 
-#[doc(hidden)]
+/// Returns the name under which the failovers after this kind of fault are listed.
 pub fn group_name(kind: Option<FaultKind>) -> &'static str {
     kind.map_or("other", FaultKind::name)
 }
@@ -274,7 +272,7 @@ impl Outages {
     /// Returns the times of the failovers after each kind of fault, with the name of the kind. The name `other` stands
     /// for failovers without a responsible fault.
     pub fn times_by_fault(&self) -> Vec<(&'static str, Percentiles)> {
-        let kinds = FaultKind::ALL.into_iter().map(Some).chain([None]);
+        let kinds = FaultKind::families().map(Some).chain([None]);
         let group = |kind: Option<FaultKind>| Some((group_name(kind), self.times(|k| k == kind)?));
         kinds.filter_map(group).collect()
     }

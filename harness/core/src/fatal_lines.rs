@@ -41,7 +41,6 @@ pub fn is_fatal(line: &str) -> bool {
 }
 
 /// Returns `true` if a program has logged `line` with the level fatal, which it also uses for a planned exit.
-#[doc(hidden)]
 pub fn has_fatal_level(line: &str) -> bool {
     FATAL_LEVELS.iter().any(|level| line.contains(level))
 }

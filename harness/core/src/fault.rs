@@ -11,6 +11,7 @@ use std::str::FromStr;
 
 named_enum! {
     /// A kind of fault.
+    #[serde(try_from = "String")]
     pub enum FaultKind: "fault" {
         /// Hosts cannot reach each other.
         Partition = "partition",
@@ -42,6 +43,22 @@ named_enum! {
         Command = "command",
         /// One system call of a process waits or fails.
         Point = "point",
+        /// Chosen requests of a host get an error.
+        Requests = "requests",
+        /// The lock server ends the lock of a healthy leader.
+        Revoke = "revoke",
+        /// A write arrives after those of a successor.
+        LateWrite = "late-write",
+        /// The answer to an accepted write is lost.
+        LostAnswer = "lost-answer",
+        /// A replica dies just before a request.
+        CrashAtStep = "crash-at-step",
+        /// One request waits while the others go on.
+        RequestIsLate = "request-is-late",
+        /// A request takes effect, and its answer waits.
+        AnswerIsLate = "answer-is-late",
+        /// A request takes effect, and its connection breaks.
+        StepIsUnanswered = "step-is-unanswered",
     }
 }
 
@@ -59,22 +76,52 @@ impl FaultKind {
         [Partition, Kill, Pause, Packet, Clock, Disk].into_iter()
     }
 
-    /// Returns all kinds of fault that need no help of the tested system.
+    /// Returns the kind that stands for this one in promises, in the figures of a run and in the support of an
+    /// environment. The faults of requests and locks count as connection faults.
+    pub const fn family(self) -> FaultKind {
+        use FaultKind::*;
+        match self {
+            Requests | Revoke | LateWrite | LostAnswer => Connection,
+            CrashAtStep | RequestIsLate | AnswerIsLate | StepIsUnanswered => Connection,
+            own => own,
+        }
+    }
+
+    /// Returns the kinds that are their own [family](FaultKind::family). The faults that a seed draws depend on their
+    /// order.
+    pub fn families() -> impl Iterator<Item = FaultKind> + Clone {
+        FaultKind::ALL.into_iter().filter(|kind| kind.family() == *kind)
+    }
+
+    /// Returns this kind for the list of the random faults.
+    ///
+    /// # Errors
+    /// Returns an error if only a script can have such a fault.
+    pub fn at_random(self) -> Result<FaultKind, String> {
+        match self.family() == self {
+            true => Ok(self),
+            false => Err(format!(
+                "a {} cannot be random: add a script entry with fault = \"{}\"",
+                self.display_name(),
+                self.name()
+            )),
+        }
+    }
+
+    /// Returns all families of faults that need no help of the tested system.
     pub fn without_operation() -> impl Iterator<Item = FaultKind> {
-        FaultKind::ALL
-            .into_iter()
-            .filter(|kind| kind.needed_operation().is_none())
+        FaultKind::families().filter(|kind| kind.needed_operation().is_none())
     }
 
     /// Returns `true` if a fault of this kind can have the effects of `other`. A promise that excludes `other` then
     /// excludes this kind too.
     pub fn counts_as(self, other: FaultKind) -> bool {
         use FaultKind::{Command, Connection, Corrupt, Cpu, Disk, Dns, Kill, Packet, Partition, Pause, Terminate};
-        match (self, other) {
+        match (self.family(), other) {
             (Terminate, Kill) | (Connection | Dns, Partition | Packet) | (Cpu, Pause) | (Corrupt, Kill | Disk) => true,
             (FaultKind::Point, Pause | Disk | Partition) => true,
             (Command, other) => other != Corrupt,
-            _ => self == other,
+            (family, other) => family == other,
         }
     }
 
@@ -160,6 +207,46 @@ impl FaultKind {
                 "resign",
                 "the leader transfers its leadership, or releases its lock",
             ),
+            FaultKind::Requests => (
+                "request fault",
+                "connection",
+                "chosen requests get an HTTP error, or writes are refused as read-only; only in a script",
+            ),
+            FaultKind::Revoke => (
+                "revocation",
+                "connection",
+                "the lock server ends the lock of a healthy leader; only in a script",
+            ),
+            FaultKind::LateWrite => (
+                "late write",
+                "connection",
+                "a write waits in the network until a successor has written; only in a script",
+            ),
+            FaultKind::LostAnswer => (
+                "lost answer",
+                "connection",
+                "a write is accepted, but its sender gets no answer; only in a script",
+            ),
+            FaultKind::CrashAtStep => (
+                "crash at a step",
+                "connection",
+                "a replica dies just before the request of a step; only in a script",
+            ),
+            FaultKind::RequestIsLate => (
+                "late request",
+                "connection",
+                "the request of a step waits while the other replicas go on; only in a script",
+            ),
+            FaultKind::AnswerIsLate => (
+                "late answer",
+                "connection",
+                "the request of a step takes effect, and its answer waits; only in a script",
+            ),
+            FaultKind::StepIsUnanswered => (
+                "unanswered step",
+                "connection",
+                "the request of a step takes effect, and its connection breaks; only in a script",
+            ),
         };
         Texts {
             noun,
@@ -207,8 +294,8 @@ named_enum! {
 
 /// Hosts that a fault affects. The text forms are `one`, `minority`, `majority`, `all`, `leader`, `non-leader`,
 /// `old-leader`, `voter`, `event-host`, `raft-leader`, `follower`, `server-of-leader`, `role:server`,
-/// `host:n1`, `process:patroni@n1`, `leader:KEY` ([`Target::leader_of`]), `standby` and `standbys`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// `host:n1`, `process:patroni@n1`, `leader:KEY`, `standby` and `standbys`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     /// A random host.
     One,
@@ -243,6 +330,12 @@ pub enum Target {
     /// One process of a host. The fields are the name of the process and the name of the host. `None` selects the host
     /// of the current leader (`process:patroni@leader`).
     Process(Name, Option<Name>),
+    /// A random host that could lead, but does not.
+    Standby,
+    /// All hosts that could lead, but do not.
+    Standbys,
+    /// The host that leads this key.
+    LeaderOf(String),
 }
 
 impl Target {
@@ -254,7 +347,7 @@ impl Target {
 
     /// Returns the kind of event that the nemesis needs in order to resolve this target to a host. For example, `voter`
     /// needs vote events. Returns `None` if the target works with all systems.
-    pub fn needed_event(self) -> Option<Trigger> {
+    pub fn needed_event(&self) -> Option<Trigger> {
         match self {
             Target::Voter => Some(Trigger::Vote),
             Target::RaftLeader | Target::Follower => Some(Trigger::ServerElected),
@@ -263,26 +356,37 @@ impl Target {
         }
     }
 
+    /// Returns `true` for the targets `standby` and `standbys`.
+    pub fn is_standby(&self) -> bool {
+        matches!(self, Target::Standby | Target::Standbys)
+    }
+
+    /// Returns the key of the target `leader:KEY`.
+    pub fn key(&self) -> Option<&str> {
+        match self {
+            Target::LeaderOf(key) => Some(key),
+            _ => None,
+        }
+    }
+
     /// Splits this target into its host part and its optional process name. For example, `process:patroni@n1` becomes
     /// `host:n1` and `patroni`.
-    pub fn split_process_name(self) -> (Target, Option<Name>) {
+    pub fn split_process_name(&self) -> (Target, Option<Name>) {
         match self {
-            _ if self.key().is_some() => (Target::Leader, None),
-            _ if self.is_standby() => (Target::NonLeader, None),
-            Target::Process(process, host) => (host.map_or(Target::Leader, Target::Host), Some(process)),
-            hosts => (hosts, None),
+            Target::LeaderOf(_) => (Target::Leader, None),
+            Target::Standby | Target::Standbys => (Target::NonLeader, None),
+            Target::Process(process, host) => (host.map_or(Target::Leader, Target::Host), Some(*process)),
+            hosts => (hosts.clone(), None),
         }
     }
 }
 
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(key) = self.key() {
-            return write!(f, "leader:{key}");
-        }
         match self {
-            _ if *self == Target::standby() => f.write_str("standby"),
-            _ if *self == Target::standbys() => f.write_str("standbys"),
+            Target::LeaderOf(key) => write!(f, "leader:{key}"),
+            Target::Standby => f.write_str("standby"),
+            Target::Standbys => f.write_str("standbys"),
             Target::One => f.write_str("one"),
             Target::Minority => f.write_str("minority"),
             Target::Majority => f.write_str("majority"),
@@ -308,7 +412,7 @@ impl FromStr for Target {
     fn from_str(s: &str) -> Result<Target, String> {
         let keyed = s.trim().split_once(':');
         if let Some((_, key)) = keyed.filter(|(word, key)| word.eq_ignore_ascii_case("leader") && !key.is_empty()) {
-            return Ok(Target::leader_of(key.trim()));
+            return Ok(Target::LeaderOf(key.trim().to_string()));
         }
         let s = &s.trim().to_ascii_lowercase();
         Ok(match s.as_str() {
@@ -318,8 +422,8 @@ impl FromStr for Target {
             "all" => Target::All,
             "leader" => Target::Leader,
             "non-leader" => Target::NonLeader,
-            "standby" => Target::standby(),
-            "standbys" => Target::standbys(),
+            "standby" => Target::Standby,
+            "standbys" => Target::Standbys,
             "old-leader" => Target::OldLeader,
             "voter" => Target::Voter,
             "event-host" => Target::EventHost,
@@ -377,6 +481,16 @@ impl FromStr for FaultBypass {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_keeps_its_case_and_any_length() {
+        let text = "leader:Orders/EU:a-key-with-more-than-thirty-characters";
+        let target: Target = text.replace("leader", " LEADER").parse().unwrap();
+        assert_eq!(target.to_string(), text);
+        assert_eq!(target.split_process_name(), (Target::Leader, None));
+        assert_ne!(target, Target::LeaderOf("0".into()));
+        assert!("leader:".parse::<Target>().is_err());
+    }
 
     #[test]
     fn targets_round_trip_as_text() {

@@ -146,7 +146,7 @@ impl FaultPeriods {
 mod tests {
     use super::*;
     use crate::FaultKind;
-    use crate::model::AddedFault;
+    use crate::impairment::Impairment;
 
     /// The words of `story` happen at the times 1, 2 and so on. `?` is a request, `+` a confirmation and `-` a failure.
     /// Returns the possible, verified, certain and untouched period, and the state at the end.
@@ -167,7 +167,7 @@ mod tests {
                 "revoke" => Body::Fault(step(Action::Impair {
                     hosts,
                     fault: 1,
-                    impairment: Box::new(AddedFault::Revoke.into()),
+                    impairment: Box::new(Impairment::Revoke.into()),
                 })),
                 "step" => Body::Heal(step(Action::Resume { hosts })),
                 _ => Body::Heal(step(Action::Start { hosts })),
@@ -182,7 +182,8 @@ mod tests {
                 time: Nanos(index),
                 kind,
                 body,
-                ..Event::blank()
+                process: crate::Process::Nemesis,
+                error: None,
             });
         }
         let it = periods.of(1);

@@ -5,7 +5,6 @@
 use crate::belief::Beliefs;
 use crate::event::{Body, Event, FaultStep, RunPhase};
 use crate::host::HostSpec;
-use crate::model::TypedEvent;
 use crate::name::Name;
 use crate::op::Op;
 use crate::small_map::SmallSet;
@@ -120,11 +119,6 @@ pub trait Generator {
     fn next(&mut self, now: Nanos, view: &RunView) -> NextCommand;
     /// Informs the generator about a new event of the history.
     fn notify(&mut self, event: &Event);
-    /// Like [`Generator::notify`], with the decoded event. The runner calls this method.
-    #[doc(hidden)]
-    fn notify_typed(&mut self, event: &TypedEvent) {
-        self.notify(event);
-    }
     /// Returns `true` if the faults phase must end before its time limit. The runner asks only the nemesis, and only
     /// after [`NextCommand::Done`].
     fn ends_faults_phase(&self) -> bool {
@@ -132,53 +126,43 @@ pub trait Generator {
     }
     /// Returns `true` if the system has served clients since `since`, and no single leader is to be expected. The setup
     /// and the recovery then end.
-    #[doc(hidden)]
     fn is_served_without_leader(&self, _since: Nanos) -> bool {
         false
     }
     /// Returns `true` if a fault would wait for the start of a job at `time`. The runner asks only the nemesis.
-    #[doc(hidden)]
     fn awaits_job_at(&self, _time: Nanos) -> bool {
         false
     }
     /// Returns the time before which no fault begins or ends without a further event. The runner asks only the nemesis.
-    #[doc(hidden)]
     fn rests_until(&self) -> Nanos {
         Nanos::ZERO
     }
     /// Lets only the episodes up to this number begin. Returns the next one, if it waits for nothing else.
-    #[doc(hidden)]
     fn admit_episodes(&mut self, _last: u32) -> Option<u32> {
         None
     }
     /// Returns the key of the target `leader:KEY` of a fault that is being injected. The runner asks only the nemesis.
-    #[doc(hidden)]
-    fn key_of_fault(&self, _fault: u32) -> Option<&'static str> {
+    fn key_of_fault(&self, _fault: u32) -> Option<&str> {
         None
     }
     /// Names the hosts whose faults must not be healed yet. The runner tells only the nemesis.
-    #[doc(hidden)]
     fn hold_faults(&mut self, _hosts: Vec<Name>) {}
     /// Heals the open faults before their time. The runner tells only the nemesis.
-    #[doc(hidden)]
     fn end_faults(&mut self, _now: Nanos) {}
     /// Returns `true` if the workload waits for a command of the user, which speed does not make faster.
-    #[doc(hidden)]
     fn awaits_command(&self) -> bool {
         false
     }
     /// Returns the time that the workload needs in the final phase beyond its usual limit.
-    #[doc(hidden)]
     fn extra_final_time(&self) -> Nanos {
         Nanos::ZERO
     }
 }
 
 /// Follows the events of a run, and tells the runner when a phase would end too early for a verdict.
-#[doc(hidden)]
 pub trait Lookout {
     /// Informs the lookout about a new event of the history.
-    fn notify(&mut self, event: &TypedEvent);
+    fn notify(&mut self, event: &Event);
     /// Returns `true` if the setup phase or the recovery phase must go on. The lookout must limit this time.
     fn prolongs_phase(&mut self, now: Nanos) -> bool;
     /// Returns the hosts whose faults must go on, because no replica has taken over yet.

@@ -7,8 +7,7 @@
 //! incomplete last line. Blank lines are skipped. Any other complete line that cannot be parsed is an error.
 use crate::event::{Body, Event, RunPhase};
 use crate::host::HostSpec;
-use crate::line::read_event;
-use crate::name::Packed;
+use crate::name::Name;
 use crate::plan::Plan;
 use crate::promise::Promise;
 use crate::time::Nanos;
@@ -107,15 +106,9 @@ impl History {
     pub fn read(input: impl BufRead) -> Result<History, ReadError> {
         let mut reader = Reader::new(input)?;
         let mut events = Vec::new();
-        // To avoid a slow copy, each event is parsed directly into the vector.
-        loop {
-            events.push(Event::blank());
-            let event = events.last_mut().expect("one was just put there");
-            if !reader.next_event_into(event)? {
-                break;
-            }
+        while let Some(event) = reader.next_event()? {
+            events.push(event);
         }
-        events.pop();
         Ok(History {
             header: reader.header,
             events,
@@ -144,8 +137,7 @@ pub struct Reader<R> {
     /// `None`.
     pub partial_line_bytes: usize,
     input: R,
-    /// Names of the hosts in the header, stored as integers for fast comparison.
-    hosts: Vec<Packed>,
+    hosts: Vec<Name>,
     line: u64,
     next_index: u64,
     last_time: Nanos,
@@ -168,7 +160,7 @@ impl<R: BufRead> Reader<R> {
         }
         let header = Header::parse(buffer.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&buffer))?;
         Ok(Reader {
-            hosts: header.hosts.iter().map(|host| host.name.packed()).collect(),
+            hosts: header.hosts.iter().map(|host| host.name).collect(),
             header,
             partial_line_bytes: 0,
             input,
@@ -181,39 +173,17 @@ impl<R: BufRead> Reader<R> {
 
     /// Returns the next event, or `None` after the last complete line.
     pub fn next_event(&mut self) -> Result<Option<Event>, ReadError> {
-        let mut event = Event::blank();
-        Ok(self.next_event_into(&mut event)?.then_some(event))
-    }
-
-    /// Reads the next event into `event`. This method is faster than [`Reader::next_event`]. Returns `false` after the
-    /// last complete line. If the method returns `false` or an error, the content of `event` is unspecified.
-    ///
-    /// The method is fastest if the input has a large buffer and the lines were written by [`Event::write_line`].
-    pub fn next_event_into(&mut self, event: &mut Event) -> Result<bool, ReadError> {
         self.line += 1;
-        // An I/O error is ignored here, because `next_line` reads again and returns the error.
-        let buffered = self.input.fill_buf().unwrap_or_default();
-        match read_event(buffered, event) {
-            Some(len) if buffered.get(len) == Some(&b'\n') && (len as u64) < MAX_LINE_BYTES => {
-                self.input.consume(len + 1);
-            }
-            _ => {
-                if !self.next_line(event)? {
-                    return Ok(false);
-                }
-            }
-        }
-        self.check(event)?;
-        Ok(true)
+        let event = self.next_line()?;
+        event.iter().try_for_each(|event| self.check(event))?;
+        Ok(event)
     }
 
-    /// Reads a line that the fast parser does not support, for example because its keys have another order.
-    #[cold]
-    fn next_line(&mut self, event: &mut Event) -> Result<bool, ReadError> {
+    fn next_line(&mut self) -> Result<Option<Event>, ReadError> {
         read_nonblank_line(&mut self.input, &mut self.buffer, &mut self.line)?;
         let line = self.line;
         match self.buffer.pop() {
-            None => return Ok(false),
+            None => return Ok(None),
             Some(b'\n') => {}
             Some(_) if self.buffer.len() as u64 + 1 >= MAX_LINE_BYTES => {
                 return Err(ReadError::Malformed {
@@ -227,15 +197,16 @@ impl<R: BufRead> Reader<R> {
                 if let Ok(end) = Event::read_line(&self.buffer)
                     && end.body == (Body::Phase { phase: RunPhase::End })
                 {
-                    *event = end;
-                    return Ok(true);
+                    return Ok(Some(end));
                 }
                 self.partial_line_bytes = self.buffer.len();
-                return Ok(false);
+                return Ok(None);
             }
         }
-        *event = Event::read_line(&self.buffer).map_err(|e| self.malformed(describe_error(&self.buffer, &e)))?;
-        Ok(true)
+        let event = Event::read_line(&self.buffer);
+        event
+            .map(Some)
+            .map_err(|error| self.malformed(describe_error(&self.buffer, &error)))
     }
 
     /// Returns the number of the line that was read last, counted from 1.
@@ -259,7 +230,7 @@ impl<R: BufRead> Reader<R> {
             return Err(self.malformed(format!("time {time} is before the previous event's {last}")));
         }
         if let Some(host) = event.body.host()
-            && !self.hosts.contains(&host.packed())
+            && !self.hosts.contains(&host)
         {
             return Err(self.malformed(format!("host {host} is not in the header")));
         }
@@ -360,7 +331,6 @@ impl Header {
     }
 
     /// Returns `true` if a correct system can break this guarantee when its processes run too late.
-    #[doc(hidden)]
     pub fn depends_on_time(&self, guarantee: crate::Guarantee) -> bool {
         use crate::{FaultKind, Guarantee};
         let mut own = self.promises.iter().filter(|promise| promise.guarantee == guarantee);

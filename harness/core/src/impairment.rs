@@ -1,8 +1,11 @@
-//! Parameters of the faults `connection`, `dns`, `cpu`, `corrupt` and `command`, and of rejecting partitions.
+//! Parameters of the faults `connection`, `dns`, `cpu`, `corrupt` and `command`, of the faults of requests and
+//! locks, and of rejecting partitions.
 //!
 //! One host injects, verifies and removes such a fault without the help of other hosts. All these faults therefore
 //! share the actions [`crate::Action::Impair`] and [`crate::Action::Repair`].
+mod connection_keys;
 mod requests;
+mod stored;
 
 pub use requests::{Answer, FailingRequests};
 
@@ -11,13 +14,15 @@ use crate::link::LinkSet;
 use crate::name::Name;
 use crate::named::named_enum;
 use crate::point::Point;
+use crate::steps::{StepFault, Trap};
 use crate::time::{self, Nanos, format_exact};
+use crate::writes::WriteFault;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// A change to one host, which lasts until the host is repaired.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(remote = "Self", rename_all = "kebab-case")]
 pub enum Impairment {
     /// Single TCP connections of the host fail.
     Connection(ConnectionFault),
@@ -33,26 +38,45 @@ pub enum Impairment {
     Command(FaultCommands),
     /// One system call waits or fails.
     Point(Point),
+    /// The lock server ends the lock of the host.
+    Revoke,
+    /// The next write of the host, or its answer, is caught.
+    Write(WriteFault),
+    /// The next request of a step, or its answer, is caught.
+    Step(StepFault),
 }
 
 impl Impairment {
     /// Returns the kind of fault that causes this impairment.
     pub fn kind(&self) -> FaultKind {
         match self {
-            Impairment::Connection(_) => self.added().map_or(FaultKind::Connection, |it| it.kind().nearest()),
+            Impairment::Connection(_) => FaultKind::Connection,
             Impairment::Reject(_) => FaultKind::Partition,
             Impairment::Dns(_) => FaultKind::Dns,
             Impairment::Cpu(_) => FaultKind::Cpu,
             Impairment::Corrupt(_) => FaultKind::Corrupt,
             Impairment::Command(_) => FaultKind::Command,
             Impairment::Point(_) => FaultKind::Point,
+            Impairment::Revoke => FaultKind::Revoke,
+            Impairment::Write(WriteFault::Late) => FaultKind::LateWrite,
+            Impairment::Write(WriteFault::LostAnswer) => FaultKind::LostAnswer,
+            Impairment::Step(fault) => fault.disturbance.kind(),
+        }
+    }
+
+    /// Returns what a host does for a fault that catches one request.
+    pub fn trap(&self) -> Option<Trap> {
+        match self {
+            Impairment::Write(fault) => Some((*fault).into()),
+            Impairment::Step(fault) => Some(fault.into()),
+            _ => None,
         }
     }
 
     /// Returns `true` if the impairment affects only packets, and not the processes or the files of the host.
     pub fn is_of_network(&self) -> bool {
         matches!(
-            self.kind(),
+            self.kind().family(),
             FaultKind::Connection | FaultKind::Partition | FaultKind::Dns
         )
     }
@@ -91,7 +115,11 @@ named_enum! {
 }
 
 /// Selects TCP connections between a host and other hosts of the run, and says how they fail.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(
+    try_from = "connection_keys::ConnectionKeys",
+    into = "connection_keys::ConnectionKeys"
+)]
 pub struct ConnectionFault {
     /// Way in which the connections fail.
     pub mode: ConnectionMode,
@@ -101,6 +129,15 @@ pub struct ConnectionFault {
     pub port: Option<u16>,
     /// Selection among the matching connections.
     pub which: WhichConnection,
+    /// With the key `answer`: the requests that fail. `mode` and `which` then have no meaning.
+    pub requests: Option<Box<FailingRequests>>,
+}
+
+impl ConnectionFault {
+    /// Returns the requests that fail, if the fault has the key `answer`.
+    pub fn failing_requests(&self) -> Option<&FailingRequests> {
+        self.requests.as_deref()
+    }
 }
 
 /// Formats the selection, for example `the oldest connection with s1 on port 5432`.

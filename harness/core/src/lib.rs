@@ -17,22 +17,18 @@
 //! - [`script`] describes the individually scheduled faults of a plan, and the events that can trigger a fault.
 //! - [`verdict`] defines the results of checkers, with their evidence.
 //! - [`world`] and [`generator`] define how the runner calls the environment, the workload and the nemesis.
-//! - [`added`] declares the plan keys and events that these types have no field or variant for.
+//! - [`deploy`] describes the program of a user, and [`shape`] what leads in it. [`witness`], [`writes`], [`steps`],
+//!   [`turns`], [`calendar`] and [`clients`] have the keys and the records of one kind of evidence each.
 //! - [`seed`] creates independent random number generators from one seed.
 //!
 //! The crate is pure: it reads no clock, opens no file and starts no thread.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
-
-#[cfg(test)]
-extern crate self as splitbrain_core;
 
 pub mod action;
-pub mod added;
 pub mod agreement;
 pub mod availability;
 pub mod belief;
-#[doc(hidden)]
+pub mod calendar;
 pub mod clients;
 pub mod compose;
 pub mod definition;
@@ -45,17 +41,14 @@ pub mod event;
 pub mod failover;
 pub mod fatal_lines;
 pub mod fault;
-#[doc(hidden)]
 pub mod fault_periods;
 pub mod generator;
 pub mod history;
 pub mod host;
 pub mod ids;
 pub mod impairment;
-mod line;
 pub mod link;
-#[doc(hidden)]
-pub mod model;
+pub mod machines;
 pub mod name;
 mod named;
 pub mod op;
@@ -63,26 +56,31 @@ pub mod plan;
 pub mod pod;
 pub mod point;
 pub mod promise;
-mod released;
 pub mod replicas;
+pub mod revisions;
 #[cfg(feature = "schema")]
-#[doc(hidden)]
 pub mod schema;
 pub mod script;
 pub mod secrets;
 pub mod seed;
+pub mod shape;
 mod small_map;
+pub mod speed;
+pub mod steps;
 pub mod system;
 pub mod time;
 mod trigger;
+pub mod turns;
 pub mod verdict;
 pub mod wire;
+pub mod witness;
 pub mod world;
+pub mod writes;
 
 pub use action::{Action, Disk, Proof, Skew, SkewedClocks, TrafficShape, UnsyncedWrites};
 pub use disk::{DiskRequest, DiskResponse};
 pub use environment::Environment;
-pub use event::{Body, Event, Kind, Process};
+pub use event::{Body, Event, Kind, Process, UnsolicitedEvent};
 pub use fault::{FaultBypass, FaultKind};
 pub use generator::{ClientKind, Command, Generator, NextCommand, RunView};
 pub use history::{Header, History};
@@ -97,7 +95,7 @@ pub use small_map::{SmallMap, SmallSet};
 pub use system::{ClusterLayout, ProcessSpec};
 pub use time::{ClockOffset, Nanos};
 pub use verdict::{Anomaly, Validity, Verdict};
-pub use world::{UnsolicitedEvent, World, WorldEvent};
+pub use world::{World, WorldEvent};
 
 /// Tells serde to omit a field that has its default value.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -1,7 +1,7 @@
 //! Host names that are stored without heap allocation.
 //!
 //! A name has at most 15 bytes, so names can be copied and compared as fast as integers.
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::num::NonZeroU8;
 use std::str::FromStr;
@@ -28,17 +28,13 @@ impl Name {
         std::str::from_utf8(&self.bytes[..usize::from(self.len.get())]).expect("a name is ASCII")
     }
 
-    /// Returns the buffer that contains the name, and the number of bytes that the name uses.
-    pub(crate) fn parts(&self) -> (&[u8; Name::MAX_LEN], usize) {
-        (&self.bytes, self.len.get().into())
-    }
-
+    /// An integer is faster to compare than an array of bytes.
     #[inline(always)]
-    pub(crate) fn packed(self) -> Packed {
+    fn packed(self) -> u128 {
         let mut all = [0; 16];
         all[..Name::MAX_LEN].copy_from_slice(&self.bytes);
         all[Name::MAX_LEN] = self.len.get();
-        Packed(u128::from_le_bytes(all))
+        u128::from_le_bytes(all)
     }
 
     /// Returns the number in the name, for example 12 for `n12`. Returns 0 if the name has no digits.
@@ -53,7 +49,7 @@ impl Name {
     /// Returns a hash that is the same on every machine. The high bits are better distributed than the low bits.
     #[inline(always)]
     pub fn fingerprint(self) -> u64 {
-        let Packed(bits) = self.packed();
+        let bits = self.packed();
         (bits as u64 ^ (bits >> 64) as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
@@ -64,7 +60,6 @@ impl Name {
     }
 
     /// Returns the valid name that is nearest to `text`, for example `my-app-2` for `My_App` and the number 2.
-    #[doc(hidden)]
     pub fn resembling(text: &str, number: Option<u64>) -> Name {
         let plain = text
             .to_ascii_lowercase()
@@ -101,61 +96,6 @@ pub fn format_list(names: impl IntoIterator<Item = Name>) -> String {
     }
 }
 
-/// Host name that is stored as one integer. An integer is faster to copy and compare than a byte array.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Packed(u128);
-
-impl Packed {
-    /// Parses the name before the next quotation mark. Returns the name and its length.
-    #[inline(always)]
-    pub(crate) fn before_quote(bytes: &[u8]) -> Option<(Packed, usize)> {
-        let Some(chunk) = bytes.first_chunk::<8>() else {
-            return Packed::long_before_quote(bytes);
-        };
-        let word = u64::from_le_bytes(*chunk);
-        if !chunk[0].is_ascii_lowercase() {
-            return None;
-        }
-        let mut len = 1;
-        let mut rest = word >> 8;
-        while IN_NAMES[(rest & 0xff) as usize] {
-            len += 1;
-            rest >>= 8;
-        }
-        // Names of eight or more bytes are parsed by the slow path.
-        if rest & 0xff != u64::from(b'"') {
-            return Packed::long_before_quote(bytes);
-        }
-        let text = word & ((1 << (8 * len)) - 1);
-        Some((Packed(u128::from(text) | (len as u128) << 120), len))
-    }
-
-    #[cold]
-    fn long_before_quote(bytes: &[u8]) -> Option<(Packed, usize)> {
-        let len = bytes.iter().take(Name::MAX_LEN + 1).position(|&byte| byte == b'"')?;
-        let name: Name = std::str::from_utf8(&bytes[..len]).ok()?.parse().ok()?;
-        Some((name.packed(), len))
-    }
-
-    #[inline(always)]
-    pub(crate) fn name(self) -> Name {
-        let [bytes @ .., len] = self.0.to_le_bytes();
-        let len = NonZeroU8::new(len).expect("a name is not empty");
-        Name { bytes, len }
-    }
-}
-
-/// Bytes that a name can contain. The first byte of a name must be a letter.
-const IN_NAMES: [bool; 256] = {
-    let mut table = [false; 256];
-    let mut byte = 0;
-    while byte < 128u8 {
-        table[byte as usize] = byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        byte += 1;
-    }
-    table
-};
-
 impl PartialEq for Name {
     #[inline(always)]
     fn eq(&self, other: &Name) -> bool {
@@ -165,7 +105,7 @@ impl PartialEq for Name {
 
 impl std::hash::Hash for Name {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        self.packed().0.hash(state);
+        self.packed().hash(state);
     }
 }
 
@@ -173,7 +113,7 @@ impl std::hash::Hash for Name {
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Name) -> std::cmp::Ordering {
-        self.packed().0.swap_bytes().cmp(&other.packed().0.swap_bytes())
+        self.packed().swap_bytes().cmp(&other.packed().swap_bytes())
     }
 }
 
@@ -223,8 +163,22 @@ impl Serialize for Name {
 
 impl<'de> Deserialize<'de> for Name {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Name, D::Error> {
-        let s = std::borrow::Cow::<str>::deserialize(d)?;
-        s.parse().map_err(D::Error::custom)
+        d.deserialize_str(NameVisitor)
+    }
+}
+
+/// Reads a name without a copy of its text. Each line of a history has one.
+struct NameVisitor;
+
+impl serde::de::Visitor<'_> for NameVisitor {
+    type Value = Name;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E: serde::de::Error>(self, name: &str) -> Result<Name, E> {
+        name.parse().map_err(E::custom)
     }
 }
 

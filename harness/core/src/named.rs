@@ -1,7 +1,7 @@
 //! Macro for enums whose variants have names in plans, in histories and on the command line.
 
 /// Defines an enum from a list of variants. The macro also implements `ALL`, `name`, `FromStr` and the serde traits.
-/// `FromStr` ignores the letter case and surrounding spaces.
+/// `FromStr` ignores the letter case and surrounding spaces. With `#[serde(try_from = "String")]`, serde does too.
 /// The text after the enum's name, for example `fault`, describes the enum in error messages.
 macro_rules! named_enum {
     (
@@ -10,8 +10,8 @@ macro_rules! named_enum {
             $($(#[$attribute:meta])* $Variant:ident = $name:literal,)+
         }
     ) => {
-        $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+        $(#[$meta])*
         pub enum $Enum {
             $($(#[$attribute])* #[serde(rename = $name)] $Variant,)+
         }
@@ -36,6 +36,13 @@ macro_rules! named_enum {
 
             fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
                 schemars::json_schema!({"enum": [$($name),+]})
+            }
+        }
+
+        impl TryFrom<String> for $Enum {
+            type Error = String;
+            fn try_from(name: String) -> Result<$Enum, String> {
+                name.parse()
             }
         }
 

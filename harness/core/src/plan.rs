@@ -23,146 +23,152 @@
 //! [options]          # options of the system, see `splitbrain list systems --verbose`
 //! ttl = "5s"
 //! ```
-use crate::compose::Compose;
-use crate::definition::Definition;
-use crate::deploy::Deploy;
-use crate::environment::{Docker, Environment, HostSettings, Kubernetes, Ssh, Vagrant};
-use crate::fault::{FaultKind, Grudge, Target};
+mod cadence;
+mod keys;
+mod outside;
+mod placement;
+mod receiver;
+mod witnesses;
+mod writes;
+
+pub use keys::{Faults, Plan, Written, WrittenFaults};
+pub use placement::{Placement, Subject};
+
+use crate::deploy::{Deploy, SYSTEM_NAME};
+use crate::environment::Environment;
+use crate::fault::{FaultKind, Target};
 use crate::host::HostSpec;
-use crate::is_default;
+use crate::machines::Machine;
 use crate::named::named_enum;
 use crate::point::Call;
 use crate::script::{Condition, ScheduledFault, Trigger};
-use crate::time::{self, Nanos};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The plan of a run. `splitbrain man plan` explains its keys.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(remote = "Self", rename_all = "kebab-case")]
-pub struct Plan {
-    /// The key `name`.
-    pub name: String,
-    /// The key `system`.
-    pub system: String,
-    /// The key `environment`.
-    pub environment: Environment,
-    /// The key `nodes`.
-    pub nodes: u32,
-    /// The key `candidates`.
-    pub candidates: u32,
-    /// The key `workload`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub workload: Workload,
-    /// The key `storage`.
-    pub storage: Storage,
-    /// The key `stonith`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stonith: Option<FencingDevice>,
-    /// The key `time-limit`.
-    #[serde(with = "time::text")]
-    pub time_limit: Nanos,
-    /// The key `seed`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub seed: Option<u64>,
-    /// The key `rate`.
-    pub rate: f64,
-    /// The key `mutant`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub mutant: Option<String>,
-    /// The key `upgrade-to`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub upgrade_to: Option<String>,
-    /// The key `check-standbys`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub check_standbys: Option<bool>,
-    /// The key `faults`.
-    pub faults: Faults,
-    /// The key `script`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub script: Vec<ScheduledFault>,
-    /// The key `options`.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub options: BTreeMap<String, String>,
-    /// The key `hosts`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub hosts: HostSettings,
-    /// The key `deploy`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub deploy: Deploy,
-    /// The key `definition`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub definition: Option<Definition>,
-    /// The key `docker`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub docker: Docker,
-    /// The key `kubernetes`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub kubernetes: Kubernetes,
-    /// The key `ssh`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub ssh: Ssh,
-    /// The key `vagrant`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub vagrant: Vagrant,
-    /// The key `compose`.
-    #[serde(skip_serializing_if = "is_default")]
-    pub compose: Compose,
-}
+use crate::shape::LeaderShape;
+use crate::speed::Speed;
+use crate::time::Nanos;
+use serde_json::Value;
+use std::collections::BTreeSet;
 
 impl Plan {
-    /// Creates a plan with default values and without faults.
-    pub fn new(system: &str, environment: Environment) -> Plan {
+    /// Returns a changed copy.
+    pub fn with(&self, change: impl FnOnce(&mut Plan)) -> Plan {
+        let mut copy = self.clone();
+        change(&mut copy);
+        copy
+    }
+
+    /// Replaces the table `[deploy]`, and adds what its keys imply.
+    pub fn set_deploy(&mut self, deploy: Deploy) {
+        self.deploy = deploy;
+        self.deploy.observe_job_rows();
+    }
+
+    /// Returns what leads, and how many hosts may lead it.
+    pub fn shape(&self) -> LeaderShape {
+        LeaderShape::of(&self.deploy)
+    }
+
+    /// Returns the plan as JSON. With `serde_json::to_value`, each crate would compile the encoder again.
+    pub fn to_json(&self) -> Value {
+        serde_json::to_value(self).expect("a plan can be serialized")
+    }
+
+    /// The inverse of [`Plan::to_json`].
+    pub fn from_json(json: Value) -> serde_json::Result<Plan> {
+        serde_json::from_value(json)
+    }
+
+    /// Returns the plan with the key `speed`, and with `speed-after` if it is given.
+    pub fn at_speed(&self, speed: Speed, speed_after: Option<Nanos>) -> Plan {
         Plan {
-            name: system.to_string(),
-            system: system.to_string(),
-            environment,
-            nodes: 0,
-            candidates: 0,
-            workload: Workload::default(),
-            storage: Storage::default(),
-            stonith: None,
-            time_limit: Nanos::secs(30),
-            seed: None,
-            rate: 20.0,
-            mutant: None,
-            upgrade_to: None,
-            check_standbys: None,
-            faults: Faults::default(),
-            script: Vec::new(),
-            options: BTreeMap::new(),
-            hosts: HostSettings::default(),
-            deploy: Deploy::default(),
-            definition: None,
-            docker: Docker::default(),
-            kubernetes: Kubernetes::default(),
-            ssh: Ssh::default(),
-            vagrant: Vagrant::default(),
-            compose: Compose::default(),
+            speed: Some(speed),
+            speed_after: speed_after.or(self.speed_after),
+            ..self.clone()
         }
     }
 
+    /// Returns the plan of a scenario, for which `await-takeover` has another default.
+    pub fn as_scenario(&self) -> Plan {
+        Plan {
+            await_takeover: self
+                .await_takeover
+                .or((self.environment != Environment::Sim).then_some(true)),
+            ..self.clone()
+        }
+    }
+
+    /// Returns `true` if a fault that removes the leader lasts until another replica leads.
+    pub fn awaits_takeover(&self) -> bool {
+        self.await_takeover == Some(true)
+    }
+
     /// Returns what reports call the tested system. The user's own system has the name of the plan.
-    pub fn subject(&self) -> &str {
-        match self.system == crate::deploy::SYSTEM_NAME && !self.name.is_empty() {
+    pub fn system_name(&self) -> &str {
+        match self.system == SYSTEM_NAME && !self.name.is_empty() {
             true => &self.name,
             false => &self.system,
         }
     }
 
-    /// Returns `true` if the run attaches to the pods of a workload.
-    pub fn attaches_to_pods(&self) -> bool {
-        self.environment == Environment::Kubernetes && self.kubernetes.selector.is_some()
+    /// Like [`Plan::system_name`], but a user's system without a name has its title, or the name of its program.
+    pub fn title(&self) -> String {
+        if self.system_name() != SYSTEM_NAME {
+            return self.system_name().to_string();
+        }
+        let program = self.deploy.programs().find_map(|program| {
+            let words = program.command.split_whitespace();
+            let words = words.filter(|word| !word.contains('=') && !word.starts_with('-'));
+            let mut names = words.filter_map(|word| word.rsplit('/').next());
+            // A script or an archive says more than its interpreter.
+            let first = names.clone().next();
+            names.nth(1).filter(|name| name.contains('.')).or(first)
+        });
+        self.deploy.title.as_deref().or(program).unwrap_or("your system").into()
     }
 
-    /// Returns `true` if the run uses containers, pods or services that it has not started.
-    pub fn attaches(&self) -> bool {
-        self.compose.attach.is_some() || self.attaches_to_pods() || self.attaches_to_machines()
+    /// Returns `true` if a termination goes on as soon as the program has exited.
+    pub fn follows_exits(&self) -> bool {
+        self.has_episodes() && self.placement() != Placement::Simulator
     }
 
-    /// Returns `true` if the hosts are the user's containers or pods, which [`Compose::containers`] lists.
-    pub fn uses_containers_of_user(&self) -> bool {
-        self.environment == Environment::Compose || self.attaches_to_pods()
+    /// Returns a mount through which concurrent runs would write to the same files.
+    pub fn shared_mount(&self) -> Option<&str> {
+        let mounts = self.hosts.mounts.iter().chain(&self.docker.mounts);
+        let writable = mounts.filter(|mount| self.placement().shares_folders() && mount.ends_with(":rw"));
+        let shared = &self.compose.share;
+        writable
+            .chain(&shared.paths)
+            .chain(&shared.volumes)
+            .next()
+            .map(String::as_str)
+    }
+
+    /// Returns `true` if the clients add numbers to a set, which the end of the run reads.
+    pub fn clients_use_set(&self) -> bool {
+        match &self.deploy.client {
+            Some(client) => client.write.is_some() || !client.url.to_ascii_lowercase().starts_with("http"),
+            None => self.deploy.has_clients() && (self.deploy.workload.iter()).any(|both| !both.write.is_empty()),
+        }
+    }
+
+    /// Returns `true` if the clients write and read a register.
+    pub fn clients_use_register(&self) -> bool {
+        self.workload == Workload::Register && self.deploy.has_clients()
+    }
+
+    /// Returns a line for each container, pod or machine that the run attaches to.
+    pub fn attached_targets(&self) -> Vec<String> {
+        let describe = |machine: &Machine| {
+            let (role, units) = (machine.role.name(), machine.units.join(", "));
+            let observed = self.deploy.judged_signal().and_then(|signal| signal.address);
+            let signal = machine.virtual_address.filter(|address| Some(*address) == observed);
+            let signal = signal.map_or_else(String::new, |address| format!("; it leads while it has {address}"));
+            format!(
+                "{role} {}: {} at {}, {units}{signal}",
+                machine.host, machine.name, machine.address
+            )
+        };
+        let machines = self.deploy.targets.iter().map(describe);
+        self.compose.attached_containers().chain(machines).collect()
     }
 
     /// Returns `true` if the script consists of episodes.
@@ -170,9 +176,9 @@ impl Plan {
         self.script.iter().any(|fault| fault.episode.is_some())
     }
 
-    /// Returns the kinds of all random and scripted faults.
+    /// Returns the [families](FaultKind::family) of all random and scripted faults.
     pub fn fault_kinds(&self) -> BTreeSet<FaultKind> {
-        let scripted = self.script.iter().map(|fault| fault.fault);
+        let scripted = self.script.iter().map(|fault| fault.fault.family());
         let upgrade = self.upgrade_to.as_ref().map(|_| FaultKind::Kill);
         (self.faults.kinds.iter().copied().chain(scripted).chain(upgrade)).collect()
     }
@@ -194,9 +200,9 @@ impl Plan {
     }
 
     /// Returns the targets of the plan's random faults and scripted faults.
-    pub fn fault_targets(&self) -> impl Iterator<Item = Target> {
-        let scripted = self.script.iter().filter_map(|fault| fault.target);
-        self.faults.targets.iter().copied().chain(scripted)
+    pub fn fault_targets(&self) -> impl Iterator<Item = &Target> {
+        let scripted = self.script.iter().filter_map(|fault| fault.target.as_ref());
+        self.faults.targets.iter().chain(scripted)
     }
 
     /// Lists the events that trigger the plan's faults. The list also includes the events that are needed to choose a
@@ -253,6 +259,7 @@ named_enum! {
 named_enum! {
     /// Type of operations that a run invokes. Every run also observes the current leader.
     #[derive(Default)]
+    #[serde(try_from = "String")]
     pub enum Workload: "workload" {
         /// Leaders write to the storage with their fencing tokens.
         #[default]
@@ -288,38 +295,6 @@ impl Workload {
             Workload::Jobs => &["observe", "run"],
             Workload::Lock => &["observe", "acquire", "release"],
             Workload::Register => &["observe", "get", "set", "cas"],
-        }
-    }
-}
-
-/// Settings for the random faults of a run.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
-pub struct Faults {
-    /// The key `kinds`.
-    pub kinds: Vec<FaultKind>,
-    /// The key `every`.
-    #[serde(with = "time::text")]
-    pub every: Nanos,
-    /// The key `lasting`.
-    #[serde(with = "time::text")]
-    pub lasting: Nanos,
-    /// The key `shapes`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub shapes: Vec<Grudge>,
-    /// The key `targets`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub targets: Vec<Target>,
-}
-
-impl Default for Faults {
-    fn default() -> Faults {
-        Faults {
-            kinds: Vec::new(),
-            every: Nanos::secs(4),
-            lasting: Nanos::secs(3),
-            shapes: Vec::new(),
-            targets: Vec::new(),
         }
     }
 }

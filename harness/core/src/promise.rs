@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 named_enum! {
     /// Guarantee that a system can promise.
+    #[serde(try_from = "String")]
     pub enum Guarantee: "guarantee" {
         /// No two hosts lead in the same epoch.
         LeaderPerEpoch = "leader-per-epoch",
@@ -82,6 +83,45 @@ named_enum! {
         Standbys = "standbys",
         /// No process logs a panic, a failed assertion, a sanitizer report or a fatal line.
         FatalLines = "fatal-lines",
+        /// No time without an acknowledged write is longer than `max-outage`.
+        Outage = "outage",
+        /// Each value that a read returns stems from a write that was not rejected.
+        WrittenValues = "written-values",
+        /// No replica works while the lock server names another holder.
+        LockedWork = "locked-work",
+        /// Only the holder renews or releases a lock.
+        LockOwner = "lock-owner",
+        /// A time or a session ends each lock.
+        LockExpiry = "lock-expiry",
+        /// The time to live of a lock does not grow with each renewal.
+        BoundedExpiry = "bounded-expiry",
+        /// A leader that has lost its lock steps down before it takes the lock again.
+        LockContinuity = "lock-continuity",
+        /// The invariants of the plan hold in the data.
+        Invariants = "invariants",
+        /// No turn comes much earlier than its period.
+        Period = "period",
+    }
+}
+
+impl Guarantee {
+    /// Returns the guarantee whose promise and excuses apply to this one, unless the plan has a promise for it.
+    pub const fn family(self) -> Guarantee {
+        use Guarantee::*;
+        match self {
+            Outage => Recovery,
+            WrittenValues => DurableWrites,
+            LockedWork => ExclusiveWork,
+            LockOwner | LockExpiry | BoundedExpiry | LockContinuity => LeaseDuration,
+            Invariants => NoDamage,
+            Period => ExactlyOnce,
+            own => own,
+        }
+    }
+
+    /// Returns the guarantees that are their own [family](Guarantee::family). Only these have a [`Promise`].
+    pub fn families() -> impl Iterator<Item = Guarantee> + Clone {
+        Guarantee::ALL.into_iter().filter(|own| own.family() == *own)
     }
 }
 
@@ -213,9 +253,7 @@ pub fn severity(promises: &[Promise], guarantee: Guarantee, occurred: impl Fn(Fa
     let promise = promises.iter().find(|promise| promise.guarantee == guarantee);
     let promised = promise.is_some_and(|promise| match promise.binding_conditions() {
         Holds::Never => false,
-        holds => !FaultKind::ALL
-            .into_iter()
-            .any(|kind| holds.excludes(kind) && occurred(kind)),
+        holds => !FaultKind::families().any(|kind| holds.excludes(kind) && occurred(kind)),
     });
     if promised {
         Severity::Violation

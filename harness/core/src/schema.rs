@@ -5,8 +5,9 @@
 use crate::deploy::HoldsText;
 use crate::environment::WriteBack;
 use crate::fault::{FaultKind, Target};
-use crate::model::{OwnGuarantee, ScriptEntry, Written};
-use crate::script::{Condition, ScheduledFault, Trigger};
+use crate::plan::Written;
+use crate::promise::Guarantee;
+use crate::script::{Condition, Trigger};
 use crate::{ClockOffset, HostRole, Name, Nanos};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -17,25 +18,21 @@ const REFERENCE: &str = "#/$defs/";
 const DURATION: &str = r"(0|\s*([0-9][0-9\s]*(\.[0-9\s]+)?[nuµmshdwMy][a-z]*\s*)+)";
 const HOST: &str = "[a-z][a-z0-9-]{0,14}";
 
-impl JsonSchema for ScheduledFault {
-    fn schema_name() -> Cow<'static, str> {
-        ScriptEntry::schema_name()
-    }
-
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        ScriptEntry::json_schema(generator)
-    }
-}
-
 /// Returns the schema. Each table has an entry in `$defs`, named after its type in kebab case.
 pub fn plan_schema() -> Value {
     let mut generator = SchemaSettings::draft2020_12().into_generator();
     // The tables of promises name this type for their keys.
-    generator.subschema_for::<OwnGuarantee>();
+    generator.subschema_for::<Guarantee>();
     let mut schema = generator.into_root_schema_for::<Written>().to_value();
     let root = schema.as_object_mut().expect("a plan is a table");
     root.insert("title".into(), "Splitbrain plan".into());
     let mut types = root["$defs"].as_object().cloned().unwrap_or_default();
+    // Serde reads this key as an alias of `connection`.
+    types["ScriptedFault"]["properties"]["requests"] = json!({
+        "$ref": "#/$defs/Connection",
+        "description": "`requests`: [requests that fail](#scriptconnection); a stored plan has this table under the key \
+                        `connection`.",
+    });
     // The schemas of results and histories refer to these entries.
     types.extend([
         ("Unsigned".into(), json!({"type": "integer", "minimum": 0})),
@@ -52,6 +49,11 @@ pub fn plan_schema() -> Value {
     root["$defs"] = Value::from_iter(types.into_iter().map(|(name, schema)| (kebab_case(&name), schema)));
     simplify(&mut schema);
     schema
+}
+
+fn fault_families() -> String {
+    let names: Vec<_> = FaultKind::families().map(FaultKind::name).collect();
+    names.join("|")
 }
 
 fn kebab_case(name: &str) -> String {
@@ -137,5 +139,5 @@ text_schemas! {
         "type": "string", "anyOf": [{"enum": Trigger::ALL.map(Trigger::name).to_vec()}, {"pattern": "^log:"}],
     }),
     HoldsText as "Holds":
-        text(&format!(r"(always|never|unless (\s*({})\s*(,|$))+)", FaultKind::ALL.map(FaultKind::name).join("|"))),
+        text(&format!(r"(always|never|unless (\s*({})\s*(,|$))+)", fault_families())),
 }

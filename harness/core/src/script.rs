@@ -16,83 +16,146 @@
 //!
 //! Each run saves its randomly chosen faults to `schedule.toml` as `[[script]]` entries.
 mod cut;
+mod keys;
 
 use crate::action::{Action, Disk, ProcessSignal, Skew, TrafficShape, UnsyncedWrites};
 use crate::event::{Body, Event, Kind};
 use crate::fault::{FaultKind, Grudge, Target};
 use crate::impairment::{ConnectionFault, Corruption, CpuLimit, DnsFailure, FaultCommands, Impairment};
-use crate::name::Name;
 use crate::point::Point;
 use crate::time::{self, Nanos, format_exact};
+use crate::{Link, Name, is_default};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroU32;
 
 pub use crate::trigger::{Condition, Trigger};
-#[doc(hidden)]
 pub use cut::Cut;
 
-/// One fault of a script. `splitbrain man plan` explains its keys.
-#[derive(Clone, Debug, PartialEq)]
+/// One fault of a script.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ScriptedFault"))]
+#[serde(
+    remote = "Self",
+    deny_unknown_fields,
+    rename_all = "kebab-case",
+    expecting = "a table with the keys of a fault"
+)]
 pub struct ScheduledFault {
-    /// The key `at`.
+    /// Time from the start of the faults phase to the injection, less than `time-limit`; with `when`, earlier events
+    /// are ignored.
+    #[serde(with = "time::text", default)]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub at: Nanos,
-    /// The key `episode`.
+    /// Number of the fault's [episode](triggers.md#episodes); `at` then counts from the start of this episode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub episode: Option<NonZeroU32>,
-    /// The key `when`.
+    /// Event that starts the fault, for example `elected` or `log:REGEX`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<Condition>,
-    /// The key `of`.
+    /// With `when`: hosts whose events count: `leader`, `leader:KEY`, `non-leader`, `old-leader`, `role:ROLE` or
+    /// `host:NAME`. Default: all hosts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub of: Option<Target>,
-    /// The key `nth`.
+    /// With `when`: number of events after which the fault starts. Default: `1`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nth: Option<NonZeroU32>,
-    /// The key `delay`.
+    /// With `when`: time from the event to the injection. Default: `"0s"`.
+    #[serde(with = "time::text", default, skip_serializing_if = "is_default")]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub delay: Nanos,
-    /// The key `lasting`.
+    /// Time from the injection to the healing, at least 1 ms.
+    #[serde(with = "time::text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Nanos"))]
     pub lasting: Nanos,
-    /// The key `until`.
+    /// Event that starts the healing before `lasting` has passed; it has the values of `when`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Condition>,
-    /// The key `fault`.
+    /// Any [kind of fault](faults.md#kinds).
     pub fault: FaultKind,
-    /// The key `shape`.
+    /// `partition`: [shape of the partition](faults.md#partitions). Default: `"isolate-one"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shape: Option<Grudge>,
-    /// The key `target`.
+    /// Hosts that the fault affects; the default is `leader` for `resign`, `leader-from-servers` and
+    /// `leader-from-storage`, and `role:candidate` for `candidates-from-servers`. Default: `"one"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<Target>,
-    /// The key `hosts`.
+    /// Names of hosts that replace the random selection of the target `one`, `minority` or `majority`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Name>,
-    /// The key `or-any-host`.
+    /// If no host leads, the target `leader` selects a random host and does not wait.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub or_any_host: bool,
-    /// The key `seed`.
+    /// Seed of the fault's random choices, which also depend on the seed of the run. Default: position of the fault in
+    /// the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u32>,
-    /// The key `packets`.
+    /// `packet`: [disturbances of the links](#scriptpackets). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packets: Option<TrafficShape>,
-    /// The key `clock`.
+    /// `clock`: [skew of the clocks](#scriptclock). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<Skew>,
-    /// The key `disk`.
+    /// `disk`: [behaviour of the disk](#scriptdisk); cannot be combined with `unsynced`. Default: random, or a power
+    /// cut.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<Disk>,
-    /// The key `unsynced`.
+    /// `disk`: the fault is a power cut; `lost` deletes all unsynced writes, and `torn` keeps a part of the last one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsynced: Option<UnsyncedWrites>,
-    /// The key `reject`.
+    /// `partition`: the sender of a packet gets [an error](faults.md#rejecting-partitions).
+    #[serde(default, skip_serializing_if = "is_default")]
     pub reject: bool,
-    /// The key `grace`.
+    /// `terminate`: time from SIGTERM to SIGKILL. Default: `"3s"`.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub grace: Option<Nanos>,
-    /// The key `rolling`.
+    /// `terminate`: the targets end [one after the other](faults.md#terminations), with this time from a restart to the
+    /// next SIGTERM.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub rolling: Option<Nanos>,
-    /// The key `connection`.
+    /// `connection`: [connections that fail](#scriptconnection). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none", alias = "requests")]
     pub connection: Option<ConnectionFault>,
-    /// The key `dns`.
+    /// The [faults of a step](steps.md#in-a-script): name of the step, such as `"DEL lease"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    /// `request-is-late` and `answer-is-late`: the hold goes on for `lasting`, also after a rival has passed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub long: bool,
+    /// `answer-is-late`: `kill`, `pause` or `terminate`, which hits the sender [inside its
+    /// lock](steps.md#inside-a-short-lock) and lasts for `lasting`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub then: Option<FaultKind>,
+    /// `dns`: `fail` or `timeout`. Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<DnsFailure>,
-    /// The key `cpu`.
+    /// `cpu`: [share of the time](#scriptcpu). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu: Option<CpuLimit>,
-    /// The key `corrupt`.
+    /// `corrupt`: [file and damage](#scriptcorrupt). Default: random.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corrupt: Option<Box<Corruption>>,
-    /// The key `command`.
+    /// `command`: [your commands](#scriptcommand).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<Box<FaultCommands>>,
-    /// The key `point`.
+    /// `point`: [system call](#scriptpoint). Default: a random sync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub point: Option<Box<Point>>,
-    /// The key `upgrade`.
+    /// `kill`: the server restarts with the program in `upgrade-to`; such entries replace the automatic upgrades.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub upgrade: bool,
-    /// The key `injected`.
+    /// [Record of the injection](#scriptinjected) in `schedule.toml`; a new run ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub injected: Option<Injection>,
+    /// `partition`: exactly [these links](faults.md#named-links), such as `["n2<>n4", "n1>n5"]`; replaces `shape`,
+    /// `target` and `hosts`. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<String>"))]
+    #[cfg_attr(feature = "schema", schemars(extend("type" = ["array", "string"], "minItems" = 1)))]
+    pub cut: Option<Cut>,
 }
 
 /// Record of when and where a run injected a scheduled fault.
@@ -138,6 +201,10 @@ impl ScheduledFault {
             grace: None,
             rolling: None,
             connection: None,
+            step: None,
+            long: false,
+            then: None,
+            cut: None,
             dns: None,
             cpu: None,
             corrupt: None,
@@ -171,9 +238,39 @@ impl ScheduledFault {
     /// Returns this fault with another target.
     pub fn with_target(self, target: Target) -> ScheduledFault {
         ScheduledFault {
+            or_any_host: self.or_any_host && target == Target::Leader,
             target: Some(target),
             hosts: Vec::new(),
-            or_any_host: self.or_any_host && target == Target::Leader,
+            shape: self.partition_shape(),
+            cut: None,
+            ..self
+        }
+    }
+
+    /// Returns the key `shape`. The links of a cut are single links.
+    pub fn partition_shape(&self) -> Option<Grudge> {
+        self.shape.or(self.cut.as_ref().map(|_| Grudge::SingleLink))
+    }
+
+    /// Returns the links of the key `cut`.
+    pub fn cut(&self) -> Option<&BTreeSet<Link>> {
+        self.cut.as_ref().map(|Cut(links)| links)
+    }
+
+    /// Returns the key `hosts`, or the sender and the receiver of each link of the key `cut`.
+    pub fn named_hosts(&self) -> Vec<Name> {
+        let ends = self.cut().into_iter().flatten().flat_map(|link| [link.src, link.dst]);
+        self.hosts.iter().copied().chain(ends).collect()
+    }
+
+    /// Returns this partition with the key `cut`, which replaces its shape, its target and its hosts.
+    pub fn with_cut(self, links: impl IntoIterator<Item = Link>) -> ScheduledFault {
+        ScheduledFault {
+            cut: Some(Cut(links.into_iter().collect())),
+            shape: None,
+            target: None,
+            hosts: Vec::new(),
+            or_any_host: false,
             ..self
         }
     }
@@ -192,16 +289,16 @@ impl fmt::Display for ScheduledFault {
                 }
                 write!(f, "after {condition}")?;
                 self.nth.map_or(Ok(()), |nth| write!(f, " number {nth}"))?;
-                self.of.map_or(Ok(()), |of| write!(f, " of {of}"))?;
+                self.of.as_ref().map_or(Ok(()), |of| write!(f, " of {of}"))?;
                 write!(f, " (from {at}): ")?;
             }
         }
-        if let Some(links) = self.cut() {
-            write!(f, "cut {}", Cut(links))?;
+        if let Some(cut) = &self.cut {
+            write!(f, "cut {cut}")?;
         } else {
-            f.write_str(self.shape.map_or(self.own_kind().display_name(), Grudge::name))?;
+            f.write_str(self.shape.map_or(self.fault.display_name(), Grudge::name))?;
             match self.hosts.as_slice() {
-                [] => self.target.map_or(Ok(()), |target| write!(f, " {target}"))?,
+                [] => self.target.as_ref().map_or(Ok(()), |target| write!(f, " {target}"))?,
                 hosts => hosts.iter().try_for_each(|host| write!(f, " {host}"))?,
             }
         }

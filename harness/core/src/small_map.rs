@@ -62,7 +62,6 @@ impl<K: Ord, V> SmallMap<K, V> {
     }
 
     /// Returns the value of `key`. If the key is missing, inserts the default value first.
-    #[doc(hidden)]
     #[inline]
     pub fn or_default(&mut self, key: K) -> &mut V
     where
@@ -72,7 +71,6 @@ impl<K: Ord, V> SmallMap<K, V> {
     }
 
     /// Returns `true` if the map has `key`.
-    #[doc(hidden)]
     #[inline]
     pub fn contains_key(&self, key: &K) -> bool {
         self.position(key).is_some()

@@ -201,7 +201,6 @@ pub mod optional_text {
 /// have a factor. `value_of` returns the time of a name, or `None` if the name is unknown.
 ///
 /// Returns `Ok(None)` if the text is no such expression.
-#[doc(hidden)]
 pub fn evaluate<E>(expression: &str, value_of: impl Fn(&str) -> Result<Option<Nanos>, E>) -> Result<Option<f64>, E> {
     let mut sum = 0.0;
     for term in expression.split('+').map(str::trim) {

@@ -28,7 +28,6 @@ pub struct Anomaly {
     /// otherwise.
     pub severity: Severity,
     /// Guarantee that did not hold.
-    #[serde(deserialize_with = "crate::model::OwnGuarantee::deserialize_nearest")]
     pub guarantee: Guarantee,
     /// Title of the anomaly in one line, for example `n1 and n3 both led in epoch 7`.
     pub title: String,
@@ -99,12 +98,10 @@ pub struct Measurement {
 }
 
 /// Name of the measurement of the longest scheduling delay, in seconds.
-#[doc(hidden)]
 pub const SCHEDULING_DELAY: &str = "scheduling delay max";
 
 /// Verdict of one checker on one history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(remote = "Self")]
 pub struct Verdict {
     /// Name of the checker, such as `leader-per-epoch`.
     pub checker: String,

@@ -16,13 +16,11 @@
 //! A candidate writes the event `ready` once, as soon as it can answer requests. The candidate answers each request
 //! once. The order of the answers can differ from the order of the requests. The storage also writes events (`ready`,
 //! `stored`, `rejected`). [`CandidateLine::parse`] must not panic for any input, because a host can send any text.
-use crate::added::AddedEvent;
 use crate::deploy::Scalar;
-use crate::deploy::Sighting;
+use crate::event::UnsolicitedEvent;
 use crate::name::Name;
 use crate::op::{Answer, Op, Outcome, Role, Status};
 use crate::secrets::Secrets;
-use crate::world::UnsolicitedEvent;
 use crate::{Epoch, Reign, Token};
 use serde::{Deserialize, Serialize};
 
@@ -115,32 +113,48 @@ struct RawAnswer {
 #[serde(untagged)]
 enum RawLine {
     Answer(RawAnswer),
-    Added(AddedEvent),
-    Keyed {
-        key: Scalar,
-        #[serde(flatten)]
-        event: UnsolicitedEvent,
-    },
+    Keyed(Keyed),
     Event(UnsolicitedEvent),
 }
 
-impl RawLine {
-    /// Converts `elected` and `deposed` with the field `key`. Other events ignore this field.
-    fn with_key_events(self) -> RawLine {
-        let RawLine::Keyed { key, event } = self else {
-            return self;
-        };
-        let key = key.to_string();
-        RawLine::Added(match event {
-            UnsolicitedEvent::Elected { epoch, token, reign } => AddedEvent::KeyElected {
+/// The events `elected` and `deposed` with the field `key`. Other events of the protocol ignore this field.
+#[derive(Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+enum Keyed {
+    Elected {
+        key: Scalar,
+        #[serde(default)]
+        epoch: Epoch,
+        token: Option<Token>,
+        reign: Reign,
+    },
+    Deposed {
+        key: Scalar,
+        reign: Reign,
+        why: String,
+    },
+}
+
+impl From<Keyed> for UnsolicitedEvent {
+    fn from(event: Keyed) -> UnsolicitedEvent {
+        match event {
+            Keyed::Elected {
                 key,
                 epoch,
                 token,
                 reign,
+            } => UnsolicitedEvent::KeyElected {
+                key: key.to_string(),
+                epoch,
+                token,
+                reign,
             },
-            UnsolicitedEvent::Deposed { reign, why } => AddedEvent::KeyDeposed { key, reign, why },
-            other => return RawLine::Event(other),
-        })
+            Keyed::Deposed { key, reign, why } => UnsolicitedEvent::KeyDeposed {
+                key: key.to_string(),
+                reign,
+                why,
+            },
+        }
     }
 }
 
@@ -243,30 +257,13 @@ impl CandidateLine {
         }
         let raw: RawLine = serde_json::from_slice(line)
             .map_err(|e| garbage(format!("invalid line of the candidate protocol ({e})")))?;
-        match raw.with_key_events() {
-            RawLine::Added(mut event) => {
-                event.mask(secrets, bounded);
-                Ok(CandidateLine::Event(event.into()))
-            }
-            RawLine::Event(mut event) | RawLine::Keyed { mut event, .. } => {
-                match &mut event {
-                    UnsolicitedEvent::Deposed { why: text, .. }
-                    | UnsolicitedEvent::Worked { line: text }
-                    | UnsolicitedEvent::Pattern { line: text, .. } => *text = bounded(text),
-                    UnsolicitedEvent::Effects { runs } => {
-                        runs.iter_mut().for_each(|run| run.writer = bounded(&run.writer))
-                    }
-                    UnsolicitedEvent::Surveyed { sighting } => {
-                        let is_carrier = AddedEvent::from_sighting(sighting).map_err(garbage)?.is_some();
-                        if !is_carrier {
-                            let (Sighting::Line(text) | Sighting::Field { value: text, .. }) = &mut **sighting;
-                            *text = secrets.mask(text);
-                        }
-                    }
-                    _ => {}
-                }
-                Ok(CandidateLine::Event(event))
-            }
+        let masked = |mut event: UnsolicitedEvent| {
+            event.mask(|text| secrets.mask(text), bounded);
+            Ok(CandidateLine::Event(event))
+        };
+        match raw {
+            RawLine::Keyed(event) => masked(event.into()),
+            RawLine::Event(event) => masked(event),
             RawLine::Answer(RawAnswer {
                 id,
                 ok: Some(ok),
@@ -304,10 +301,7 @@ impl CandidateLine {
     /// Serializes this line as JSON, without a trailing newline.
     pub fn to_json(&self) -> String {
         let json = match self {
-            CandidateLine::Event(event) => match event.added() {
-                Some(added) => serde_json::to_string(&added),
-                None => serde_json::to_string(event),
-            },
+            CandidateLine::Event(event) => serde_json::to_string(event),
             CandidateLine::Answer { id, outcome } => {
                 let mut raw = RawAnswer {
                     id: *id,
@@ -328,6 +322,7 @@ impl CandidateLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::deploy::Sighting;
 
     fn check(line: &str) {
         let parsed = CandidateLine::parse(line.as_bytes()).unwrap();
@@ -351,6 +346,20 @@ mod tests {
     }
 
     #[test]
+    fn the_field_key_selects_the_key_of_an_election_and_secrets_are_masked() {
+        let secrets = Secrets::new(["hunter2".to_string()]);
+        let parse = |line: &str| CandidateLine::parse_masked(line.as_bytes(), &secrets).map(|line| line.to_json());
+        assert_eq!(
+            parse(r#"{"event":"elected","key":7,"epoch":2,"reign":1}"#).unwrap(),
+            r#"{"event":"key-elected","key":"7","epoch":2,"reign":1}"#
+        );
+        assert_eq!(
+            parse(r#"{"event":"deposed","key":"a","reign":1,"why":"hunter2"}"#).unwrap(),
+            r#"{"event":"key-deposed","key":"a","reign":1,"why":"<secret>"}"#
+        );
+    }
+
+    #[test]
     fn lines_survive_a_round_trip() {
         check(r#"{"id":7,"ok":{"role":"leader","epoch":5,"token":5,"reign":2,"leader":"n1"}}"#);
         check(r#"{"id":7,"ok":{"role":"follower"}}"#);
@@ -362,6 +371,7 @@ mod tests {
         check(r#"{"id":8,"fail":{"reason":"stale-token"}}"#);
         check(r#"{"id":8,"info":{"reason":"storage timed out"}}"#);
         check(r#"{"event":"ready"}"#);
+        check(r#"{"event":"job","key":"41"}"#);
         check(r#"{"event":"elected","epoch":6,"token":6,"reign":3}"#);
         check(r#"{"event":"elected","reign":3}"#);
         check(r#"{"event":"deposed","reign":3,"why":"lease lost"}"#);

@@ -11,140 +11,10 @@
 //! - The events of a host are returned in the order in which they occurred. After a [`WorldEvent::Started`] event, the
 //!   world returns no events of the host's previous processes.
 use crate::action::{Action, Proof};
-use crate::deploy::{Sighting, SignalKey, WriterRun};
+use crate::event::UnsolicitedEvent;
 use crate::name::Name;
 use crate::op::{Op, Outcome};
 use crate::time::Nanos;
-use crate::{Epoch, Reign, Token};
-use serde::{Deserialize, Serialize};
-
-/// An event that a candidate, member or storage sends without a request. In JSON, the key `"event"` contains the name
-/// of the variant.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "event", rename_all = "kebab-case")]
-pub enum UnsolicitedEvent {
-    /// The process can accept operations from now on.
-    Ready,
-    /// The candidate started to believe that it is the leader.
-    Elected {
-        /// Epoch of the leadership, or [`Epoch::NONE`] if the system has no epochs.
-        #[serde(default, skip_serializing_if = "Epoch::is_none")]
-        epoch: Epoch,
-        /// Fencing token that the leader sends with its writes, or `None` if the system has no fencing tokens.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        token: Option<Token>,
-        /// Sequence number of this period of leadership. Each candidate counts its own periods, starting at 1.
-        reign: Reign,
-    },
-    /// The candidate stopped believing that it is the leader.
-    Deposed {
-        /// Sequence number of the leadership that ended.
-        reign: Reign,
-        /// Short reason why the leadership ended.
-        why: String,
-    },
-    /// A member granted its vote.
-    Voted {
-        /// Host that received the vote.
-        candidate: Name,
-        /// Epoch of the election.
-        epoch: Epoch,
-    },
-    /// A member applied a committed log entry.
-    Applied {
-        /// Index of the entry in the log, counted from 1.
-        index: u64,
-        /// Raft term of the log entry.
-        term: u64,
-        /// Digest of all log entries up to `index`.
-        digest: u64,
-    },
-    /// A server acknowledged that the lease or session of the candidate was renewed.
-    Renewed {
-        /// Time to live of the lease in milliseconds.
-        ttl_ms: u64,
-    },
-    /// A server reported that the lease or session of the candidate no longer exists.
-    Expired {
-        /// Milliseconds since the candidate sent its last successful renewal request. The candidate measures this time
-        /// with its own clock.
-        age_ms: u64,
-    },
-    /// The candidate believed that it had won an election, although its etcd key or ZooKeeper znode no longer existed.
-    KeyMissing {
-        /// Epoch of the leadership.
-        epoch: Epoch,
-    },
-    /// State of one server, reported during a `digest` operation.
-    Replica {
-        /// Host of the server.
-        server: Name,
-        /// Log index, revision or zxid of the state.
-        revision: u64,
-        /// Hash of the state.
-        digest: u64,
-    },
-    /// A batch of rows that a `scan` operation has read from the database on this host.
-    Rows {
-        /// The value stored in each row.
-        values: Vec<u64>,
-    },
-    /// An observed program logged a line that only a leader may write.
-    Worked {
-        /// First characters of the line.
-        line: String,
-    },
-    /// An observed program matched a key of the table `observe` for the first time, or wrote a similar line.
-    Pattern {
-        /// Key of the table `observe`.
-        key: SignalKey,
-        /// First characters of the line, or a description of the status page.
-        line: String,
-        /// Similarity to the pattern, from 1 to 100. `None` if the line matches.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        similarity: Option<u8>,
-    },
-    /// A program whose table `observe` has the key `survey` has shown a log line or a field of a status page.
-    Surveyed {
-        /// The line or the field.
-        sighting: Box<Sighting>,
-    },
-    /// A batch of the effects that a `scan` operation has read from the program's own resource.
-    Effects {
-        /// Consecutive rows, grouped by their writer.
-        runs: Vec<WriterRun>,
-    },
-    /// The cluster manager of the tested system asks the runner to stop a host (STONITH).
-    FenceRequest {
-        /// Host that must be stopped.
-        target: Name,
-    },
-    /// The storage accepted a write.
-    Stored {
-        /// Sequence number that the storage assigned, counted from 1.
-        seq: u64,
-        /// Fencing token of the write.
-        token: Token,
-        /// Value that was written.
-        value: u64,
-        /// Sequence number (`seq`) of the latest write that the writer knew about when it sent this write. If `base` is
-        /// lower than `seq - 1`, the writer has overwritten a value that it had not read.
-        base: u64,
-        /// Host that sent the write.
-        by: Name,
-    },
-    /// The storage rejected a write because the fencing token of the write was too low.
-    Rejected {
-        /// Fencing token of the write.
-        token: Token,
-        /// Highest fencing token that the storage had received.
-        highest: Token,
-        /// Value of the rejected write.
-        value: u64,
-        /// Host that sent the rejected write.
-        by: Name,
-    },
-}
 
 /// Event that the environment returns to the runner.
 #[derive(Clone, Debug, PartialEq)]
@@ -214,10 +84,8 @@ pub enum WorldEvent {
 }
 
 /// Factor by which a first start that advances may exceed its time limit.
-#[doc(hidden)]
 pub const START_PATIENCE: u32 = 5;
 /// Start of the log line in which a helper says what the first start of its host waits for.
-#[doc(hidden)]
 pub const START_OBSTACLE_LINE: &str = "splitbrain: the start is late: ";
 
 /// Interface to the hosts and candidates of a run. The hosts can be real or simulated.
@@ -242,12 +110,10 @@ pub trait World {
     }
     /// Returns `true` if the first start of the system may only be slow: a log has got a new kind of line within
     /// `period`, or the machine has too many runnable processes.
-    #[doc(hidden)]
     fn is_start_advancing(&self, _period: Nanos) -> bool {
         false
     }
     /// Returns what the first start of each host waits for, as far as the host has said it.
-    #[doc(hidden)]
     fn start_obstacles(&self) -> Vec<(Name, String)> {
         Vec::new()
     }
@@ -257,23 +123,19 @@ pub trait World {
         Vec::new()
     }
     /// Returns how this world makes time run faster, if it does.
-    #[doc(hidden)]
-    fn pacing(&self) -> Option<crate::model::Pacing> {
+    fn pacing(&self) -> Option<crate::speed::Pacing> {
         None
     }
     /// Limits the speed, which is 1 at first. Returns the changes of the speed since the last call.
-    #[doc(hidden)]
-    fn limit_speed(&mut self, _most: u32) -> Vec<(Name, crate::added::SpeedReport)> {
+    fn limit_speed(&mut self, _most: u32) -> Vec<(Name, crate::speed::SpeedReport)> {
         Vec::new()
     }
     /// Returns the ticks of the schedule, if the plan has one.
-    #[doc(hidden)]
-    fn ticks(&self) -> &[crate::added::Tick] {
+    fn ticks(&self) -> &[crate::calendar::Tick] {
         &[]
     }
     /// Moves the clocks and the timers of all hosts forward. Returns `false`, and moves nothing, while a host is busy.
-    #[doc(hidden)]
-    fn skip(&mut self, _skip: crate::added::Skip) -> Result<bool, String> {
+    fn skip(&mut self, _skip: crate::calendar::Skip) -> Result<bool, String> {
         Ok(false)
     }
     /// Waits for the next event. `until` is the deadline. Returns the event and its time, or `None` if no event

@@ -18,9 +18,8 @@ pub use start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedRun
 
 use crate::error::Error;
 use crate::harness::Harness;
-use splitbrain_core::model::{Model, Placement};
-use splitbrain_core::plan::Plan;
-use splitbrain_core::{Environment, FaultKind, Header, Nanos};
+use splitbrain_core::plan::Placement;
+use splitbrain_core::{Environment, FaultKind, Header, Nanos, Plan};
 #[cfg(feature = "hosts")]
 use splitbrain_fleet::{docker, kubernetes, ssh};
 use splitbrain_host::doctor::Check;
@@ -240,7 +239,7 @@ pub static BACKENDS: &[Backend] = &[
                 help: "ssh: accept and store the keys of unknown hosts",
             },
         ],
-        check_plan: |plan| match plan.ssh.hosts.is_empty() && !plan.attaches_to_machines() {
+        check_plan: |plan| match plan.ssh.hosts.is_empty() && plan.placement() != Placement::AttachedMachines {
             true => Err("--env ssh needs hosts: add --hosts USER@HOST:PORT,... or [ssh] hosts to the plan".to_string()),
             false => Ok(()),
         },
@@ -336,8 +335,8 @@ pub fn backend_for_environment(environment: Environment) -> &'static Backend {
 }
 
 /// Makes the checks of a start that need no host.
-pub(crate) fn check_start(plan: &Model, header: &Header) -> Result<(), Error> {
-    match plan.placement {
+pub(crate) fn check_start(plan: &Plan, header: &Header) -> Result<(), Error> {
+    match plan.placement() {
         Placement::Simulator => Ok(()),
         _ => with_hosts!(hosts::check_start(plan, header)),
     }

@@ -25,7 +25,6 @@ mod harness;
 mod init;
 pub mod plan_file;
 mod plans;
-mod released;
 mod runs;
 mod series;
 pub mod version;
@@ -39,13 +38,11 @@ pub use harness::progress::Progress;
 pub use harness::registry::Registry;
 pub use harness::shard::Shard;
 pub use init::Discovery;
-#[doc(hidden)]
 pub use init::asking;
 pub use init::draft::Program;
-pub use plans::{named_plans, text_file};
-pub use released::{event_loop, uploads};
+pub use plans::{named_plans, text_file, uploads};
 pub use runs::debug_log::write_debug_log;
-#[doc(hidden)]
+pub use runs::event_loop;
 pub use runs::event_loop::create_history_header;
 pub use runs::judge::{Outcome, Run, format_violation, to_json};
 pub use runs::replay::restore_recorded_faults;
@@ -60,7 +57,6 @@ pub use series::search::{
     SearchGoal, SearchOptions, SearchOutcome, SearchStrategy, ShrinkOptions, ShrunkMutant, ShrunkSchedule,
     StoredFinding, TestedVersion, Varied, VersionChange, VersionResult, read_mutant_baseline, write_mutant_baseline,
 };
-#[doc(hidden)]
 pub use series::search::{Lead, Unconfirmed, read_search};
 pub use series::sweep::{Crash, PointStatus, SweepFinding, SweepOptions, SweepOutcome, SweepPoint, SweepRole};
 

@@ -1,7 +1,4 @@
 //! Reads, completes and writes plans, and converts a plan to the command that repeats it.
-mod released;
-
-pub use released::{replay_command, scale_times_to_definition};
 
 use crate::backends;
 use crate::error::Error;
@@ -12,7 +9,6 @@ use crate::plans::text_file::{self, expand_home};
 pub use crate::plans::written_plan::{MISSING_KINDS, WrittenPlan};
 use crate::plans::{compose_plan, definition_file, machine_plan, named_plans, project_folder, run_mounts, uploads};
 use splitbrain_core::deploy::Deploy;
-use splitbrain_core::model::{self, Model};
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Holds, Nanos, Plan};
 use splitbrain_systems::versions;
@@ -37,44 +33,33 @@ pub(crate) fn plan_from_text(text: &str) -> Result<Plan, Error> {
 
 /// Validates a plan, adds the definition of its system, and gives it a default name if it has none. Secrets that were
 /// redacted from the plan are read from environment variables.
-pub fn complete(plan: Plan) -> Result<Plan, Error> {
-    complete_model(&plan).map(Model::into_released)
-}
-
-/// Like [`complete`], but returns the model. The plan of each command enters here.
-#[doc(hidden)]
-pub fn complete_model(plan: &Plan) -> Result<Model, Error> {
-    let mut plan = Model::decode(plan).map_err(Error::usage_error)?;
-    plan.edit(normalize).map_err(Error::usage_error)?;
-    plan.edit_deploy(normalize_deploy);
+pub fn complete(mut plan: Plan) -> Result<Plan, Error> {
+    normalize(&mut plan).map_err(Error::usage_error)?;
+    normalize_deploy(&mut plan.deploy);
+    plan.deploy.observe_job_rows();
     let is_named_after_system = plan.name == plan.system;
     let typed = plan.system.clone();
     let (system, version) = split_version(&typed);
-    plan.edit(|plan| {
-        resolve_program_paths(plan, Path::new("."));
-        plan.system = system_name(system);
-    });
+    resolve_program_paths(&mut plan, Path::new("."));
+    plan.system = system_name(system);
     definition_file::add_to_plan(&mut plan)?;
     if let Some(version) = version {
         let system = Registry::new().system_of(&plan)?.manifest();
-        plan.edit(|plan| versions::select(plan, &system, version))
-            .map_err(Error::usage_error)?;
+        versions::select(&mut plan, &system, version).map_err(Error::usage_error)?;
     }
-    plan.edit(|plan| {
-        plan.script.iter_mut().for_each(|fault| fault.injected = None);
-        if (plan.deploy.promises.get(&Guarantee::Standbys)).is_some_and(|holds| holds.0 != Holds::Never) {
-            plan.check_standbys.get_or_insert(true);
-        }
-        if plan.name.is_empty() || is_named_after_system {
-            plan.name.clone_from(&plan.system);
-        }
-    });
+    plan.script.iter_mut().for_each(|fault| fault.injected = None);
+    if (plan.deploy.promises.get(&Guarantee::Standbys)).is_some_and(|holds| holds.0 != Holds::Never) {
+        plan.check_standbys.get_or_insert(true);
+    }
+    if plan.name.is_empty() || is_named_after_system {
+        plan.name.clone_from(&plan.system);
+    }
     validate_plan(&plan).map_err(Error::usage_error)?;
     splitbrain_systems::custom::complete_clients(&mut plan);
     (plan.unmask(|name| std::env::var(name).ok())).map_err(Error::usage_error)?;
     // A stored plan is read from another folder.
     let absolute = |file: String| std::path::absolute(expand_home(&file)).map_or(file, |it| it.display().to_string());
-    plan.edit_ssh(|ssh| ssh.inventory = ssh.inventory.take().map(absolute));
+    plan.ssh.inventory = plan.ssh.inventory.take().map(absolute);
     project_folder::resolve(&mut plan)?;
     run_mounts::check(&plan).map_err(Error::usage_error)?;
     compose_plan::resolve(&mut plan)?;
@@ -99,7 +84,7 @@ fn normalize(plan: &mut Plan) -> Result<(), String> {
 }
 
 /// Like [`normalize`], for the table `[deploy]`.
-fn normalize_deploy(deploy: &mut model::Deploy) {
+fn normalize_deploy(deploy: &mut splitbrain_core::deploy::Deploy) {
     if let Some(list) = &mut deploy.server_system {
         let mut entries = Vec::from_iter(list.split(',').map(String::from));
         entries.iter_mut().for_each(normalize_name);
@@ -138,8 +123,9 @@ pub fn to_toml(plan: &Plan) -> String {
     toml::to_string(plan).expect("serialization to TOML cannot fail")
 }
 
-/// Like [`replay_command`], for a decoded plan.
-pub(crate) fn command_of_run(plan: &Model, seed: u64, run: Option<&Path>) -> String {
+/// Returns the command that repeats a run. If some settings of the plan have no flags, the command refers to the file
+/// `plan.toml` in the run's folder.
+pub fn replay_command(plan: &Plan, seed: u64, run: Option<&Path>) -> String {
     let short = definition_file::with_name_only(plan);
     let plan = short.as_ref().unwrap_or(plan);
     let mut words = vec!["splitbrain run".to_string()];
@@ -228,7 +214,6 @@ pub fn read_without_kinds(path: &Path) -> Result<Plan, Error> {
 }
 
 /// Like [`read_with`], for a caller that adds flags. They do not change the default times.
-#[doc(hidden)]
 pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<WrittenPlan, Error> {
     let stored = path.join("plan.toml");
     let path = if stored.is_file() { &stored } else { path };
@@ -340,12 +325,12 @@ pub fn validate_plan(plan: &Plan) -> Result<(), String> {
 }
 
 /// Returns whether all settings of the plan have command-line flags. For example, the script of a plan has no flag.
-fn fits_in_flags(plan: &Model) -> bool {
-    let deploy = model::Deploy {
+fn fits_in_flags(plan: &Plan) -> bool {
+    let deploy = splitbrain_core::deploy::Deploy {
         // The title changes no run.
         title: plan.deploy.title.clone(),
         server_system: plan.deploy.server_system.clone(),
-        candidate: model::DeployedProgram {
+        candidate: splitbrain_core::deploy::DeployedProgram {
             command: plan.deploy.candidate.command.clone(),
             ..Default::default()
         },
@@ -355,7 +340,7 @@ fn fits_in_flags(plan: &Model) -> bool {
         && plan.definition.is_none()
         && plan.deploy == deploy
         && plan.docker.mounts.is_empty()
-        && !plan.uses_containers_of_user()
+        && !plan.placement().has_containers_of_user()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 mod synthetic;
 
 use splitbrain_core::Nanos;
-use splitbrain_report::{Run, format_run_for_terminal, render_html_report, render_junit_xml};
+use splitbrain_report::{Logs, Run, TerminalOptions, format_run_briefly, render_html_report, render_junit_xml};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let path = std::env::args().nth(1).unwrap_or_else(|| "report.html".into());
@@ -23,7 +23,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         &path,
         render_html_report(&run, &splitbrain_report::Attachments::new(&run)),
     )?;
-    println!("{}", format_run_for_terminal(&run, None, true, 110));
+    let mut options = TerminalOptions::new(110);
+    options.color = true;
+    options.verbose = true;
+    println!("{}", format_run_briefly(&run, &Logs::default(), None, options));
     println!("{}", render_junit_xml(&run, splitbrain_core::Severity::Violation));
     Ok(())
 }

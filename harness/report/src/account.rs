@@ -8,14 +8,13 @@
 mod phrases;
 mod votes;
 
-use crate::TypedRun;
+use crate::Run;
 use crate::findings::{Finding, lookback};
 use crate::keys::Keys;
 use crate::logs::{Level, LogLine, Logs, NEAR};
 use crate::related_faults::related_faults;
 use crate::text::truncate_text;
 use crate::timeline::{FaultSpan, Timeline};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee, HostRole, Kind, Name, Nanos};
 use std::collections::BTreeSet;
 
@@ -76,44 +75,39 @@ pub struct Account<'a> {
     pub window: (Nanos, Nanos),
     /// Timeline and events of the run, or of the key of the finding.
     pub timeline: &'a Timeline,
-    pub events: &'a [TypedEvent<'a>],
+    pub events: &'a [Event],
 }
 
 /// Creates the accounts of one run.
 pub struct Narrator<'a> {
-    run: &'a TypedRun<'a>,
+    run: &'a Run<'a>,
     timeline: &'a Timeline,
     logs: &'a Logs,
-    events: &'a [TypedEvent<'a>],
+    events: &'a [Event],
     /// The few events that can become a step without being evidence.
     notable: Vec<&'a Event>,
 }
 
 impl<'a> Narrator<'a> {
-    pub fn new(run: &'a TypedRun<'a>, timeline: &'a Timeline, logs: &'a Logs) -> Narrator<'a> {
+    pub fn new(run: &'a Run<'a>, timeline: &'a Timeline, logs: &'a Logs) -> Narrator<'a> {
         Narrator::of_events(run, run.events, timeline, logs)
     }
 
-    fn of_events(
-        run: &'a TypedRun<'a>,
-        events: &'a [TypedEvent<'a>],
-        timeline: &'a Timeline,
-        logs: &'a Logs,
-    ) -> Narrator<'a> {
-        let has_leaders = run.header.plan.shape.has_leaders();
-        let follows_writes = run.header.plan.shape.follows_writes();
-        let begins_reign = |event: &TypedEvent| {
+    fn of_events(run: &'a Run<'a>, events: &'a [Event], timeline: &'a Timeline, logs: &'a Logs) -> Narrator<'a> {
+        let has_leaders = run.header.plan.shape().has_leaders();
+        let follows_writes = run.header.plan.shape().follows_writes();
+        let begins_reign = |event: &Event| {
             let mut lanes = (timeline.host_timelines.iter()).filter(|lane| Some(lane.host.name) == event.worker());
             lanes.any(|lane| lane.reigns.iter().any(|reign| reign.from == event.time))
         };
-        let is_notable = |event: &&TypedEvent| match event.body {
+        let is_notable = |event: &&Event| match event.body {
             Body::Fault(_) | Body::Heal(_) => event.kind == Kind::Ok,
             Body::Elected { .. } | Body::Deposed { .. } => has_leaders && !follows_writes,
             Body::Exited { .. } => true,
             Body::Voted { .. } | Body::Stonith { .. } | Body::Logged { .. } => true,
             _ => follows_writes && begins_reign(event),
         };
-        let notable = events.iter().filter(is_notable).map(|event| &**event).collect();
+        let notable = events.iter().filter(is_notable).collect();
         Narrator {
             run,
             timeline,
@@ -174,7 +168,7 @@ impl<'a> Narrator<'a> {
         }
     }
 
-    fn event(&self, index: u64) -> Option<&'a TypedEvent<'a>> {
+    fn event(&self, index: u64) -> Option<&'a Event> {
         self.run.events.get(usize::try_from(index).ok()?)
     }
 
@@ -285,21 +279,21 @@ impl<'a> Narrator<'a> {
             .flat_map(|lane| &lane.reigns)
             .filter(|reign| reign.from < from && before <= reign.to);
         let elections = reigns.flat_map(|reign| self.between(reign.from, reign.from));
-        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. }) || event.body.is_added());
+        let elections = elections.filter(|event| matches!(event.body, Body::Elected { .. } | Body::KeyElected { .. }));
         let mut events = Vec::from_iter(elections.chain(self.between(from, scene.to + NEAR)));
         let is_involved = |event: &Event| event.body.host().is_some_and(|host| scene.hosts.contains(&host));
         events.retain(|event| match event.body {
             Body::Deposed { .. } if is_involved(event) => true,
             // The checker of this guarantee tells the crashes.
-            Body::Exited { .. } if scene.guarantee == Guarantee::Restart => false,
+            Body::Exited { .. } if scene.guarantee.family() == Guarantee::Restart => false,
             _ => event.time <= scene.to,
         });
         events.sort_by_key(|event| (!is_involved(event), std::cmp::Reverse(event.index)));
         let tell = |event: &&Event| {
             let importance = [Importance::OtherLeadership, Importance::Leadership][usize::from(is_involved(event))];
-            let text = match event.body.host().filter(|_| event.body.is_added()) {
-                Some(host) => format!("{host} began to write."),
-                None => phrases::change_of_host(&event.body)?,
+            let text = match event.body {
+                Body::KeyElected { host, .. } => format!("{host} began to write."),
+                _ => phrases::change_of_host(&event.body)?,
             };
             Some(self.step(event, &text, importance))
         };

@@ -1,5 +1,5 @@
 //! The table of what each fault has cost the clients of a database, for the terminal, Markdown and the page.
-use crate::TypedRun;
+use crate::Run;
 use crate::text::{format_count, format_duration, format_time, plural, truncate_text};
 use splitbrain_analysis::clients::{ClientFigures, ClientLog, FaultFigures, Gap};
 use splitbrain_core::{Nanos, name};
@@ -47,7 +47,7 @@ fn row(figures: &FaultFigures) -> [String; 6] {
 
 impl ClientTable {
     /// Returns `None` if the run has no clients. Of more than `max_rows` faults, the table has the most costly ones.
-    pub fn new(run: &TypedRun, max_rows: usize) -> Option<ClientTable> {
+    pub fn new(run: &Run, max_rows: usize) -> Option<ClientTable> {
         let (log, figures) = ClientFigures::of_run(run.header, run.events)?;
         let has_faults = figures.faults.len() > 1;
         let matters = |it: &&FaultFigures| it.fault.is_some() || !has_faults || it.lost_writes > Some(0);

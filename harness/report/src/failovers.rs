@@ -1,11 +1,11 @@
 //! The table of failover times by kind of fault, for the terminal, Markdown and HTML.
-use crate::TypedRun;
+use crate::Run;
 use crate::text::{format_count, format_duration};
 use crate::timeline::Timeline;
 use splitbrain_analysis::clients::ClientLog;
 use splitbrain_analysis::fault_log::{FailoverGroup, FaultLog};
 use splitbrain_core::Nanos;
-use splitbrain_core::model::Subject;
+use splitbrain_core::plan::Subject;
 
 /// One row for each kind of fault. A row starts with the kind and the number of failovers.
 pub(crate) struct FailoverTable {
@@ -16,11 +16,11 @@ pub(crate) struct FailoverTable {
 
 impl FailoverTable {
     /// The last two columns exist only if a failover had to wait for a majority.
-    pub fn new(run: &TypedRun, timeline: &Timeline) -> FailoverTable {
+    pub fn new(run: &Run, timeline: &Timeline) -> FailoverTable {
         const TIMES: [&str; 4] = ["median", "max", "max without majority", "max with majority"];
         let mut groups = FaultLog::from_events(run.events).failover_groups(&timeline.outages, &run.header.hosts);
         // Members that all accept writes do not replace each other.
-        if run.header.plan.subject == Subject::Database
+        if run.header.plan.subject() == Subject::Database
             && !ClientLog::from_events(run.events).equal_members().is_empty()
         {
             groups.clear();

@@ -13,7 +13,6 @@
 //!
 //! Caveat: the history does not prove that one anomaly caused another. Two bugs can share a finding.
 use serde::{Serialize, Serializer, ser::SerializeStruct};
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Nanos, Promise, Severity, Verdict};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -38,8 +37,8 @@ pub struct NumberedAnomaly<'a> {
 }
 
 impl NumberedAnomaly<'_> {
-    pub(crate) fn guarantee(&self) -> OwnGuarantee {
-        OwnGuarantee::of(self.checker, self.anomaly)
+    pub(crate) fn guarantee(&self) -> Guarantee {
+        self.anomaly.guarantee
     }
 }
 
@@ -62,7 +61,11 @@ impl<'a> Finding<'a> {
     pub fn describe_folded(&self) -> String {
         let mut counts = BTreeMap::<_, u64>::new();
         for folded @ NumberedAnomaly { anomaly, .. } in &self.folded {
-            let key = (Reverse(anomaly.severity), depth(anomaly.guarantee), folded.guarantee());
+            let key = (
+                Reverse(anomaly.severity),
+                depth(anomaly.guarantee.family()),
+                folded.guarantee(),
+            );
             *counts.entry(key).or_default() += 1;
         }
         let parts = counts.into_iter().map(|((Reverse(severity), _, guarantee), count)| {
@@ -84,7 +87,7 @@ impl<'a> Finding<'a> {
             .folded
             .iter()
             .map(|n| n.anomaly)
-            .filter(|other| other.overlap.is_some() || other.guarantee == Guarantee::ExclusiveWork);
+            .filter(|other| other.overlap.is_some() || other.guarantee.family() == Guarantee::ExclusiveWork);
         overlaps
             .filter(is_cause)
             .min_by_key(|other| other.rank())
@@ -94,14 +97,14 @@ impl<'a> Finding<'a> {
     fn explains(&self, other: &Anomaly, lookback: Nanos) -> bool {
         let violations = self.anomalies().map(|n| n.anomaly);
         let mut violations = violations.filter(|a| a.severity == Severity::Violation);
-        strength(other.guarantee) <= strength(self.first.anomaly.guarantee)
+        strength(other.guarantee.family()) <= strength(self.first.anomaly.guarantee.family())
             && violations.any(|own| {
                 let shares_host = own.hosts.iter().any(|host| other.hosts.contains(host));
                 let is_cause = shares_host && may_cause(other, own, lookback);
                 match other.severity {
                     Severity::Violation => {
                         may_cause(own, other, lookback)
-                            || (is_cause && strength(other.guarantee) < strength(own.guarantee))
+                            || (is_cause && strength(other.guarantee.family()) < strength(own.guarantee))
                     }
                     Severity::Hazard => is_cause || (shares_host && may_cause(own, other, lookback)),
                 }
@@ -109,8 +112,9 @@ impl<'a> Finding<'a> {
     }
 
     fn is_repeated_by(&self, other: &Anomaly) -> bool {
-        let is_equal =
-            |n: &NumberedAnomaly| (n.anomaly.guarantee, n.anomaly.severity) == (other.guarantee, other.severity);
+        let is_equal = |n: &NumberedAnomaly| {
+            (n.anomaly.guarantee.family(), n.anomaly.severity) == (other.guarantee.family(), other.severity)
+        };
         is_equal(&self.first) || (other.severity == Severity::Violation && self.folded.iter().any(is_equal))
     }
 }
@@ -133,7 +137,7 @@ impl Serialize for Finding<'_> {
 pub fn group_anomalies<'a>(promises: &[Promise], verdicts: &'a [Verdict]) -> Vec<Finding<'a>> {
     let (mut all, lookback) = (ranked_anomalies(verdicts), lookback(promises));
     // For equal evidence, each cause must be grouped before its effects.
-    all.sort_by_key(|n| (importance(n.anomaly), depth(n.anomaly.guarantee)));
+    all.sort_by_key(|n| (importance(n.anomaly), depth(n.anomaly.guarantee.family())));
     let mut findings: Vec<Finding> = Vec::new();
     for next in all {
         let cause = findings.iter().position(|f| f.explains(next.anomaly, lookback));
@@ -192,7 +196,7 @@ fn strength(guarantee: Guarantee) -> u8 {
 }
 
 fn importance(anomaly: &Anomaly) -> Reverse<(Severity, u8)> {
-    Reverse((anomaly.severity, strength(anomaly.guarantee)))
+    Reverse((anomaly.severity, strength(anomaly.guarantee.family())))
 }
 
 /// Returns the guarantees that can break directly because `guarantee` is broken. The relation has no cycle.
@@ -233,8 +237,8 @@ fn causes(effect: Guarantee) -> &'static [Guarantee] {
         (direct_effects(cause).iter()).any(|next| *next == effect || leads_to(*next, effect))
     }
     static CAUSES: LazyLock<BTreeMap<Guarantee, Vec<Guarantee>>> = LazyLock::new(|| {
-        let of = |effect| Vec::from_iter(Guarantee::ALL.into_iter().filter(|cause| leads_to(*cause, effect)));
-        BTreeMap::from(Guarantee::ALL.map(|effect| (effect, of(effect))))
+        let of = |effect| Vec::from_iter(Guarantee::families().filter(|cause| leads_to(*cause, effect)));
+        Guarantee::families().map(|effect| (effect, of(effect))).collect()
     });
     &CAUSES[&effect]
 }
@@ -261,16 +265,16 @@ fn shows_late(guarantee: Guarantee) -> bool {
 /// first event can be much older. The last event can be an answer that was requested a little later than the effect.
 fn onset(anomaly: &Anomaly) -> Nanos {
     use Guarantee::*;
-    match anomaly.guarantee {
+    match anomaly.guarantee.family() {
         Exclusion | ExclusiveWork | StepDown | Restart | Progress | Recovery => anomaly.from,
         _ => anomaly.from.max(anomaly.to - Nanos::secs(1)),
     }
 }
 
 fn may_cause(cause: &Anomaly, effect: &Anomaly, lookback: Nanos) -> bool {
-    causes(effect.guarantee).contains(&cause.guarantee)
+    causes(effect.guarantee.family()).contains(&cause.guarantee.family())
         && onset(cause) <= effect.to
-        && (effect.from <= cause.to + lookback || shows_late(effect.guarantee))
+        && (effect.from <= cause.to + lookback || shows_late(effect.guarantee.family()))
 }
 
 #[cfg(test)]
@@ -363,7 +367,10 @@ mod tests {
             (Violation, ExclusiveWork, 10, "n1"),
         ];
         let verdicts = sketches.map(|sketch| Verdict::new("", String::new(), vec![anomaly(sketch)]));
-        assert_eq!(group_anomalies(&[], &verdicts)[0].scene().guarantee, ExclusiveWork);
+        assert_eq!(
+            group_anomalies(&[], &verdicts)[0].scene().guarantee.family(),
+            ExclusiveWork
+        );
     }
 
     #[test]

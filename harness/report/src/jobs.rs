@@ -1,10 +1,10 @@
 //! The jobs of a run, and the table of the gaps between them, for the terminal, Markdown and HTML.
-use crate::TypedRun;
+use crate::Run;
 use crate::text::{format_duration, truncate_text};
 use splitbrain_analysis::activity::Activity;
 use splitbrain_analysis::fault_log::FaultLog;
-use splitbrain_core::model::{LeaderShape, TypedEvent};
-use splitbrain_core::{Guarantee, Name, Nanos};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Event, Guarantee, Name, Nanos};
 use std::cmp::Reverse;
 
 /// Maximum number of faults in the table. Those with the longest gaps are shown.
@@ -14,23 +14,23 @@ const MAX_FAULTS: usize = 10;
 pub(crate) const GAP_COLUMNS: [&str; 2] = ["fault", "longest time without a job"];
 
 /// Returns the time, the host and the key of the start of each job.
-pub(crate) fn starts<'a>(events: &'a [TypedEvent], shape: LeaderShape) -> impl Iterator<Item = (Nanos, Name, &'a str)> {
+pub(crate) fn starts<'a>(events: &'a [Event], shape: LeaderShape) -> impl Iterator<Item = (Nanos, Name, &'a str)> {
     events.iter().filter_map(move |event| {
-        let (host, added) = event.added()?;
-        Some((event.time, host, shape.started_job(added)?))
+        let job = shape.started_job(&event.body)?;
+        Some((event.time, event.body.host()?, job))
     })
 }
 
 /// Returns the numbers of jobs, repetitions and missed ticks as a sentence, or `None` for a run without jobs.
-pub(crate) fn summary<'a>(run: &TypedRun<'a>) -> Option<&'a str> {
-    let mut verdicts = run.header.plan.shape.has_jobs().then_some(run.verdicts)?.iter();
+pub(crate) fn summary<'a>(run: &Run<'a>) -> Option<&'a str> {
+    let mut verdicts = run.header.plan.shape().has_jobs().then_some(run.verdicts)?.iter();
     let once = verdicts.find(|verdict| verdict.checker == Guarantee::ExactlyOnce.name())?;
     (!once.measurements.is_empty()).then_some(&once.summary)
 }
 
 /// Returns one row for each fault.
-pub(crate) fn gaps(run: &TypedRun) -> Vec<[String; 2]> {
-    if !run.header.plan.shape.has_steady_jobs() {
+pub(crate) fn gaps(run: &Run) -> Vec<[String; 2]> {
+    if !run.header.plan.shape().has_steady_jobs() {
         return Vec::new();
     }
     let log = FaultLog::from_events(run.events);

@@ -7,10 +7,10 @@
 //!
 //! The file conforms to the schemas of Jenkins (`junit-10.xsd`) and Maven Surefire. Surefire requires a single
 //! `testsuite` as the root element.
-use crate::causes::{self, Diagnosis};
+use crate::causes::Diagnosis;
 use crate::findings::{Finding, group_anomalies};
-use crate::text::{self, show_hidden_chars};
-use crate::{TypedRun, verdict_text};
+use crate::text::show_hidden_chars;
+use crate::{Run, causes, text, verdict_text};
 use maud::{PreEscaped, html};
 use splitbrain_core::{Severity, Validity, Verdict};
 use std::fmt::Write;
@@ -82,13 +82,17 @@ pub(crate) fn suite_xml(name: &str, seconds: f64, properties: &[(&str, &str)], c
 }
 
 /// Converts a run to JUnit XML. `fail_on` is the lowest severity of an anomaly that makes a test case fail.
-pub fn render_junit_xml(run: &TypedRun, fail_on: Severity) -> String {
+pub fn render_junit_xml(run: &Run, fail_on: Severity) -> String {
     let plan = &run.header.plan;
     let (seed, torn) = (run.header.seed.to_string(), run.partial_line_bytes.to_string());
     let validity = splitbrain_core::verdict::worst_validity(run.verdicts);
     let findings = group_anomalies(&run.header.promises, run.verdicts);
     let names = Vec::from_iter((1..=findings.len()).map(|number| format!("finding-{number}")));
-    let titles = Vec::from_iter(findings.iter().map(|finding| verdict_text::headline(&finding.first)));
+    let titles = Vec::from_iter(
+        findings
+            .iter()
+            .map(|finding| verdict_text::headline(finding.first.anomaly)),
+    );
     let mut properties = vec![
         ("verdict", verdict_text::validity_name(validity)),
         ("seed", &seed),
@@ -115,7 +119,7 @@ pub fn render_junit_xml(run: &TypedRun, fail_on: Severity) -> String {
     suite_xml(run.title, seconds, &properties, &cases)
 }
 
-fn case(run: &TypedRun, verdict: &Verdict, findings: &[Finding], fail_on: Severity) -> TestCase {
+fn case(run: &Run, verdict: &Verdict, findings: &[Finding], fail_on: Severity) -> TestCase {
     let validity = verdict_text::validity_name(verdict.validity);
     let mut output = format!("{validity}: {}\n", show_hidden_chars(&verdict.summary));
     output += &anomalies(verdict, findings, Severity::Violation);
@@ -140,10 +144,10 @@ fn case(run: &TypedRun, verdict: &Verdict, findings: &[Finding], fail_on: Severi
 fn anomalies(verdict: &Verdict, findings: &[Finding], severity: Severity) -> String {
     let mut out = String::new();
     for anomaly in verdict.anomalies.iter().filter(|a| a.severity == severity) {
-        let _ = writeln!(out, "{}", verdict_text::headline_of(&verdict.checker, anomaly));
+        let _ = writeln!(out, "{}", verdict_text::headline(anomaly));
         let folds = |finding: &Finding| finding.folded.iter().any(|n| std::ptr::eq(n.anomaly, anomaly));
         if let Some(at) = findings.iter().position(folds) {
-            let first = verdict_text::headline(&findings[at].first);
+            let first = verdict_text::headline(findings[at].first.anomaly);
             let _ = writeln!(out, "  Part of finding {}, the {first}", at + 1);
         }
         for line in &anomaly.explanation {

@@ -2,16 +2,15 @@
 //!
 //! The timeline of a run with keys shows whether a host leads any key. Failovers are measured for each key. A finding
 //! is told and drawn with the history of its key.
-use crate::TypedRun;
+use crate::Run;
 use crate::findings::group_anomalies;
 use crate::timeline::Timeline;
 use splitbrain_analysis::keys::KeyedHistory;
 use splitbrain_analysis::writers::with_reigns;
-use splitbrain_core::Anomaly;
 use splitbrain_core::availability::Pauses;
 use splitbrain_core::belief::{Beliefs, ReignInterval};
 use splitbrain_core::failover::{LeaderHits, Outages};
-use splitbrain_core::model::TypedEvent;
+use splitbrain_core::{Anomaly, Event};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +26,7 @@ pub(crate) struct KeyLane {
 
 /// The history of one key.
 pub(crate) struct KeyScene {
-    pub events: Vec<TypedEvent<'static>>,
+    pub events: Vec<Event>,
     pub timeline: Timeline,
 }
 
@@ -42,8 +41,8 @@ pub(crate) struct Keys {
 }
 
 /// Returns the timeline and the keys of a run.
-pub(crate) fn timeline_and_keys(run: &TypedRun) -> (Timeline, Keys) {
-    let shape = run.header.plan.shape;
+pub(crate) fn timeline_and_keys(run: &Run) -> (Timeline, Keys) {
+    let shape = run.header.plan.shape();
     let (mut timeline, mut keys) = (Timeline::of(run.header, run.events), Keys::default());
     if shape.is_keyed() {
         (keys, timeline.outages) = Keys::of(run);
@@ -59,7 +58,7 @@ pub(crate) fn timeline_and_keys(run: &TypedRun) -> (Timeline, Keys) {
 }
 
 /// Returns the key that the evidence of `anomaly` names.
-pub(crate) fn key_of(run: &TypedRun, anomaly: &Anomaly) -> Option<String> {
+pub(crate) fn key_of(run: &Run, anomaly: &Anomaly) -> Option<String> {
     let mut events = anomaly
         .evidence
         .iter()
@@ -67,26 +66,26 @@ pub(crate) fn key_of(run: &TypedRun, anomaly: &Anomaly) -> Option<String> {
     events.find_map(|event| key_of_event(run, event))
 }
 
-fn key_of_event(run: &TypedRun, event: &TypedEvent) -> Option<String> {
+fn key_of_event(run: &Run, event: &Event) -> Option<String> {
     match event.write() {
-        Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape.is_keyed()),
+        Some((_, write)) => write.key.clone().filter(|_| run.header.plan.shape().is_keyed()),
         None => Some(event.without_key()?.0.to_string()),
     }
 }
 
 /// Returns the history of `key`, or else of the first key, as a run without keys has it.
-pub(crate) fn history_of_key(run: &TypedRun, key: Option<String>) -> Vec<TypedEvent<'static>> {
+pub(crate) fn history_of_key(run: &Run, key: Option<String>) -> Vec<Event> {
     let first = || run.events.iter().find_map(|event| key_of_event(run, event));
     let (key, mut events) = (key.or_else(first).unwrap_or_default(), Vec::new());
     let mut history = KeyedHistory::with_work_of(run.header, BTreeSet::from([key.clone()]));
     with_reigns(&run.header.plan, run.events, |event| history.push(event));
-    history.replay(&key, |event| events.push(event.detached()));
+    history.replay(&key, |event| events.push(event.clone()));
     events
 }
 
 impl Keys {
     /// Also returns the failovers of all keys, and the worst times without a leader of any key that needs one.
-    fn of(run: &TypedRun) -> (Keys, Outages) {
+    fn of(run: &Run) -> (Keys, Outages) {
         let findings = group_anomalies(&run.header.promises, run.verdicts);
         let anomalies = findings.iter().flat_map(|finding| finding.anomalies());
         let notable = Vec::from_iter(anomalies.filter_map(|n| key_of(run, n.anomaly)));
@@ -117,7 +116,7 @@ impl Keys {
         );
         for key in findings.iter().filter_map(|finding| key_of(run, finding.first.anomaly)) {
             let mut events = Vec::new();
-            history.replay(&key, |event| events.push(event.detached()));
+            history.replay(&key, |event| events.push(event.clone()));
             let timeline = Timeline::of_key(run.header, &events);
             keys.scenes.insert(key, KeyScene { events, timeline });
         }
@@ -125,7 +124,7 @@ impl Keys {
     }
 
     /// Returns the history of the key of the first anomaly of a finding.
-    pub fn scene(&self, run: &TypedRun, anomaly: &Anomaly) -> Option<&KeyScene> {
+    pub fn scene(&self, run: &Run, anomaly: &Anomaly) -> Option<&KeyScene> {
         self.scenes.get(&key_of(run, anomaly)?)
     }
 
@@ -139,7 +138,7 @@ impl Keys {
     }
 }
 
-fn measure(run: &TypedRun, history: &KeyedHistory, key: &str) -> (Vec<ReignInterval>, Outages) {
+fn measure(run: &Run, history: &KeyedHistory, key: &str) -> (Vec<ReignInterval>, Outages) {
     let (mut beliefs, mut pauses, mut hits) = (Beliefs::default(), Pauses::default(), LeaderHits::default());
     history.replay(key, |event| {
         hits.apply_event(event, &beliefs, &run.header.hosts);

@@ -5,7 +5,7 @@
 //! - [`render_html_report`] creates one self-contained page. The content security policy of the page forbids all
 //!   network access.
 //! - [`render_junit_xml`] creates a JUnit file, which CI services can show.
-//! - [`format_run_briefly`], [`format_run_for_terminal`] and [`run_summary`] format the verdicts for a terminal.
+//! - [`format_run_briefly`] and [`run_summary`] format the verdicts for a terminal.
 //! - [`format_run_as_markdown`] and [`format_matrix_as_markdown`] create summaries for CI services.
 //! - [`findings`] groups the anomalies that have one cause.
 //! - [`matrix`] creates a table, an HTML page and a JUnit file that summarize many runs.
@@ -20,10 +20,8 @@
 //! visible characters. If JavaScript is disabled, the page shows everything except the interactive timeline and the
 //! searchable table of events.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod account;
-#[doc(hidden)]
 pub mod causes;
 mod client_table;
 mod columns;
@@ -40,7 +38,6 @@ pub mod messages;
 mod page;
 pub mod page_head;
 mod related_faults;
-mod released;
 pub mod scorecard;
 pub mod study;
 mod table;
@@ -54,26 +51,15 @@ mod verdict_text;
 #[path = "../tests/synthetic/mod.rs"]
 mod synthetic;
 
+pub use junit::render_junit_xml;
 pub use logs::{Logs, Vote};
-pub use markdown::format_matrix_as_markdown;
-pub use released::{
-    format_run_as_markdown, format_run_briefly, format_run_for_terminal, render_html_report, render_junit_xml,
-    run_summary,
+pub use markdown::{format_matrix_as_markdown, format_run_as_markdown};
+pub use page::render_html_report;
+pub use terminal::{TerminalOptions, format_run_briefly};
+pub use verdict_text::{
+    anomaly_count, run_summary, severity_name, unchecked_work, validity_css_class, validity_name, validity_symbol,
 };
-pub use terminal::TerminalOptions;
-pub use verdict_text::{anomaly_count, severity_name, validity_css_class, validity_name, validity_symbol};
 
-/// The reports of a run that is decoded. The released functions with these names decode their argument first.
-#[doc(hidden)]
-pub mod typed {
-    pub use crate::junit::render_junit_xml;
-    pub use crate::markdown::format_run_as_markdown;
-    pub use crate::page::render_html_report;
-    pub use crate::terminal::format_run_briefly;
-    pub use crate::verdict_text::{run_summary, unchecked_work};
-}
-
-use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Event, Header, Verdict};
 
 /// Input for the reports of one run.
@@ -91,22 +77,6 @@ pub struct Run<'a> {
     pub title: &'a str,
     /// Number of bytes in an incomplete last line of the history. The number is 0 if the last line is complete.
     pub partial_line_bytes: usize,
-}
-
-/// A run with its decoded history. It dereferences to the released [`Run`], whose other fields it shares.
-#[doc(hidden)]
-pub struct TypedRun<'a> {
-    pub released: Run<'a>,
-    pub header: &'a TypedHeader,
-    pub events: &'a [TypedEvent<'a>],
-}
-
-impl<'a> std::ops::Deref for TypedRun<'a> {
-    type Target = Run<'a>;
-
-    fn deref(&self) -> &Run<'a> {
-        &self.released
-    }
 }
 
 /// Parts of the HTML report that are not in the history.

@@ -1,12 +1,12 @@
 //! Formats results as Markdown, for example for the step summary of GitHub Actions.
-use crate::client_table::{self, ClientTable};
+use crate::client_table::ClientTable;
 use crate::failovers::FailoverTable;
 use crate::findings::group_anomalies;
 use crate::keys::timeline_and_keys;
 use crate::matrix::{Matrix, MatrixRunResult};
 use crate::related_faults::{describe_faults, related_faults};
 use crate::text::{escape_markdown as escape, format_time, show_hidden_chars};
-use crate::{TypedRun, causes, jobs, verdict_text};
+use crate::{Run, causes, client_table, jobs, verdict_text};
 use splitbrain_core::verdict::worst_validity;
 use splitbrain_core::{Severity, Validity};
 
@@ -14,7 +14,7 @@ const MAX_FINDINGS: usize = 10;
 const MAX_CELLS: usize = 100;
 
 /// Summarizes a run: its verdict, its first findings, its checkers, and the command that repeats it.
-pub fn format_run_as_markdown(run: &TypedRun) -> String {
+pub fn format_run_as_markdown(run: &Run) -> String {
     let validity = worst_validity(run.verdicts);
     let summary = escape(&verdict_text::run_summary(run.header, run.verdicts));
     let mut text = format!("## {}: {}\n\n{summary}\n\n", result(validity), escape(run.title));

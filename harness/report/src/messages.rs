@@ -1,10 +1,10 @@
 //! Draws messages as a space-time diagram (Lamport, 1978). Hosts are vertical lines, and messages are arrows.
 //!
 //! Time runs downwards. Each send, receive and state change takes one row, regardless of the time between them.
+use crate::Run;
 use crate::page_head::{PAGE_STYLE, head};
 use crate::text::{plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{Run, TypedRun};
 use maud::{DOCTYPE, Markup, html};
 use splitbrain_core::{Body, Event, HostRole, Kind, Name, Nanos};
 
@@ -71,13 +71,7 @@ fn label(content: &str) -> String {
 
 /// Creates an HTML page with a diagram of `messages`. The diagram also shows the state changes of the hosts in the time
 /// range `from..=to`.
-pub fn messages_html(run: &Run, messages: &[Message], window: (Nanos, Nanos)) -> String {
-    run.decoded(|run| messages_page(run, messages, window))
-}
-
-/// Like [`messages_html`], for a run that is decoded.
-#[doc(hidden)]
-pub fn messages_page(run: &TypedRun, messages: &[Message], (from, to): (Nanos, Nanos)) -> String {
+pub fn messages_page(run: &Run, messages: &[Message], (from, to): (Nanos, Nanos)) -> String {
     let mut rows = Vec::new();
     for (n, message) in messages.iter().enumerate() {
         rows.push((message.sent, Row::Sending(n)));
@@ -112,7 +106,7 @@ pub fn messages_page(run: &TypedRun, messages: &[Message], (from, to): (Nanos, N
     page.into_string()
 }
 
-fn diagram(run: &TypedRun, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
+fn diagram(run: &Run, messages: &[Message], rows: &[(Nanos, Row)]) -> Markup {
     let timeline = Timeline::of(run.header, run.events);
     let hosts = Vec::from_iter(run.header.hosts.iter().filter(|host| host.role != HostRole::Storage));
     let x = |name: Name| Some(LEFT + COLUMN * hosts.iter().position(|host| host.name == name)?);

@@ -33,7 +33,7 @@ use crate::keys::{Keys, timeline_and_keys};
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars, truncate_text};
 use crate::texts::CompressedTextTable;
 use crate::timeline::{DetailLimit, Timeline};
-use crate::{Attachments, TypedRun, causes, verdict_text};
+use crate::{Attachments, Run, causes, verdict_text};
 use anomalies::Findings;
 use interactive::EmbeddedTables;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -48,7 +48,7 @@ const FAULT_COLORS: usize = 15;
 /// Style sheet of the page. Each kind of fault has its own colour.
 static STYLE: LazyLock<String> = LazyLock::new(|| {
     let mut style = crate::page_head::PAGE_STYLE.to_string() + include_str!("../assets/timeline.css");
-    for (i, kind) in FaultKind::ALL.iter().enumerate() {
+    for (i, kind) in FaultKind::families().enumerate() {
         let (name, color) = (kind.name(), i % FAULT_COLORS);
         style += &format!(":root {{ --{name}: var(--f{color}); }} .{name} {{ --fault: var(--f{color}); }}\n");
     }
@@ -82,7 +82,7 @@ const MAX_HOSTS: usize = 500;
 const DETAIL_LEVELS: [(usize, usize); 5] = [(1000, 400), (300, 100), (100, 40), (30, 20), (3, 3)];
 
 /// Creates the HTML report of a run. The report is smaller than 20 MB.
-pub fn render_html_report(run: &TypedRun, attachments: &Attachments) -> String {
+pub fn render_html_report(run: &Run, attachments: &Attachments) -> String {
     let (mut timeline, keys) = timeline_and_keys(run);
     if timeline.host_timelines.len() > MAX_HOSTS {
         return verdict_page(run);
@@ -106,7 +106,7 @@ pub fn render_html_report(run: &TypedRun, attachments: &Attachments) -> String {
 }
 
 fn full_page(
-    run: &TypedRun,
+    run: &Run,
     timeline: &Timeline,
     keys: &Keys,
     tables: &EmbeddedTables,
@@ -194,7 +194,7 @@ fn full_page(
     page.into_string()
 }
 
-fn verdict_page(run: &TypedRun) -> String {
+fn verdict_page(run: &Run) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -209,7 +209,7 @@ fn verdict_page(run: &TypedRun) -> String {
     page.into_string()
 }
 
-fn head(run: &TypedRun) -> Markup {
+fn head(run: &Run) -> Markup {
     let validity = worst_validity(run.verdicts);
     let (symbol, name) = (
         verdict_text::validity_symbol(validity),
@@ -219,7 +219,7 @@ fn head(run: &TypedRun) -> Markup {
     crate::page_head::head(&title, &STYLE, Some(SCRIPT))
 }
 
-fn verdict(run: &TypedRun, timeline: &Timeline, keys: &Keys, first_anomaly: Markup) -> Markup {
+fn verdict(run: &Run, timeline: &Timeline, keys: &Keys, first_anomaly: Markup) -> Markup {
     let merged = worst_validity(run.verdicts);
     let class = verdict_text::validity_css_class(merged);
     html! {
@@ -251,7 +251,7 @@ fn verdict(run: &TypedRun, timeline: &Timeline, keys: &Keys, first_anomaly: Mark
 }
 
 /// Creates a warning if the history is incomplete. The missing events could change the verdict.
-fn incomplete(run: &TypedRun, timeline: &Timeline) -> Markup {
+fn incomplete(run: &Run, timeline: &Timeline) -> Markup {
     let torn = match run.partial_line_bytes {
         0 => String::new(),
         n => format!(
@@ -272,7 +272,7 @@ fn incomplete(run: &TypedRun, timeline: &Timeline) -> Markup {
 }
 
 /// Creates a warning if the control process was suspended during the run.
-fn stalls(run: &TypedRun) -> Markup {
+fn stalls(run: &Run) -> Markup {
     let stalls = run.events.iter().filter_map(|event| match event.body {
         Body::Stalled { duration } => Some((duration, event.time)),
         _ => None,
@@ -288,7 +288,7 @@ fn stalls(run: &TypedRun) -> Markup {
     }
 }
 
-fn facts(run: &TypedRun, timeline: &Timeline, keys: &Keys) -> Markup {
+fn facts(run: &Run, timeline: &Timeline, keys: &Keys) -> Markup {
     let plan = &run.header.plan;
     let acted = timeline.faults.iter().filter(|f| f.active_since.is_some()).count();
     let aimed: Vec<TargetMatch> = timeline
@@ -342,7 +342,7 @@ fn facts(run: &TypedRun, timeline: &Timeline, keys: &Keys) -> Markup {
 }
 
 /// Returns the installed versions of the system, and the name of the mutant (deliberate bug), if any.
-fn variant(run: &TypedRun) -> String {
+fn variant(run: &Run) -> String {
     let versions = run.header.versions.iter();
     let versions =
         versions.map(|(what, version)| format!("{} {}", show_hidden_chars(what), show_hidden_chars(version)));

@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn healed_faults_count_and_the_faults_of_the_hosts_are_first() {
         let made = synthetic::run(Nanos::millis(60));
-        let mut timeline = Timeline::from_events(&made.header, &made.events);
+        let mut timeline = Timeline::of(&made.header, &made.events);
         let mut anomaly = made.verdicts.iter().flat_map(|v| &v.anomalies).next().unwrap().clone();
         let fault = |(fault_number, host, from, to): (u32, &str, u64, u64)| FaultSpan {
             fault_number,

@@ -9,7 +9,7 @@ use crate::findings::{Finding, group_anomalies};
 use crate::keys::{Keys, timeline_and_keys};
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{Logs, TypedRun, causes, jobs, table, verdict_text};
+use crate::{Logs, Run, causes, jobs, table, verdict_text};
 use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::verdict::worst_validity;
@@ -57,7 +57,7 @@ impl TerminalOptions {
 }
 
 /// Formats the parts of the result that `options` select. The accounts use the votes and the lines in `logs`.
-pub fn format_run_briefly(run: &TypedRun, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
+pub fn format_run_briefly(run: &Run, logs: &Logs, report: Option<&str>, options: TerminalOptions) -> String {
     let (timeline, keys) = timeline_and_keys(run);
     let (validity, max) = (
         worst_validity(run.verdicts),
@@ -138,8 +138,8 @@ pub fn format_run_briefly(run: &TypedRun, logs: &Logs, report: Option<&str>, opt
     blocks.join("\n")
 }
 
-fn faults_and_leaders(run: &TypedRun, timeline: &Timeline, keys: &Keys, max: usize) -> String {
-    let (mut beliefs, shape) = (Beliefs::default(), run.header.plan.shape);
+fn faults_and_leaders(run: &Run, timeline: &Timeline, keys: &Keys, max: usize) -> String {
+    let (mut beliefs, shape) = (Beliefs::default(), run.header.plan.shape());
     if shape.has_leaders() {
         with_reigns(&run.header.plan, run.events, |event| _ = beliefs.apply_event(event));
     }
@@ -204,7 +204,7 @@ fn failovers(table: &FailoverTable) -> String {
     head.into_iter().chain(table.rows.iter().map(row)).collect()
 }
 
-fn gaps_between_jobs(run: &TypedRun) -> String {
+fn gaps_between_jobs(run: &Run) -> String {
     let rows = jobs::gaps(run);
     let head = (!rows.is_empty()).then(|| jobs::GAP_COLUMNS.map(String::from));
     let width = rows.iter().map(|[fault, _]| fault.chars().count()).max().unwrap_or(0);
@@ -222,7 +222,7 @@ fn headline(finding: &Finding) -> String {
     let symbol = verdict_text::severity_symbol(anomaly.severity);
     format!(
         "{symbol} {}",
-        truncate_text(&verdict_text::headline(&finding.first), MAX_TEXT)
+        truncate_text(&verdict_text::headline(finding.first.anomaly), MAX_TEXT)
     )
 }
 
@@ -254,7 +254,11 @@ fn explained(finding: &Finding, account: &Account, report: Option<&str>, verbose
         let _ = writeln!(text, "  folded:  {}", finding.describe_folded());
     }
     for n in finding.folded.iter().filter(|n| verbose && n.index < MAX_FINDINGS) {
-        let _ = writeln!(text, "    {}", truncate_text(&verdict_text::headline(n), MAX_TEXT));
+        let _ = writeln!(
+            text,
+            "    {}",
+            truncate_text(&verdict_text::headline(n.anomaly), MAX_TEXT)
+        );
     }
     if let Some(report) = report {
         let _ = writeln!(

@@ -13,7 +13,6 @@ pub fn truncate_text(text: &str, max: usize) -> String {
 }
 
 /// Breaks the lines of `text` between words, so that they fit into `width` columns.
-#[doc(hidden)]
 pub fn wrap(text: &str, width: usize) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in text.lines() {

@@ -17,11 +17,9 @@ use splitbrain_analysis::writers::with_reigns;
 use splitbrain_core::availability::{AvailableInterval, Pauses};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::disk::ExpectedExits;
-use splitbrain_core::event::StonithStep;
-use splitbrain_core::event::{Position, RunPhase};
+use splitbrain_core::event::{Position, RunPhase, StonithStep};
 use splitbrain_core::failover::{LeaderHits, Outages};
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Action, Body, Epoch, Event, Header, HostRole, HostSpec, Kind, Name, Nanos, Process, Token};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -148,16 +146,16 @@ impl Timeline {
     pub const MAX_STORED_RUN_PROBLEMS: usize = 50;
 
     /// Computes the timeline of a history.
-    pub(crate) fn of(header: &TypedHeader, events: &[TypedEvent]) -> Timeline {
+    pub(crate) fn of(header: &Header, events: &[Event]) -> Timeline {
         Timeline::fold(header, events, |visit| with_reigns(&header.plan, events, visit))
     }
 
     /// Computes the timeline of the history of one key, which has all of its reigns.
-    pub(crate) fn of_key(header: &TypedHeader, events: &[TypedEvent]) -> Timeline {
+    pub(crate) fn of_key(header: &Header, events: &[Event]) -> Timeline {
         Timeline::fold(header, events, |visit| events.iter().for_each(visit))
     }
 
-    fn fold(header: &TypedHeader, events: &[TypedEvent], read: impl Fn(&mut dyn FnMut(&TypedEvent))) -> Timeline {
+    fn fold(header: &Header, events: &[Event], read: impl Fn(&mut dyn FnMut(&Event))) -> Timeline {
         let mut fold = Fold::new(header, hidden_hosts(header, events));
         read(&mut |event| {
             fold.leader_hits.apply_event(event, &fold.beliefs, &header.hosts);
@@ -216,7 +214,7 @@ impl Timeline {
     }
 }
 
-fn hidden_hosts(header: &Header, events: &[TypedEvent]) -> BTreeSet<Name> {
+fn hidden_hosts(header: &Header, events: &[Event]) -> BTreeSet<Name> {
     if header.hosts.len() <= LARGE_CLUSTER_THRESHOLD {
         return BTreeSet::new();
     }
@@ -249,7 +247,7 @@ struct Fold {
 }
 
 impl Fold {
-    fn new(header: &TypedHeader, hidden_hosts: BTreeSet<Name>) -> Fold {
+    fn new(header: &Header, hidden_hosts: BTreeSet<Name>) -> Fold {
         let mut fold = Fold {
             timeline: Timeline {
                 hidden_hosts: hidden_hosts.clone(),
@@ -319,7 +317,7 @@ impl Fold {
                 },
                 _,
             ) => {
-                let (target, hit, why) = (*target, *hit, why.clone());
+                let (target, hit, why) = (target.clone(), *hit, why.clone());
                 self.aims.push((
                     now,
                     *fault,

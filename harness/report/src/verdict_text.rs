@@ -1,10 +1,9 @@
 //! Converts verdicts to names and symbols, and summarizes the result of a run in one sentence.
-use crate::findings::{NumberedAnomaly, group_anomalies};
+use crate::findings::group_anomalies;
 use crate::text::{plural, show_hidden_chars};
-use splitbrain_core::added::WriteFault;
-use splitbrain_core::model::{Model, OwnGuarantee, TypedHeader};
 use splitbrain_core::verdict::{OverlapActivity, worst_validity};
-use splitbrain_core::{Anomaly, Epoch, Guarantee, Severity, Validity, Verdict, deploy};
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{Anomaly, Epoch, Guarantee, Header, Plan, Severity, Validity, Verdict, deploy};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the name of a checker's result, for example `valid`.
@@ -59,15 +58,10 @@ pub fn severity_symbol(s: Severity) -> &'static str {
     }
 }
 
-/// Names an anomaly in one line, for example `violation of leader-per-epoch: n1 and n3 both led in epoch 7`.
-pub fn headline(found: &NumberedAnomaly) -> String {
-    headline_of(found.checker, found.anomaly)
-}
-
-/// Like [`headline`], for an anomaly of this checker.
-pub fn headline_of(checker: &str, anomaly: &Anomaly) -> String {
+/// Returns the severity, the guarantee and the title of an anomaly in one line.
+pub fn headline(anomaly: &Anomaly) -> String {
     let (severity, title) = (severity_name(anomaly.severity), show_hidden_chars(&anomaly.title));
-    format!("{severity} of {}: {title}", OwnGuarantee::of(checker, anomaly).name())
+    format!("{severity} of {}: {title}", anomaly.guarantee.name())
 }
 
 /// Returns the number of anomalies with this severity.
@@ -87,7 +81,7 @@ fn affected_guarantees(verdicts: &[Verdict], severity: Severity) -> (u64, String
     for verdict in verdicts {
         count += anomaly_count(verdict, severity);
         for anomaly in verdict.anomalies.iter().filter(|a| a.severity == severity) {
-            let guarantee = OwnGuarantee::of(&verdict.checker, anomaly);
+            let guarantee = anomaly.guarantee;
             names.insert(guarantee, guarantee.name());
         }
     }
@@ -96,7 +90,7 @@ fn affected_guarantees(verdicts: &[Verdict], severity: Severity) -> (u64, String
 
 /// Summarizes the result of a run in one sentence, which contains the seed. Further sentences state what the run has
 /// not tested.
-pub fn run_summary(header: &TypedHeader, verdicts: &[Verdict]) -> String {
+pub fn run_summary(header: &Header, verdicts: &[Verdict]) -> String {
     let mut summary = result_sentence(header, verdicts);
     if header.plan.fault_kinds().is_empty() {
         summary += " No fault was injected.";
@@ -126,7 +120,7 @@ pub fn run_summary(header: &TypedHeader, verdicts: &[Verdict]) -> String {
 }
 
 /// Returns a sentence for a plan that cannot see a replica which works after its step-down.
-pub fn unchecked_work(plan: &Model) -> Option<String> {
+pub fn unchecked_work(plan: &Plan) -> Option<String> {
     let remedy = match plan.system == deploy::SYSTEM_NAME {
         true => ": add writes or work to observe",
         false => "",
@@ -136,13 +130,13 @@ pub fn unchecked_work(plan: &Model) -> Option<String> {
 }
 
 /// Summarizes a run without a verdict for a reader who gets its error too.
-pub(crate) fn failure_summary(header: &TypedHeader) -> String {
+pub(crate) fn failure_summary(header: &Header) -> String {
     let (system, seed) = (header.plan.title(), header.seed);
     format!("No verdict for {system} (seed {seed}): the run was aborted.")
 }
 
 /// Names the promises that broke first, and counts their violations and the violations that follow from them.
-fn broken_promises(header: &TypedHeader, verdicts: &[Verdict]) -> String {
+fn broken_promises(header: &Header, verdicts: &[Verdict]) -> String {
     let firsts = group_anomalies(&header.promises, verdicts)
         .into_iter()
         .map(|finding| finding.first);
@@ -156,10 +150,10 @@ fn broken_promises(header: &TypedHeader, verdicts: &[Verdict]) -> String {
         let follows = verdict
             .anomalies
             .first()
-            .is_some_and(|a| !firsts.contains(&OwnGuarantee::of(&verdict.checker, a)));
+            .is_some_and(|a| !firsts.contains(&a.guarantee));
         *(if follows { &mut following } else { &mut own }) += anomaly_count(verdict, Severity::Violation);
     }
-    let names = Vec::from_iter(firsts.into_iter().map(OwnGuarantee::name)).join(", ");
+    let names = Vec::from_iter(firsts.into_iter().map(Guarantee::name)).join(", ");
     let names = if names.is_empty() { "a promise" } else { &names };
     let own = plural(own.max(1), "violation", "violations");
     match following {
@@ -168,7 +162,7 @@ fn broken_promises(header: &TypedHeader, verdicts: &[Verdict]) -> String {
     }
 }
 
-fn result_sentence(header: &TypedHeader, verdicts: &[Verdict]) -> String {
+fn result_sentence(header: &Header, verdicts: &[Verdict]) -> String {
     let system = show_hidden_chars(&header.plan.title()).into_owned();
     let system = match &header.plan.mutant {
         Some(mutant) => format!("{system} with the mutant {mutant}", mutant = show_hidden_chars(mutant)),

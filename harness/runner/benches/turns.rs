@@ -10,10 +10,10 @@
 use nix::time::ClockId;
 use splitbrain_core::event::{Event, Kind, RunPhase};
 use splitbrain_core::history::{Header, SCHEMA_VERSION};
-use splitbrain_core::world::{UnsolicitedEvent, WorldEvent};
+use splitbrain_core::world::WorldEvent;
 use splitbrain_core::{
     Action, Answer, ClientKind, Command, Environment, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand,
-    Op, Outcome, Plan, Reign, Role, RunView, Status, Token, World,
+    Op, Outcome, Plan, Reign, Role, RunView, Status, Token, UnsolicitedEvent, World,
 };
 use splitbrain_runner::{EventLoopInputs, Limits, Recorder, RunOutcome, execute_run};
 use std::collections::VecDeque;

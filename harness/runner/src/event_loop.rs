@@ -44,13 +44,12 @@ use crate::protocol_checks::ProtocolChecks;
 use crate::run_state::{self, ActionPurpose, RunState};
 use splitbrain_analysis::keys::Holders;
 use splitbrain_analysis::writers::DerivedReigns;
-use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
+use splitbrain_core::event::{FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::generator::Lookout;
-use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::op::Outcome;
 use splitbrain_core::plan::FencingDevice;
 use splitbrain_core::world::{World, WorldEvent};
-use splitbrain_core::{Command, Generator, HostSpec, Name, Nanos, NextCommand, SmallMap};
+use splitbrain_core::{Body, Command, Event, Generator, HostSpec, Name, Nanos, NextCommand, Plan, SmallMap};
 
 /// Time limits of the event loop, measured by the clock of the environment.
 #[derive(Clone, Copy, Debug)]
@@ -130,14 +129,12 @@ pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
 }
 
 /// Receives each decoded event before it is recorded.
-#[doc(hidden)]
-pub type Watcher<'a> = &'a dyn Fn(&TypedEvent);
+pub type Watcher<'a> = &'a dyn Fn(&Event);
 
 /// Like [`execute_run`], with what `plan` adds: the restart policies of its hosts, and its keys, holders and jobs.
-#[doc(hidden)]
 pub fn execute_run_of_plan<'a>(
     setup: EventLoopInputs<'a>,
-    plan: &Model,
+    plan: &Plan,
     lookout: Option<Box<dyn Lookout>>,
     watcher: Option<Watcher<'a>>,
 ) -> RunOutcome {
@@ -146,7 +143,7 @@ pub fn execute_run_of_plan<'a>(
 
 fn execute<'a>(
     mut setup: EventLoopInputs<'a>,
-    plan: Option<&Model>,
+    plan: Option<&Plan>,
     lookout: Option<Box<dyn Lookout>>,
     watcher: Option<Watcher<'a>>,
 ) -> RunOutcome {
@@ -164,7 +161,7 @@ fn execute<'a>(
     }
     let bystanders = standbys::Bystanders::of(plan, setup.hosts);
     let requests = plan.map(|plan| requests::Requests::of(plan, setup.hosts));
-    let heartbeat = plan.and_then(Model::heartbeat).unwrap_or_default();
+    let heartbeat = plan.and_then(Plan::heartbeat).unwrap_or_default();
     let mut state = RunState::new(setup.hosts);
     state.holders = plan.map(Holders::new).unwrap_or_default();
     let workers = state.hosts_accepting_operations();
@@ -180,7 +177,7 @@ fn execute<'a>(
         watcher,
         pace,
         calendar,
-        follows_exits: plan.is_some_and(Model::follows_exits),
+        follows_exits: plan.is_some_and(Plan::follows_exits),
         heartbeat,
         is_prolonged: false,
         setup_extension: Nanos::ZERO,
@@ -446,13 +443,7 @@ impl Loop<'_> {
             WorldEvent::Completed { id, outcome } => self.answered(time, id, outcome),
             WorldEvent::EventReported { host, what } => {
                 let result = self.checks.check_event(host, &what);
-                self.record(
-                    time,
-                    Process::Host(host),
-                    Kind::Info,
-                    run_state::candidate_event(host, what),
-                    None,
-                );
+                self.record(time, Process::Host(host), Kind::Info, what.into_body(host), None);
                 self.require_protocol(result, time, host);
             }
             WorldEvent::Started { host, incarnation } => {
@@ -569,15 +560,12 @@ impl Loop<'_> {
     }
 
     fn publish(&mut self, event: Event) {
-        match TypedEvent::decode(&event) {
-            Ok(typed) => match self.derived_reigns.take() {
-                Some(mut reigns) => {
-                    reigns.read(&typed, &mut |event| self.notify_readers(event));
-                    self.derived_reigns = Some(reigns);
-                }
-                None => self.notify_readers(&typed),
-            },
-            Err(why) => return self.fail(format!("failed to record an event: {why}")),
+        match self.derived_reigns.take() {
+            Some(mut reigns) => {
+                reigns.read(&event, &mut |event| self.notify_readers(event));
+                self.derived_reigns = Some(reigns);
+            }
+            None => self.notify_readers(&event),
         }
         self.index += 1;
         if let Err(why) = (self.input.record_event)(event) {
@@ -585,7 +573,7 @@ impl Loop<'_> {
         }
     }
 
-    fn notify_readers(&mut self, event: &TypedEvent) {
+    fn notify_readers(&mut self, event: &Event) {
         self.state.apply_event(event);
         self.restarts.apply_event(event);
         self.requests.apply_event(event);
@@ -613,8 +601,8 @@ impl Loop<'_> {
         if let Some(lookout) = &mut self.lookout {
             lookout.notify(event);
         }
-        self.input.nemesis.notify_typed(event);
-        self.input.workload.notify_typed(event);
+        self.input.nemesis.notify(event);
+        self.input.workload.notify(event);
         if let Some(watcher) = self.watcher {
             watcher(event);
         }

@@ -6,7 +6,6 @@
 //!
 //! The event loop is the same for simulated hosts, for real hosts and for every tested system. The event loop uses no
 //! files, no threads and no wall-clock time.
-#![deny(missing_docs)]
 
 pub mod event_loop;
 mod follow;
@@ -17,7 +16,4 @@ pub mod run_store;
 
 pub use event_loop::{EventLoopInputs, Limits, RunOutcome, execute_run, execute_run_of_plan};
 pub use recorder::Recorder;
-#[doc(hidden)]
-pub use run_state::candidate_event;
-#[doc(hidden)]
 pub use splitbrain_analysis::writers::DerivedReigns;

@@ -15,8 +15,8 @@
 //! to `observe`, then steps down and sends `deposed`, and only then sends the response.
 //!
 //! The run also fails if a candidate does not answer after all faults are healed.
+use splitbrain_core::event::UnsolicitedEvent;
 use splitbrain_core::op::{Answer, Role, Status};
-use splitbrain_core::world::UnsolicitedEvent;
 use splitbrain_core::{Name, Nanos, Reign, RunView, SmallMap};
 
 /// Number of consecutive timeouts after which a host is reported as unresponsive.

@@ -4,13 +4,11 @@
 //! `info`, the client receives a new process number, because the old operation can still take effect. Jepsen uses the
 //! same rule.
 use splitbrain_analysis::keys::Holders;
-use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::agreement::LatestStatuses;
 use splitbrain_core::disk::ExpectedExits;
-use splitbrain_core::event::{Body, FaultStep, Kind, RunPhase};
-use splitbrain_core::model::TypedEvent;
+use splitbrain_core::event::{FaultStep, Kind, RunPhase};
 use splitbrain_core::op::{Answer, Op, Outcome};
-use splitbrain_core::{ClientKind, HostSpec, Name, Nanos, RunView, SmallMap};
+use splitbrain_core::{Body, ClientKind, Event, HostSpec, Name, Nanos, RunView, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) struct PendingOperation {
@@ -165,7 +163,7 @@ impl RunState {
     }
 
     /// Updates the state of the run with an event that was just recorded.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         if !event.body.is_operation() {
             self.expected_exits.apply_event(event);
             self.holders.apply_event(event);
@@ -338,91 +336,22 @@ pub(crate) fn answer_matches(op: Op, answer: Answer) -> bool {
     )
 }
 
-/// Converts an event that `host` has reported to the body of a history event.
-pub fn candidate_event(host: Name, what: UnsolicitedEvent) -> Body {
-    match what {
-        UnsolicitedEvent::Ready => Body::Ready { host },
-        UnsolicitedEvent::Renewed { ttl_ms } => Body::Renewed { host, ttl_ms },
-        UnsolicitedEvent::Expired { age_ms } => Body::Expired { host, age_ms },
-        UnsolicitedEvent::KeyMissing { epoch } => Body::KeyMissing { host, epoch },
-        UnsolicitedEvent::Voted { candidate, epoch } => Body::Voted { host, candidate, epoch },
-        UnsolicitedEvent::Rows { values } => Body::Rows { host, values },
-        UnsolicitedEvent::Worked { line } => Body::Worked { host, line },
-        UnsolicitedEvent::Pattern { key, line, similarity } => Body::Pattern {
-            host,
-            key,
-            line,
-            similarity,
-        },
-        UnsolicitedEvent::Surveyed { sighting } => Body::Surveyed { host, sighting },
-        UnsolicitedEvent::Effects { runs } => Body::Effects { host, runs },
-        UnsolicitedEvent::FenceRequest { target } => Body::FenceRequest { host, target },
-        UnsolicitedEvent::Replica {
-            server,
-            revision,
-            digest,
-        } => Body::Replica {
-            host,
-            server,
-            revision,
-            digest,
-        },
-        UnsolicitedEvent::Elected { epoch, token, reign } => Body::Elected {
-            host,
-            epoch,
-            token,
-            reign,
-        },
-        UnsolicitedEvent::Deposed { reign, why } => Body::Deposed { host, reign, why },
-        UnsolicitedEvent::Applied { index, term, digest } => Body::Applied {
-            host,
-            index,
-            term,
-            digest,
-        },
-        UnsolicitedEvent::Stored {
-            seq,
-            token,
-            value,
-            base,
-            by,
-        } => Body::Stored {
-            seq,
-            token,
-            value,
-            base,
-            by,
-        },
-        UnsolicitedEvent::Rejected {
-            token,
-            highest,
-            value,
-            by,
-        } => Body::Rejected {
-            token,
-            highest,
-            value,
-            by,
-        },
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use splitbrain_core::event::{Event, Process};
-    use splitbrain_core::{Epoch, HostRole, Reign, Role, Status};
+    use splitbrain_core::event::Process;
+    use splitbrain_core::{Epoch, Event, HostRole, Reign, Role, Status};
 
     fn apply(state: &mut RunState, process: Process, kind: Kind, body: Body) {
         let index = state.allocate_request_id();
-        state.apply_event(&TypedEvent::of(&Event {
+        state.apply_event(&Event {
             index,
             time: Nanos(index),
             process,
             kind,
             body,
             error: None,
-        }));
+        });
     }
 
     fn observe(state: &mut RunState, host: Name, role: Role) {
@@ -450,14 +379,14 @@ mod tests {
         state.enter_phase(RunPhase::Recovery, Nanos::ZERO);
         observe(&mut state, host, Role::Leader);
         assert!(state.has_recovered(Nanos::ZERO, |_| false));
-        state.apply_event(&TypedEvent::of(&Event {
+        state.apply_event(&Event {
             index: 9,
             time: Nanos(9),
             process: Process::Client(0),
             kind: Kind::Info,
             body: Body::Observe { host, answer: None },
             error: Some("the server restarts".into()),
-        }));
+        });
         assert!(!state.has_recovered(Nanos::ZERO, |_| false));
         observe(&mut state, host, Role::Leader);
         assert!(state.has_recovered(Nanos::ZERO, |_| false));

@@ -174,7 +174,6 @@ pub fn replace(path: &Path, mode: u32, write: impl FnOnce(&mut File) -> std::io:
 }
 
 /// Writes a file that only its owner can read, like the folder of a run.
-#[doc(hidden)]
 pub fn write_private(path: &Path, content: impl AsRef<[u8]>) -> std::io::Result<()> {
     replace(path, 0o600, |file| file.write_all(content.as_ref()))
 }

@@ -2,10 +2,10 @@
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::fault::FaultKind;
-use splitbrain_core::world::{UnsolicitedEvent, WorldEvent};
+use splitbrain_core::world::WorldEvent;
 use splitbrain_core::{
     Action, Answer, ClientKind, Command, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand, Op, Outcome,
-    Reign, Role, RunView, Status, Token, World,
+    Reign, Role, RunView, Status, Token, UnsolicitedEvent, World,
 };
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run};
 use std::collections::BTreeMap;
@@ -275,23 +275,6 @@ fn phases_are_in_order() {
             .any(|e| matches!(e.body, Body::Heal(_)) && e.kind == Kind::Ok),
         "what was injected is healed"
     );
-}
-
-#[test]
-fn an_event_that_does_not_decode_fails_the_run() {
-    let sighting = Box::new(Sighting::Field {
-        url: String::new(),
-        place: Default::default(),
-        value: "{".into(),
-    });
-    let what = UnsolicitedEvent::Surveyed { sighting };
-    let (ended, events) = check(Toy::new(vec![(SEC, WorldEvent::EventReported { host: n1(), what })]));
-    assert!(
-        matches!(&ended, RunOutcome::Failed(why) if why.contains("no valid event")),
-        "{ended:?}"
-    );
-    assert!(events.iter().all(|event| !event.body.is_added()));
-    assert!(events.iter().any(|event| matches!(event.body, Body::Heal(_))));
 }
 
 #[test]

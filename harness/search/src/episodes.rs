@@ -12,7 +12,6 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use splitbrain_core::fault::Target;
 use splitbrain_core::impairment::WhichConnection;
-use splitbrain_core::model::Model;
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{FaultKind, Header, Nanos, Plan, UnsyncedWrites};
 use std::collections::BTreeSet;
@@ -42,11 +41,9 @@ pub struct Cluster<'a> {
 }
 
 /// The option with the number of further clients.
-#[doc(hidden)]
 pub const WRITERS: &str = "writers";
 
 /// Returns `true` if further clients keep the servers of a plan as busy as they can.
-#[doc(hidden)]
 pub fn is_saturated(plan: &Plan) -> bool {
     plan.options.get(WRITERS).is_some_and(|number| number != "0")
 }
@@ -61,7 +58,7 @@ pub(crate) struct Planner {
 
 impl Planner {
     /// Returns the plan of the cluster with a script of episodes.
-    pub(crate) fn plan(&mut self, cluster: Cluster, plan: &Model, corpus: &mut Corpus) -> Result<Plan, String> {
+    pub(crate) fn plan(&mut self, cluster: Cluster, plan: &Plan, corpus: &mut Corpus) -> Result<Plan, String> {
         let mut generator = Generator::new(cluster.header, plan, cluster.triggers, cluster.server_timeout, &[])?;
         let rare = Vec::from_iter(RARE_KINDS.into_iter().filter(|kind| cluster.added_kinds.contains(kind)));
         // Load matters most to a crash, which then meets changes that are half done. Such a cluster is also costly.
@@ -202,9 +199,9 @@ fn cut_power(generator: &mut Generator, fault: &mut ScheduledFault) {
 fn unconditional_copies(generator: &mut Generator, script: &[ScheduledFault]) -> Vec<ScheduledFault> {
     let episodes = script.chunk_by(|a, b| a.episode == b.episode);
     let certain = episodes.filter_map(|faults| faults.iter().find(|fault| fault.when.is_none()));
-    let mut kinds = BTreeSet::from_iter(certain.map(|fault| fault.fault).chain([FaultKind::Point]));
+    let mut kinds = BTreeSet::from_iter(certain.map(|fault| fault.fault.family()).chain([FaultKind::Point]));
     let mut copies = Vec::new();
-    for fault in script.iter().filter(|fault| kinds.insert(fault.fault)) {
+    for fault in script.iter().filter(|fault| kinds.insert(fault.fault.family())) {
         let copy = fault.clone().at_time(generator.short());
         copies.push(generator.retarget(copy, &[Target::One]));
     }

@@ -10,12 +10,11 @@
 use crate::timers::{Timers, scale};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
-use splitbrain_core::FaultKind::{self, Kill, Partition, Pause};
+use splitbrain_core::FaultKind::{Kill, Partition, Pause};
 use splitbrain_core::fault::{Grudge, Target};
-use splitbrain_core::model::Model;
 use splitbrain_core::script::{ScheduledFault, Trigger};
-use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::{Environment, Header, Holds, HostRole, Name, Nanos};
+use splitbrain_core::seed::Rng;
+use splitbrain_core::{Environment, FaultKind, Header, Holds, HostRole, Name, Nanos, Plan, seed};
 use splitbrain_nemesis::FaultSampler;
 
 /// Maximum number of faults in a schedule.
@@ -59,7 +58,7 @@ pub(crate) struct Generator {
 impl Generator {
     pub(crate) fn new(
         header: &Header,
-        plan: &Model,
+        plan: &Plan,
         triggers: Vec<Trigger>,
         server_timeout: Option<Nanos>,
         patterns: &'static [Pattern],
@@ -92,7 +91,7 @@ impl Generator {
             time_limit: header.plan.time_limit,
             triggers,
             kinds: all.clone(),
-            sampler: FaultSampler::of_model(plan, header.seed, &header.hosts)?,
+            sampler: FaultSampler::new(plan, header.seed, &header.hosts)?,
             kind_sets,
             has_points: false,
             point_count: 0,
@@ -155,8 +154,11 @@ impl Generator {
 
     /// Returns `true` if the current schedule may have the kind of `fault`, and the system reports its events.
     pub(crate) fn is_possible(&self, fault: &ScheduledFault) -> bool {
-        let events = [fault.awaited_event(), fault.target.and_then(Target::needed_event)];
-        (self.kinds.contains(&fault.fault) || (fault.fault == FaultKind::Point && self.has_points))
+        let events = [
+            fault.awaited_event(),
+            fault.target.as_ref().and_then(Target::needed_event),
+        ];
+        (self.kinds.contains(&fault.fault.family()) || (fault.fault == FaultKind::Point && self.has_points))
             && (!fault.reject || self.kinds.contains(&FaultKind::Connection))
             && events.iter().flatten().all(|event| self.triggers.contains(event))
     }
@@ -209,7 +211,7 @@ impl Generator {
         let mut fault = self.sampler.sample_fault(kind);
         for _ in 0..8 {
             let is_outage = matches!(
-                fault.shape,
+                fault.partition_shape(),
                 None | Some(Grudge::IsolateOne | Grudge::MinorityMajority | Grudge::OneWay | Grudge::LeaderFromServers)
             );
             if kinds != OUTAGES || is_outage {
@@ -223,13 +225,13 @@ impl Generator {
 
     /// Sets the target of `fault` to a random element of `targets`. Keeps the old target if the new one is not allowed.
     pub(crate) fn retarget(&mut self, mut fault: ScheduledFault, targets: &[Target]) -> ScheduledFault {
-        if let Some(&target) = targets.choose(&mut self.rng) {
+        if let Some(target) = targets.choose(&mut self.rng) {
             let target = match target {
                 Target::Leader if self.targets_servers => Target::RaftLeader,
                 Target::NonLeader if self.targets_servers => Target::Follower,
-                target => target,
+                target => target.clone(),
             };
-            let changed = fault.clone().with_target(target);
+            let changed = fault.clone().with_target(target.clone());
             let is_known = target.needed_event().is_none_or(|event| self.triggers.contains(&event));
             if self.sampler.is_fault_allowed(&changed) && is_known {
                 fault = changed;

@@ -16,7 +16,6 @@
 //! **Caveats.** This crate only plans and evaluates runs. The caller executes them, in the simulator or on real hosts.
 //! On real hosts, the search does not see the messages between the hosts.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod corpus;
 mod episode_patterns;
@@ -27,14 +26,10 @@ pub mod known_bugs;
 mod mutation;
 mod observation;
 mod patterns;
-#[doc(hidden)]
 pub mod product;
 mod reductions;
-mod released;
-#[doc(hidden)]
 pub mod scenario;
 mod search;
-#[doc(hidden)]
 pub mod series;
 mod shrink;
 #[cfg(test)]

@@ -299,7 +299,7 @@ impl<'a> Observer<'a> {
                 };
                 if self.was_overloaded
                     && kind.severity == Severity::Violation
-                    && self.header.depends_on_time(first.guarantee)
+                    && self.header.depends_on_time(first.guarantee.family())
                 {
                     self.result.doubtful.push(kind.clone());
                 }
@@ -362,7 +362,7 @@ impl<'a> Observer<'a> {
             _ if is_recent(Trigger::Renewed, 0.03) => ElectionPhase::Renewing,
             _ => ElectionPhase::Idle,
         };
-        self.result.grid.add(step.kind, phase, 1);
+        self.result.grid.add(step.kind.family(), phase, 1);
         if matches!(step.targets.as_slice(), [host] if self.leads(host)) {
             self.result.leader_faults.insert(step.fault);
         }

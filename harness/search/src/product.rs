@@ -88,12 +88,12 @@ pub struct Mechanisms {
 
 impl Mechanisms {
     fn name(fault: &ScheduledFault) -> String {
-        let answer = fault.connection.and_then(|it| it.failing_requests());
+        let answer = fault.failing_requests();
         match answer.map(|requests| requests.answer.http_status()) {
             Some(Some(_)) => "errors of HTTP".into(),
             Some(None) => "read-only".into(),
             None if fault.reject => "reject".into(),
-            None => fault.own_kind().name().into(),
+            None => fault.fault.name().into(),
         }
     }
 

@@ -45,6 +45,7 @@ pub(crate) fn size(plan: &Plan) -> impl Ord + use<> {
             u64::from(
                 fault
                     .connection
+                    .as_ref()
                     .is_some_and(|selected| selected.which == WhichConnection::All),
             )
         }),
@@ -159,7 +160,7 @@ impl Case {
         };
         let id = fault.injected.as_ref().map_or(0, |injected| injected.id);
         match fault.target {
-            Some(Target::Process(..)) => fault,
+            Some(Target::Process(..) | Target::Standby | Target::Standbys | Target::LeaderOf(_)) => fault,
             _ if self.observation.leader_faults.contains(&id) => fault.with_target(Target::Leader),
             _ => fault,
         }
@@ -212,7 +213,7 @@ impl Case {
                 1 => fault.at += self.timers.short(rng),
                 2 => {
                     let targets = [Target::Leader, Target::Minority, Target::Majority, Target::All];
-                    fault = fault.with_target(*targets.choose(rng).expect("the array is not empty"));
+                    fault = fault.with_target(targets.choose(rng).expect("the array is not empty").clone());
                 }
                 _ => {}
             }
@@ -304,10 +305,11 @@ impl Case {
             change(&|fault| fault.delay = Nanos::ZERO);
             if let Some(all) = fault
                 .connection
+                .as_ref()
                 .filter(|selected| selected.which == WhichConnection::All)
             {
                 for which in [WhichConnection::Oldest, WhichConnection::Newest] {
-                    change(&|fault| fault.connection = Some(ConnectionFault { which, ..all }));
+                    change(&|fault| fault.connection = Some(ConnectionFault { which, ..all.clone() }));
                 }
             }
             for unit in [1000, 100, 10, 1].map(Nanos::millis) {

@@ -9,9 +9,8 @@ use crate::patterns::PATTERNS;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::model::{Model, TypedHeader};
 use splitbrain_core::script::{ScheduledFault, Trigger};
-use splitbrain_core::{Nanos, Plan, Validity, seed};
+use splitbrain_core::{Header, Nanos, Plan, Validity, seed};
 use std::collections::BTreeMap;
 
 /// Number of schedules that the corpus needs before mutation starts. With fewer schedules, the mutated schedules would
@@ -85,9 +84,12 @@ pub struct Search {
 }
 
 impl Search {
-    /// Like [`Search::new`], for a decoded header.
-    #[doc(hidden)]
-    pub fn with_header(plan: &Plan, header: &TypedHeader, strategy: Strategy) -> Result<Search, String> {
+    /// Creates a search for `plan`, with the seed in `header`. Faults that the plan schedules explicitly are part of
+    /// every run.
+    ///
+    /// # Errors
+    /// Returns an error if the strategy is `Guided` but no faults can be generated for the plan.
+    pub fn new(plan: &Plan, header: &Header, strategy: Strategy) -> Result<Search, String> {
         let generator = match &strategy {
             Strategy::Guided {
                 triggers,
@@ -119,14 +121,15 @@ impl Search {
     }
 
     /// Notes that the caller has planned the run with [`Search::next_seed`] itself.
-    #[doc(hidden)]
     pub fn skip_seed(&mut self) {
         self.proposed += 1;
     }
 
-    /// Like [`Search::propose_episodes`]. `plan` is the plan of `cluster`.
-    #[doc(hidden)]
-    pub fn propose_episodes_for(&mut self, cluster: Cluster, plan: &Model) -> Result<Plan, String> {
+    /// Returns the plan of the next run on real hosts: a series of episodes for `cluster`, which has `plan`.
+    ///
+    /// # Errors
+    /// Returns an error if no faults can be generated for the cluster.
+    pub fn propose_episodes(&mut self, cluster: Cluster, plan: &Plan) -> Result<Plan, String> {
         self.proposed += 1;
         self.episodes.plan(cluster, plan, &mut self.corpus)
     }

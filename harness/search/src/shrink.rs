@@ -105,7 +105,7 @@ pub fn shrink(
         finding: finding.clone(),
         outages: [FaultKind::Partition, FaultKind::Pause]
             .into_iter()
-            .filter(|kind| observation.script.iter().any(|fault| fault.fault == *kind))
+            .filter(|kind| observation.script.iter().any(|fault| fault.fault.family() == *kind))
             .collect(),
         observation,
         timers: Timers::new(header),

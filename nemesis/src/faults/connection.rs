@@ -8,8 +8,18 @@ use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, Impairment, WhichConnection};
 use splitbrain_core::script::ScheduledFault;
 
-#[derive(Default)]
-pub(super) struct Connection(ConnectionFault);
+pub(super) struct Connection {
+    /// `connection` or `requests`.
+    kind: FaultKind,
+    fault: ConnectionFault,
+}
+
+impl Connection {
+    pub(super) fn new(kind: FaultKind) -> Connection {
+        let fault = ConnectionFault::default();
+        Connection { kind, fault }
+    }
+}
 
 impl Fault for Connection {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
@@ -22,42 +32,40 @@ impl Fault for Connection {
 
     fn randomize(&mut self, streams: &mut Streams) {
         let rng = streams.get("connection");
-        self.0.mode = ConnectionMode::ALL[rng.random_range(0..ConnectionMode::ALL.len())];
-        self.0.which = WhichConnection::ALL[rng.random_range(0..WhichConnection::ALL.len())];
+        self.fault.mode = ConnectionMode::ALL[rng.random_range(0..ConnectionMode::ALL.len())];
+        self.fault.which = WhichConnection::ALL[rng.random_range(0..WhichConnection::ALL.len())];
     }
 
     fn ensure_effect(&mut self) {
-        self.0.mode = ConnectionMode::Reset;
+        self.fault.mode = ConnectionMode::Reset;
     }
 
     fn used_key(&self, script: &ScheduledFault) -> Option<&'static str> {
-        script
-            .connection
-            .filter(|_| script.added().is_none())
-            .map(|_| "connection")
+        (script.connection.is_some() && script.fault.family() != FaultKind::Connection).then_some("connection")
     }
 
     fn configure(&mut self, script: &ScheduledFault) -> Result<(), String> {
-        self.0 = script.connection.unwrap_or(self.0);
-        match self.0.port {
-            Some(0) if self.0.failing_requests().is_none() => {
-                Err("invalid connection.port 0: expected 1 to 65535".to_string())
-            }
+        self.fault = script.connection.clone().unwrap_or_else(|| self.fault.clone());
+        match self.fault.port {
+            Some(0) => Err("invalid connection.port 0: expected 1 to 65535".to_string()),
             _ => Ok(()),
         }
     }
 
     fn write_keys(&self, script: &mut ScheduledFault) {
-        script.connection = Some(self.0);
+        script.connection = Some(self.fault.clone());
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
         let mode = self
-            .0
+            .fault
             .failing_requests()
-            .map_or(self.0.mode.name(), |_| "failing requests");
-        let what = format!("{mode} of {}: {}", strike.names(), self.0);
-        Some(impair(what, &strike, Impairment::Connection(self.0)))
+            .map_or(self.fault.mode.name(), |_| "failing requests");
+        let what = format!("{mode} of {}: {}", strike.names(), self.fault);
+        Some(OpenEffect {
+            kind: self.kind,
+            ..impair(what, &strike, Impairment::Connection(self.fault.clone()))
+        })
     }
 
     fn host_support(&self) -> HostSupport {

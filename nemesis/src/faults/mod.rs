@@ -1,6 +1,6 @@
 //! Each module implements one kind of fault: its possible targets, its random parameters, and its actions.
 //!
-//! To add a kind of fault, add a module here, a line in [`of_entry`] and a variant of [`AddedFault`].
+//! To add a kind of fault, add a module here, a line in [`of_kind`] and a variant of [`FaultKind`].
 mod clock;
 mod command;
 mod connection;
@@ -30,12 +30,13 @@ use crate::ledger::{Ledger, OpenEffect};
 use crate::topology::Topology;
 use rand::RngExt;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::fault::{FaultKind, Grudge};
+use splitbrain_core::fault::Grudge;
 use splitbrain_core::impairment::Impairment;
-use splitbrain_core::model::AddedFault;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::seed::{self, Rng};
-use splitbrain_core::{Action, Name, SmallMap};
+use splitbrain_core::seed::Rng;
+use splitbrain_core::steps::Disturbance;
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{Action, FaultKind, Name, SmallMap, seed};
 
 /// A fault of one kind, with parameters such as the partition shape or the clock skew.
 pub(crate) trait Fault {
@@ -90,7 +91,14 @@ pub(crate) fn of_kind(kind: FaultKind) -> Box<dyn Fault> {
         FaultKind::Clock => Box::new(clock::Clock::default()),
         FaultKind::Disk => Box::new(disk::Disk::default()),
         FaultKind::Terminate => Box::new(terminate::Terminate::default()),
-        FaultKind::Connection => Box::new(connection::Connection::default()),
+        FaultKind::Connection | FaultKind::Requests => Box::new(connection::Connection::new(kind)),
+        FaultKind::Revoke => Box::new(revoke::Revoke),
+        FaultKind::LateWrite => Box::new(WriteFault::Late),
+        FaultKind::LostAnswer => Box::new(WriteFault::LostAnswer),
+        FaultKind::CrashAtStep => step::of(Disturbance::Crash),
+        FaultKind::RequestIsLate => step::of(Disturbance::LateRequest),
+        FaultKind::AnswerIsLate => step::of(Disturbance::LateAnswer),
+        FaultKind::StepIsUnanswered => step::of(Disturbance::NoAnswer),
         FaultKind::Dns => Box::new(dns::Dns::default()),
         FaultKind::Cpu => Box::new(cpu::Cpu::default()),
         FaultKind::Corrupt => Box::new(corrupt::Corrupt::default()),
@@ -104,12 +112,15 @@ pub(crate) fn of_kind(kind: FaultKind) -> Box<dyn Fault> {
 /// Creates a fault of the given kind with random parameters.
 ///
 /// The choice of `kind` must not change the random numbers that later faults get. This function therefore generates
-/// parameters for every kind of fault, and discards those that it does not need.
+/// parameters for every family of faults, and discards those that it does not need.
 pub(crate) fn draw(kind: FaultKind, streams: &mut Streams, has_units: bool) -> Box<dyn Fault> {
-    let mut faults = FaultKind::ALL.map(|kind| (kind, of_kind(kind)));
-    faults.iter_mut().for_each(|(_, fault)| fault.randomize(streams));
-    let found = faults.into_iter().find(|(each, _)| *each == kind);
-    let mut fault = found.expect("ALL has every kind").1;
+    let mut fault = of_kind(kind);
+    for each in FaultKind::families() {
+        match each == kind {
+            true => fault.randomize(streams),
+            false => of_kind(each).randomize(streams),
+        }
+    }
     if has_units {
         fault.fit_to_units();
     }
@@ -124,12 +135,8 @@ pub(crate) fn of_entry(
 ) -> Result<Box<dyn Fault>, String> {
     // Each entry takes the same random numbers.
     let mut drawn = draw(entry.fault, streams, has_units);
-    match entry.added() {
-        None | Some(AddedFault::Requests(_)) => drawn.configure(entry).map(|()| drawn),
-        Some(AddedFault::Revoke) => Ok(Box::new(revoke::Revoke)),
-        Some(AddedFault::Write(fault)) => Ok(Box::new(*fault)),
-        Some(AddedFault::Step(fault)) => Ok(Box::new(fault.clone())),
-    }
+    drawn.configure(entry)?;
+    Ok(drawn)
 }
 
 /// Random number generators for the schedule and for the parameters of faults.
@@ -244,7 +251,6 @@ pub fn injection_support(kind: FaultKind, platform: Platform) -> InjectionSuppor
 }
 
 /// Support of a kind of fault on hosts whose programs or power the harness does not control.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct HostSupport {
@@ -284,7 +290,6 @@ impl HostSupport {
 }
 
 /// Returns the support of `kind` on hosts whose programs or power the harness does not control.
-#[doc(hidden)]
 pub fn host_support(kind: FaultKind) -> HostSupport {
     of_kind(kind).host_support()
 }

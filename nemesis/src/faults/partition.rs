@@ -38,8 +38,11 @@ impl StandIns<bool> {
     /// Returns which of the words a script entry uses.
     pub(crate) fn of(script: &ScheduledFault, topology: &Topology) -> StandIns<bool> {
         let uses = |word: &str| {
-            let mut names = script.hosts.iter();
-            names.any(|name| name.as_str() == word && topology.role(*name).is_none()) && script.cut().is_some()
+            script.cut.is_some()
+                && script
+                    .named_hosts()
+                    .into_iter()
+                    .any(|name| name.as_str() == word && topology.role(name).is_none())
         };
         StandIns {
             leader: uses(LEADER),
@@ -71,11 +74,11 @@ fn named_side(script: &ScheduledFault) -> Option<&[Name]> {
 pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) -> Result<(), String> {
     if script.cut().is_some() {
         let (uses, scope) = (StandIns::of(script, topology), scope(Grudge::SingleLink));
-        for (is_used, target) in [(uses.leader, Target::Leader), (uses.standby, Target::standby())] {
+        for (is_used, target) in [(uses.leader, Target::Leader), (uses.standby, Target::Standby)] {
             is_used.then(|| scope.check_target(topology, target)).transpose()?;
         }
-        let is_unknown = |host: &&Name| topology.role(**host).is_none() && ![LEADER, STANDBY].contains(&host.as_str());
-        return match script.hosts.iter().find(is_unknown) {
+        let is_unknown = |host: &Name| topology.role(*host).is_none() && ![LEADER, STANDBY].contains(&host.as_str());
+        return match script.named_hosts().into_iter().find(is_unknown) {
             Some(host) => Err(format!(
                 "unknown host '{host}' in cut: expected one of {}, or leader or standby",
                 grudges::list(&topology.all())
@@ -121,7 +124,7 @@ impl Fault for Partition {
         self.names_side = named_side(script).is_some();
         self.links = match (script.shape, named_side(script)) {
             (Some(Grudge::SingleLink), Some(&[src, dst])) => Some([Link { src, dst }].into()),
-            _ => script.cut(),
+            _ => script.cut().cloned(),
         };
         Ok(())
     }
@@ -210,12 +213,12 @@ fn scope(grudge: Grudge) -> FaultScope {
         },
         Grudge::CandidatesFromServers => FaultScope {
             targets: &[Leader, One, Role(HostRole::Candidate)],
-            default_target: Role(HostRole::Candidate),
+            default_target: &Role(HostRole::Candidate),
             ..client_scope
         },
         Grudge::LeaderFromServers => FaultScope {
             targets: &[Leader],
-            default_target: Leader,
+            default_target: &Leader,
             ..client_scope
         },
         Grudge::LeaderFromStorage => FaultScope {
@@ -224,7 +227,7 @@ fn scope(grudge: Grudge) -> FaultScope {
             requirement: "a storage host and a member or candidate that writes to it",
             min_hosts: 1,
             targets: &[Leader],
-            default_target: Leader,
+            default_target: &Leader,
             ..scope
         },
     }

@@ -18,7 +18,7 @@ impl Fault for Resign {
             min_hosts: 2,
             has_one_target: true,
             targets: &[Target::Leader],
-            default_target: Target::Leader,
+            default_target: &Target::Leader,
             ..FaultScope::of_hosts(FaultKind::Resign)
         }]
     }

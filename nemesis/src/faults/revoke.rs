@@ -5,9 +5,9 @@
 use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::AddedFault;
-use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::FaultKind;
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::impairment::Impairment;
 
 pub(super) struct Revoke;
 
@@ -16,18 +16,14 @@ impl Fault for Revoke {
         vec![FaultScope {
             has_one_target: true,
             targets: &[Target::Leader],
-            default_target: Target::Leader,
+            default_target: &Target::Leader,
             ..FaultScope::of_hosts(FaultKind::Connection)
         }]
     }
 
-    fn write_keys(&self, script: &mut ScheduledFault) {
-        script.connection = Some(AddedFault::Revoke.into());
-    }
-
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
         let what = format!("revoke the lock of {}", strike.names());
-        Some(impair(what, &strike, AddedFault::Revoke.into()))
+        Some(impair(what, &strike, Impairment::Revoke))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

@@ -3,23 +3,34 @@ use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_analysis::steps::StepCatch;
-use splitbrain_core::added::{Disturbance, StepFault};
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::AddedFault;
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::impairment::Impairment;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{HostRole, Nanos};
+use splitbrain_core::steps::{Disturbance, StepFault};
+use splitbrain_core::{FaultKind, HostRole, Nanos};
+
+/// Returns a fault that still lacks the keys of its entry.
+pub(super) fn of(disturbance: Disturbance) -> Box<dyn Fault> {
+    Box::new(StepFault {
+        disturbance,
+        step: String::new(),
+        long: false,
+        then: None,
+    })
+}
 
 impl Fault for StepFault {
+    fn configure(&mut self, entry: &ScheduledFault) -> Result<(), String> {
+        *self = entry.step_fault().ok_or("the fault needs the name of a step")?;
+        Ok(())
+    }
+
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
         vec![FaultScope {
             roles: &[HostRole::Candidate],
-            default_target: Target::Role(HostRole::Candidate),
+            default_target: &Target::Role(HostRole::Candidate),
             ..FaultScope::of_links(FaultKind::Connection)
         }]
-    }
-
-    fn write_keys(&self, script: &mut ScheduledFault) {
-        script.connection = Some(AddedFault::Step(self.clone()).into());
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
@@ -30,7 +41,7 @@ impl Fault for StepFault {
             Disturbance::NoAnswer => "lose the answer to",
         };
         let what = format!("{verb} the next {} of {}", self.step, strike.names());
-        Some(impair(what, &strike, AddedFault::Step(self.clone()).into()))
+        Some(impair(what, &strike, Impairment::Step(self.clone())))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {
@@ -65,7 +76,6 @@ pub(crate) fn hold_of_rival(catch: &StepCatch, timeout: Nanos) -> Option<Schedul
         long: true,
         ..catch.fault.clone()
     };
-    let mut entry = ScheduledFault::new(FaultKind::Connection, Nanos::ZERO, Nanos(timeout.0 / 2));
-    fault.write_keys(&mut entry);
+    let entry = ScheduledFault::of_step(fault, Nanos::ZERO, Nanos(timeout.0 / 2));
     Some(entry.with_target(Target::Host(rival)))
 }

@@ -4,11 +4,10 @@ use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_analysis::caught_writes::Catch;
-use splitbrain_core::Nanos;
-use splitbrain_core::added::WriteFault;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
-use splitbrain_core::model::AddedFault;
-use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::impairment::Impairment;
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{FaultKind, Nanos};
 
 /// Number of the usual gaps for which a fault waits. In a pool, other workers get most of the jobs.
 const AWAITED_GAPS: u64 = 5;
@@ -18,13 +17,9 @@ impl Fault for WriteFault {
         vec![FaultScope {
             has_one_target: true,
             targets: &[Target::Leader],
-            default_target: Target::Leader,
+            default_target: &Target::Leader,
             ..FaultScope::of_hosts(FaultKind::Connection)
         }]
-    }
-
-    fn write_keys(&self, script: &mut ScheduledFault) {
-        script.connection = Some(AddedFault::Write(*self).into());
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {
@@ -32,7 +27,7 @@ impl Fault for WriteFault {
             WriteFault::Late => format!("hold a write of {}, and cut it off", strike.names()),
             WriteFault::LostAnswer => format!("lose the answer to a write of {}", strike.names()),
         };
-        Some(impair(what, &strike, AddedFault::Write(*self).into()))
+        Some(impair(what, &strike, Impairment::Write(*self)))
     }
 
     fn injection_support(&self, platform: Platform) -> InjectionSupport {

@@ -1,8 +1,7 @@
 //! Tests of the results *hit* and *moved*.
 use super::*;
-use splitbrain_core::Plan;
-use splitbrain_core::event::{Event, FaultStep, Process};
-use splitbrain_core::{Disk, FaultKind, Nanos, Token};
+use splitbrain_core::event::{FaultStep, Process};
+use splitbrain_core::{Disk, Event, FaultKind, Nanos, Plan, Token};
 
 fn name(s: &str) -> Name {
     s.parse().unwrap()
@@ -63,14 +62,14 @@ fn started(host: &str) -> Event {
 /// target and the injection. `want` is the expected result: hit or moved.
 fn check(events: &[Event], want: TargetMatch, words: &str) {
     let mut leaders = LeaderTargeting::default();
-    leaders.notify(&TypedEvent::of(&answer("n1", Some((5, 2)))));
-    leaders.notify(&TypedEvent::of(&answer("n2", None)));
+    leaders.notify(&answer("n1", Some((5, 2))));
+    leaders.notify(&answer("n2", None));
     let all = [name("n1"), name("n2"), name("n3")];
     let (leader, claim) = leaders.leader(&all, None).unwrap();
     assert_eq!(leader, name("n1"));
     leaders.watch(1, Target::Leader, leader, Some(claim));
     for event in events {
-        assert_eq!(leaders.notify(&TypedEvent::of(event)), None);
+        assert_eq!(leaders.notify(event), None);
     }
     let step = FaultStep {
         fault: 1,
@@ -80,7 +79,7 @@ fn check(events: &[Event], want: TargetMatch, words: &str) {
         action: Action::Pause { hosts: vec![leader] },
         proofs: vec![],
     };
-    let Some(Body::Aim { hit, why, .. }) = leaders.notify(&TypedEvent::of(&event(Kind::Ok, Body::Fault(step)))) else {
+    let Some(Body::Aim { hit, why, .. }) = leaders.notify(&event(Kind::Ok, Body::Fault(step))) else {
         panic!("the confirmation returns the result");
     };
     let words = format!("{words}; earlier answers: n1 leads epoch 5, n2 follows");
@@ -90,33 +89,26 @@ fn check(events: &[Event], want: TargetMatch, words: &str) {
 #[test]
 fn a_key_selects_its_own_leader_and_a_run_without_keys_refuses_it() {
     let mut plan = splitbrain_core::Plan::new("candidate", splitbrain_core::Environment::Local);
-    plan.faults.targets = vec![Target::leader_of("b")];
-    assert!(
-        LeaderTargeting::new(&Model::of(&plan))
-            .err()
-            .unwrap()
-            .contains("have no keys")
-    );
-    let mut added = plan.deploy.added();
-    added.keys = Some(splitbrain_core::added::KeyList::Count(std::num::NonZeroU32::MIN));
-    plan.deploy.set_added(&added);
-    let mut leaders = LeaderTargeting::new(&Model::of(&plan)).unwrap();
+    plan.faults.targets = vec![Target::LeaderOf("b".into())];
+    assert!(LeaderTargeting::new(&plan).err().unwrap().contains("have no keys"));
+    plan.deploy.keys = Some(splitbrain_core::deploy::KeyList::Count(std::num::NonZeroU32::MIN));
+    let mut leaders = LeaderTargeting::new(&plan).unwrap();
     for (host, key, epoch) in [("n1", "0", 9), ("n2", "b", 2), ("n3", "b", 1)] {
         let (key, epoch, token, reign) = (key.to_string(), Epoch(epoch), None, Reign(1));
-        let elected = splitbrain_core::added::AddedEvent::KeyElected {
+        let elected = splitbrain_core::UnsolicitedEvent::KeyElected {
             key,
             epoch,
             token,
             reign,
         };
-        leaders.notify(&TypedEvent::of(&Event {
+        leaders.notify(&Event {
             index: 0,
             time: splitbrain_core::Nanos::ZERO,
             process: splitbrain_core::Process::Host(name(host)),
             kind: Kind::Info,
             body: elected.into_body(name(host)),
             error: None,
-        }));
+        });
     }
     let all = ["n1", "n2", "n3"].map(name);
     let leader = |key| leaders.leader(&all, key).map(|(host, _)| host.to_string());
@@ -167,12 +159,12 @@ fn finds_a_leader_without_an_epoch() {
     {
         status.epoch = None;
     }
-    leaders.notify(&TypedEvent::of(&leads));
+    leaders.notify(&leads);
     let all = [name("n1"), name("n2")];
     let (leader, claim) = leaders.leader(&all, None).unwrap();
     assert_eq!((leader, claim.epoch, claim.reign), (name("n2"), Epoch::NONE, Reign(3)));
     assert_eq!(leaders.describe_answers(), "n2 leads");
-    leaders.notify(&TypedEvent::of(&elected("n1", 0, 1)));
+    leaders.notify(&elected("n1", 0, 1));
     assert_eq!(leaders.describe_answers(), "n1 elected, n2 leads");
 }
 
@@ -256,11 +248,11 @@ fn the_claim_with_the_highest_epoch_wins() {
         answer("n2", Some((7, 1))),
         answer("n3", Some((6, 4))),
     ] {
-        leaders.notify(&TypedEvent::of(&event));
+        leaders.notify(&event);
     }
     assert_eq!(leaders.leader(&all, None).unwrap().0, name("n2"));
     assert_eq!(leaders.leader(&[name("n1"), name("n3")], None).unwrap().0, name("n3"));
-    leaders.notify(&TypedEvent::of(&deposed("n2", 1)));
+    leaders.notify(&deposed("n2", 1));
     assert_eq!(leaders.leader(&all, None).unwrap().0, name("n3"));
     leaders.reset();
     assert_eq!(leaders.leader(&all, None), None);
@@ -269,23 +261,21 @@ fn the_claim_with_the_highest_epoch_wins() {
 #[test]
 fn a_leader_that_has_not_answered_yet_is_no_standby() {
     let (mut leaders, all) = (LeaderTargeting::default(), [name("n1"), name("n2"), name("n3")]);
-    leaders.notify(&TypedEvent::of(&answer("n1", Some((1, 1)))));
+    leaders.notify(&answer("n1", Some((1, 1))));
     for _ in 0..2 {
         leaders.reset();
-        leaders.notify(&TypedEvent::of(&answer("n2", None)));
+        leaders.notify(&answer("n2", None));
         assert_eq!(leaders.standbys(&all), all[1..]);
     }
-    leaders.notify(&TypedEvent::of(&answer("n1", None)));
+    leaders.notify(&answer("n1", None));
     assert_eq!(leaders.standbys(&all), all);
 }
 
 fn of_program(elected: Option<&str>, job: Option<&str>) -> LeaderTargeting {
     let mut plan = Plan::new("candidate", splitbrain_core::Environment::Local);
     plan.deploy.candidate.observe.get_or_insert_default().elected = elected.map(String::from);
-    let mut added = plan.deploy.added();
-    added.candidate.observe.job = job.map(String::from);
-    plan.deploy.set_added(&added);
-    LeaderTargeting::new(&Model::of(&plan)).unwrap()
+    plan.deploy.candidate.observe.get_or_insert_default().job = job.map(String::from);
+    LeaderTargeting::new(&plan).unwrap()
 }
 
 #[test]
@@ -293,12 +283,12 @@ fn the_leader_of_a_pool_has_run_the_last_job_and_all_others_stand_by() {
     let (mut leaders, hosts) = (of_program(None, Some("(?P<key>.)")), ["n1", "n2", "n3"].map(name));
     for (index, host) in (1..).zip(["n3", "n1", "n2"]) {
         let (key, line) = (index.to_string(), String::new());
-        let job = splitbrain_core::added::AddedEvent::Job { key, line }.into_body(name(host));
-        leaders.notify(&TypedEvent::of(&Event {
+        let job = splitbrain_core::UnsolicitedEvent::Job { key, line }.into_body(name(host));
+        leaders.notify(&Event {
             index,
             ..event(Kind::Info, job)
-        }));
-        leaders.notify(&TypedEvent::of(&elected(host, 0, 1)));
+        });
+        leaders.notify(&elected(host, 0, 1));
     }
     assert_eq!(leaders.leader(&hosts, None).unwrap().0, name("n2"));
     assert_eq!(leaders.standbys(&hosts), ["n1", "n3"].map(name));
@@ -311,13 +301,13 @@ fn work_replaces_an_answer_if_it_is_the_only_signal() {
         let mut plan = Plan::new("candidate", splitbrain_core::Environment::Local);
         let observe = plan.deploy.candidate.observe.get_or_insert_default();
         (observe.elected, observe.work) = (elected_line.map(String::from), Some("sent".into()));
-        let mut leaders = LeaderTargeting::new(&Model::of(&plan)).unwrap();
-        leaders.notify(&TypedEvent::of(&elected("n2", 0, 1)));
+        let mut leaders = LeaderTargeting::new(&plan).unwrap();
+        leaders.notify(&elected("n2", 0, 1));
         leaders.reset();
         assert_eq!(leaders.leader(&hosts, None), None);
         for host in hosts {
             let line = "sent".into();
-            leaders.notify(&TypedEvent::of(&event(Kind::Info, Body::Worked { host, line })));
+            leaders.notify(&event(Kind::Info, Body::Worked { host, line }));
         }
         assert_eq!(leaders.leader(&hosts, None).map(|(host, _)| host), target);
     }
@@ -329,7 +319,7 @@ fn only_with_keys_can_a_leader_be_a_standby() {
         let mut leaders = of_program(Some(elected_line), None);
         ["n1", "n2"]
             .into_iter()
-            .for_each(|host| _ = leaders.notify(&TypedEvent::of(&elected(host, 0, 1))));
+            .for_each(|host| _ = leaders.notify(&elected(host, 0, 1)));
         assert_eq!(leaders.standbys(&["n1", "n2"].map(name)), standbys);
     }
 }

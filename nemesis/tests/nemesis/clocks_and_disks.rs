@@ -253,7 +253,7 @@ fn a_written_fault_stops_a_host_during_its_clock_fault_and_in_the_replay() {
     for kind in [FaultKind::Terminate, FaultKind::Kill, FaultKind::Pause] {
         for target in [Target::Leader, Target::Host(name("n1"))] {
             let mut clock = scripted(5, FaultKind::Clock, None, Some(Target::Leader));
-            let mut stop = scripted(6, kind, None, Some(target));
+            let mut stop = scripted(6, kind, None, Some(target.clone()));
             (clock.lasting, stop.lasting) = (Nanos::secs(2), Nanos::secs(4));
             let (first, recorded) = steps(vec![clock, stop]);
             let expected = [FaultKind::Clock, kind, FaultKind::Clock].map(|kind| (kind, vec![name("n1")]));

@@ -45,14 +45,14 @@ fn impossible_scripted_faults_are_refused() {
         &members(3),
         Kill,
         None,
-        storage,
+        storage.clone(),
         "kill of storage: the storage keeps its state only in memory; use a pause or a partition",
     );
     check_script(
         &members(3),
         Partition,
         Some(Grudge::Halves),
-        storage,
+        storage.clone(),
         "halves of storage: not possible on a host with the role storage",
     );
     check_script(
@@ -94,7 +94,7 @@ fn impossible_scripted_faults_are_refused() {
         &members(3),
         Clock,
         None,
-        storage,
+        storage.clone(),
         "clock of storage: the storage uses no clock; use a host that writes to it",
     );
     check_script(

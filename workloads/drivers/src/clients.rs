@@ -14,9 +14,8 @@ use crate::recorder::{Completed, Recorder, read_clock};
 use crate::settings::{Address, ClientSettings};
 use crate::url::InvalidClient;
 use futures::future::join_all;
-use splitbrain_core::added::{AddedEvent, ClientsStarted};
-use splitbrain_core::clients::{MAX_CLIENTS, OperationKind, VALUES_PER_CLIENT};
-use splitbrain_core::{Answer, Outcome};
+use splitbrain_core::clients::{ClientsStarted, MAX_CLIENTS, OperationKind, VALUES_PER_CLIENT};
+use splitbrain_core::{Answer, Outcome, UnsolicitedEvent};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -75,7 +74,7 @@ impl Clients {
     pub fn start(
         settings: ClientSettings,
         connector: impl Fn(&Address) -> Result<Box<dyn Connector>, InvalidClient>,
-        send: impl Fn(AddedEvent) + 'static,
+        send: impl Fn(UnsolicitedEvent) + 'static,
     ) -> Result<Clients, InvalidClient> {
         let (settings, recorder) = (Rc::new(settings), Rc::new(Recorder::new(Box::new(send))));
         let connections = settings.client.connections.map_or(1, |count| usize::from(count.get()));
@@ -118,7 +117,7 @@ impl Clients {
         }
         let mut started = ClientsStarted::default();
         (started.data, started.clients) = (settings.data.clone(), workers.iter().map(|it| it.number).collect());
-        (recorder.send)(AddedEvent::Clients(started));
+        (recorder.send)(UnsolicitedEvent::Clients(started));
         let is_stopping = Rc::new(Cell::new(false));
         let work = spawn_local(run_all(
             workers,

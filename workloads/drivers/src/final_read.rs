@@ -6,8 +6,8 @@
 use crate::client::Client;
 use crate::connection::{Failure, Request};
 use crate::recorder::{Recorder, shortened};
-use splitbrain_core::added::{AddedEvent, ContentsPart};
-use splitbrain_core::clients::FIRST_PROBE;
+use splitbrain_core::UnsolicitedEvent;
+use splitbrain_core::clients::{ContentsPart, FIRST_PROBE};
 use std::time::Duration;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,7 +62,7 @@ pub(crate) async fn report(
             rest[..rest.len().min(RANGES_PER_EVENT)].to_vec(),
             rest.len() > RANGES_PER_EVENT,
         );
-        (recorder.send)(AddedEvent::Contents(part.clone()));
+        (recorder.send)(UnsolicitedEvent::Contents(Box::new(part.clone())));
         if !part.more {
             return;
         }

@@ -8,7 +8,7 @@ use crate::url::{InvalidClient, Tls, Url};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use regex::Regex;
-use splitbrain_core::added::Client;
+use splitbrain_core::deploy::Client;
 use std::rc::Rc;
 
 const BASE64: &str = "{base64:";

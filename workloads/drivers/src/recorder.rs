@@ -1,8 +1,7 @@
 //! Collects the operations of all clients of a process, and sends them in batches.
 use crate::connection::Failure;
-use splitbrain_core::added::{AddedEvent, OperationBatch, OperationGroup};
-use splitbrain_core::clients::OperationKind;
-use splitbrain_core::{Kind, Name};
+use splitbrain_core::clients::{OperationBatch, OperationGroup, OperationKind};
+use splitbrain_core::{Kind, Name, UnsolicitedEvent};
 use std::cell::RefCell;
 
 /// Size at which a batch is sent early. A line of the protocol has at most 64 KiB.
@@ -39,14 +38,14 @@ pub(crate) struct Completed<'a> {
 }
 
 pub(crate) struct Recorder {
-    pub send: Box<dyn Fn(AddedEvent)>,
+    pub send: Box<dyn Fn(UnsolicitedEvent)>,
     start: u64,
     /// The next batch, and its size.
     pending: RefCell<(OperationBatch, usize)>,
 }
 
 impl Recorder {
-    pub fn new(send: Box<dyn Fn(AddedEvent)>) -> Recorder {
+    pub fn new(send: Box<dyn Fn(UnsolicitedEvent)>) -> Recorder {
         Recorder {
             send,
             start: read_clock(libc::CLOCK_BOOTTIME),
@@ -109,7 +108,7 @@ impl Recorder {
             let mut batch = std::mem::take(next);
             (next.asked, next.asked_at, *bytes) = (batch.asked, batch.asked_at, 0);
             (batch.sent_at, batch.last) = (self.now(), is_last);
-            (self.send)(AddedEvent::Operations(batch));
+            (self.send)(UnsolicitedEvent::Operations(batch));
         }
     }
 }

@@ -3,7 +3,7 @@ use crate::connection::Connector;
 use crate::http::{Http, Templates};
 use crate::url::{InvalidClient, Scheme, Url, is_reference};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::Client;
+use splitbrain_core::deploy::Client;
 use splitbrain_core::{Name, Nanos};
 use std::net::IpAddr;
 use std::rc::Rc;

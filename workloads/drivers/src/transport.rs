@@ -3,7 +3,7 @@ use crate::connection::Failure;
 use crate::url::Host;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use splitbrain_core::added::OperationGroup;
+use splitbrain_core::clients::OperationGroup;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;

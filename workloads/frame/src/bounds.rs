@@ -7,7 +7,6 @@ use super::System;
 pub use super::options::FAILOVER_OPTION;
 use super::options::adopted_failover;
 use super::promises::add_or_replace_promise;
-use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, FaultKind, Guarantee, Holds, Plan, Promise};
 use std::collections::BTreeMap;
 
@@ -15,7 +14,7 @@ use std::collections::BTreeMap;
 pub fn options_of(system: &dyn System) -> Vec<(&'static str, &'static str)> {
     let manifest = system.manifest();
     let mut options = manifest.options.to_vec();
-    let promises = system.promises_for(&Model::new(manifest.name, Environment::Local), &BTreeMap::new());
+    let promises = system.promises_of_versions(&Plan::new(manifest.name, Environment::Local), &BTreeMap::new());
     if promises.iter().any(|p| p.is_estimate) && options.iter().all(|(name, _)| *name != FAILOVER_OPTION.0) {
         options.push(FAILOVER_OPTION);
     }
@@ -26,12 +25,6 @@ pub fn options_of(system: &dyn System) -> Vec<(&'static str, &'static str)> {
 /// empty before the hosts exist.
 pub fn promises_of_run(system: &dyn System, plan: &Plan, versions: &BTreeMap<String, String>) -> Vec<Promise> {
     with_adopted_bound(system.promises_of_versions(plan, versions), plan)
-}
-
-/// Like [`promises_of_run`], for a decoded plan.
-#[doc(hidden)]
-pub fn promises_of_model(system: &dyn System, plan: &Model, versions: &BTreeMap<String, String>) -> Vec<Promise> {
-    with_adopted_bound(system.promises_for(plan, versions), plan)
 }
 
 fn with_adopted_bound(mut promises: Vec<Promise>, plan: &Plan) -> Vec<Promise> {

@@ -21,7 +21,6 @@ pub mod helper;
 pub mod lease_reporter;
 pub mod log_observer;
 pub mod log_pipe;
-#[doc(hidden)]
 pub mod log_stream;
 pub mod manifest;
 pub mod node;

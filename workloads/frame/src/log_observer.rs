@@ -45,7 +45,6 @@ pub trait LogSource: Sized + 'static {
     }
 
     /// Sends requests of its own to the server, for as long as the observer runs.
-    #[doc(hidden)]
     async fn run_in_background(&self, _writer: &ProtocolWriter) {}
 
     /// Executes an operation other than `observe`.

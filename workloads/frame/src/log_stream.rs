@@ -41,6 +41,7 @@ pub struct OutputPipe {
 }
 
 impl OutputPipe {
+    /// Opens the named pipe at `path`.
     pub fn open(path: &Path) -> io::Result<OutputPipe> {
         open(path).map(OutputPipe::new)
     }
@@ -56,7 +57,6 @@ impl OutputPipe {
     }
 
     /// Returns a further descriptor, on which a task can wait for output.
-    #[doc(hidden)]
     pub fn descriptor(&self) -> io::Result<OwnedFd> {
         self.file.as_fd().try_clone_to_owned()
     }
@@ -124,6 +124,7 @@ impl LogFile {
         if is_read { bytes } else { Vec::new() }
     }
 
+    /// Returns the lines that have arrived since the last call.
     pub fn read(&mut self) -> io::Result<Vec<u8>> {
         // The path is examined first, so that the old file is complete when it is read for the last time.
         let current = self.path.metadata().ok().map(|found| found.ino());

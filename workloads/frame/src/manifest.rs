@@ -5,7 +5,6 @@
 use super::processes::STORAGE_PORT;
 use super::{Helper, RequiredProgram};
 use crate::node::protocols::MutantInfo;
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::script::Trigger;
 use splitbrain_core::system::Requirements;
@@ -225,61 +224,6 @@ pub trait System {
     /// Returns the specifications of all processes in a run. The harness starts the hosts in the order of this list.
     /// Panics if the plan is invalid.
     fn process_specs(&self, plan: &Plan, seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec>;
-
-    // The harness calls the methods below. Only a system that reads keys for which `Plan` has no field replaces them.
-
-    #[doc(hidden)]
-    fn hosts_for(&self, plan: &Model) -> Vec<HostSpec> {
-        self.hosts(plan)
-    }
-
-    #[doc(hidden)]
-    fn promises_for(&self, plan: &Model, versions: &BTreeMap<String, String>) -> Vec<Promise> {
-        self.promises_of_versions(plan, versions)
-    }
-
-    #[doc(hidden)]
-    fn check_model(&self, plan: &Model) -> Result<(), String> {
-        self.check_plan(plan)
-    }
-
-    #[doc(hidden)]
-    fn requirements_for(&self, plan: &Model) -> Requirements {
-        self.requirements(plan)
-    }
-
-    #[doc(hidden)]
-    fn belief_source_for(&self, plan: &Model) -> String {
-        self.belief_source(plan)
-    }
-
-    #[doc(hidden)]
-    fn trigger_lines_for(&self, plan: &Model) -> TriggerLogPatterns {
-        self.trigger_lines(plan)
-    }
-
-    #[doc(hidden)]
-    fn server_timeout_for(&self, plan: &Model) -> Option<Nanos> {
-        self.server_timeout(plan)
-    }
-
-    #[doc(hidden)]
-    fn triggers_for(&self, plan: &Model) -> Vec<(Trigger, String)> {
-        self.triggers(plan)
-    }
-
-    #[doc(hidden)]
-    fn process_specs_for(&self, plan: &Model, seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
-        self.process_specs(plan, seed, site)
-    }
-}
-
-/// The default of [`System::triggers`], for a system that reads the model.
-#[doc(hidden)]
-pub fn default_triggers(system: &dyn System, plan: &Model) -> Vec<(Trigger, String)> {
-    let (hosts, promises) = (system.hosts_for(plan), system.promises_for(plan, &BTreeMap::new()));
-    let lines = system.trigger_lines_for(plan);
-    detected_triggers(&system.manifest(), plan, &hosts, &promises, lines)
 }
 
 fn detected_triggers(

@@ -33,7 +33,6 @@ pub trait ObservedSystem {
         Self::OBSERVER
     }
     /// Returns the environment variables of the observer.
-    #[doc(hidden)]
     fn observer_variables(_plan: &Plan) -> Vec<(String, String)> {
         Vec::new()
     }

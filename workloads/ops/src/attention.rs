@@ -16,9 +16,11 @@
 //! | otherwise | all hosts | the heartbeat |
 use crate::poll_schedule::OBSERVATION_GAP;
 use splitbrain_analysis::keys::Holders;
-use splitbrain_core::added::{AddedEvent, LockChange};
-use splitbrain_core::model::{MAX_KEYS, Model, TypedEvent};
-use splitbrain_core::{Body, ClientKind, Command, Epoch, HostSpec, Kind, Name, Nanos, NextCommand, Op, RunView};
+use splitbrain_core::shape::MAX_KEYS;
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{
+    Body, ClientKind, Command, Epoch, Event, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// With a higher factor, the checker `step-down` would take the gap between two answers for a stall.
@@ -59,7 +61,7 @@ struct Host {
 
 impl Attention {
     /// Returns `None` if the hosts must always be asked often. Clients derive their times from the requests.
-    pub(crate) fn new(plan: &Model, hosts: &[HostSpec]) -> Option<Attention> {
+    pub(crate) fn new(plan: &Plan, hosts: &[HostSpec]) -> Option<Attention> {
         let hosts = hosts.iter().filter(|host| host.accepts_operations);
         Some(Attention {
             heartbeat: plan.heartbeat().filter(|_| !plan.deploy.has_clients())?,
@@ -149,19 +151,19 @@ impl Attention {
         }
     }
 
-    pub(crate) fn notify(&mut self, event: &TypedEvent) {
+    pub(crate) fn notify(&mut self, event: &Event) {
         self.holders.apply_event(event);
         let shape = self.holders.shape();
-        match event.added() {
-            Some((_, AddedEvent::Lock(lock))) if lock.change != LockChange::Renewed && shape.has_leaders() => {
+        match &event.body {
+            Body::Lock(_, lock) if lock.change != LockChange::Renewed && shape.has_leaders() => {
                 self.last_change = event.time;
             }
-            Some((host, AddedEvent::Job { key, .. })) if shape.has_job_ends() && self.jobs.len() < MAX_KEYS => {
-                if let Some(other) = self.jobs.insert(key.clone(), host) {
-                    self.suspect([host, other], event.time);
+            Body::Job { host, key, .. } if shape.has_job_ends() && self.jobs.len() < MAX_KEYS => {
+                if let Some(other) = self.jobs.insert(key.clone(), *host) {
+                    self.suspect([*host, other], event.time);
                 }
             }
-            Some((_, AddedEvent::JobFinished { key })) => _ = self.jobs.remove(key),
+            Body::JobFinished { key, .. } => _ = self.jobs.remove(key),
             _ => match event.without_key() {
                 Some((key, body)) => self.apply(key, &body, event),
                 None => self.apply("", &event.body, event),
@@ -169,7 +171,7 @@ impl Attention {
         }
     }
 
-    fn apply(&mut self, key: &str, body: &Body, event: &TypedEvent) {
+    fn apply(&mut self, key: &str, body: &Body, event: &Event) {
         let time = event.time;
         match *body {
             // Each change is followed by a request, so the rivals are known before the second one is due.

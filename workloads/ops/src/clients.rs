@@ -13,8 +13,8 @@
 use splitbrain_analysis::clients::ClientLog;
 use splitbrain_core::clients::OperationKind;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{Model, Subject, TypedEvent};
-use splitbrain_core::{Body, ClientKind, Command, Kind, Name, Nanos, NextCommand, Op, RunView};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Body, ClientKind, Command, Event, Kind, Name, Nanos, NextCommand, Op, Plan, RunView};
 use std::collections::{BTreeMap, BTreeSet};
 
 const TICK: Nanos = Nanos::millis(100);
@@ -68,11 +68,11 @@ pub(crate) struct Clients {
 
 impl Clients {
     /// Returns `None` if the plan has no clients.
-    pub(crate) fn new(plan: &Model) -> Option<Clients> {
+    pub(crate) fn new(plan: &Plan) -> Option<Clients> {
         plan.deploy.has_clients().then(|| Clients {
             recovery: Nanos::secs(15),
             log: ClientLog::default(),
-            leads_by_writes: plan.subject == Subject::Database,
+            leads_by_writes: plan.subject() == Subject::Database,
             uses_set: plan.clients_use_set(),
             gap: crate::source::gap_of(plan),
             servers: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl Clients {
         })
     }
 
-    pub(crate) fn notify(&mut self, event: &TypedEvent) {
+    pub(crate) fn notify(&mut self, event: &Event) {
         let known = self.log.operations.len();
         self.log.apply_event(event);
         for write in self.log.operations[known..].iter().filter(|it| it.kind.is_write()) {

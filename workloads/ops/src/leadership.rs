@@ -8,9 +8,8 @@
 use crate::source::{OperationSource, Slot, Values, gap_of};
 use rand::RngExt;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::Model;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{ClientKind, Nanos, Op};
+use splitbrain_core::{ClientKind, Nanos, Op, Plan};
 use std::collections::BTreeSet;
 
 /// On average, one of 20 storage operations is a read.
@@ -25,14 +24,14 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn new(plan: &Model, operations: &[&'static str]) -> Leadership {
+    pub(crate) fn new(plan: &Plan, operations: &[&'static str]) -> Leadership {
         let lanes = [
             ("write", ClientKind::Write),
             ("insert", ClientKind::Write),
             ("set", ClientKind::Register),
         ];
         // The storage has one sequence of tokens, so it cannot serve several leaders.
-        let has_storage = plan.shape.is_single();
+        let has_storage = plan.shape().is_single();
         let supported =
             (lanes.into_iter()).filter(|(op, _)| operations.contains(op) && (has_storage || *op != "write"));
         Leadership {

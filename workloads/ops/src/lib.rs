@@ -8,7 +8,6 @@
 //! invokes one operation at a time. If an operation requires a leader, the workload invokes it on *every* host that
 //! believes that it leads. At the end of the run, the workload asks each host once more whether it leads.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 mod attention;
 mod clients;
@@ -18,7 +17,6 @@ mod leadership;
 mod lock;
 mod poll_schedule;
 mod register;
-mod released;
 mod scans;
 mod sequence;
 mod source;
@@ -29,10 +27,9 @@ use poll_schedule::PollSchedule;
 use source::{OperationSource, Slot};
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
-use splitbrain_core::model::{Model, OwnWorkload, TypedEvent};
 use splitbrain_core::{
-    Body, ClientKind, Command, Event, Generator, Guarantee, HostSpec, Kind, Name, Nanos, NextCommand, Op, Promise,
-    RunView, SmallSet, plan,
+    Body, ClientKind, Command, Event, Generator, Guarantee, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan,
+    Promise, RunView, SmallSet, plan,
 };
 
 /// How often the workload checks which clients are due for an operation. Applies only to large clusters. Checking all
@@ -80,18 +77,15 @@ pub struct Workload {
 
 impl Workload {
     /// Like [`Workload::new`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn of_model(plan: &Model, seed: u64, hosts: &[HostSpec], operations: &[&'static str]) -> Workload {
+    pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec], operations: &[&'static str]) -> Workload {
         let operations = plan.deploy.observer_operations().unwrap_or(operations);
-        let source: Box<dyn OperationSource> = match plan.own_workload {
+        let source: Box<dyn OperationSource> = match plan.workload {
             _ if plan.deploy.has_clients() => Box::new(leadership::Leadership::new(plan, operations)),
-            OwnWorkload::Released(plan::Workload::Leadership) => {
-                Box::new(leadership::Leadership::new(plan, operations))
-            }
-            OwnWorkload::Released(plan::Workload::Sequence) => Box::new(sequence::Sequence::new(plan)),
-            OwnWorkload::Released(plan::Workload::Jobs) => Box::new(jobs::Jobs::new(plan)),
-            OwnWorkload::Released(plan::Workload::Lock) => Box::new(lock::Lock::new(plan, operations)),
-            OwnWorkload::Released(plan::Workload::Register) => Box::new(register::Register::new(plan)),
+            plan::Workload::Leadership => Box::new(leadership::Leadership::new(plan, operations)),
+            plan::Workload::Sequence => Box::new(sequence::Sequence::new(plan)),
+            plan::Workload::Jobs => Box::new(jobs::Jobs::new(plan)),
+            plan::Workload::Lock => Box::new(lock::Lock::new(plan, operations)),
+            plan::Workload::Register => Box::new(register::Register::new(plan)),
         };
         let signal = plan.deploy.judged_signal().filter(|it| it.work.is_some());
         let work_pause = signal.and_then(|it| it.idle).unwrap_or_default();
@@ -116,14 +110,12 @@ impl Workload {
     }
 
     /// Sets the time within which the system promises to recover. The final reads of clients wait so long for data.
-    #[doc(hidden)]
     pub fn with_recovery_time(mut self, recovery: Nanos) -> Workload {
         self.clients.iter_mut().for_each(|clients| clients.recovery = recovery);
         self
     }
 
     /// Asks the hosts often all the time if the check of one of `promises` needs unbroken answers of a single leader.
-    #[doc(hidden)]
     pub fn with_promises(mut self, promises: &[Promise]) -> Workload {
         let needs_answers = |it: &Promise| it.from_lost_contact || it.guarantee == Guarantee::IsolatedWrites;
         self.attention.take_if(|_| promises.iter().any(needs_answers));
@@ -296,10 +288,6 @@ impl Generator for Workload {
     }
 
     fn notify(&mut self, event: &Event) {
-        self.notify_typed(&TypedEvent::of(event));
-    }
-
-    fn notify_typed(&mut self, event: &TypedEvent) {
         self.source.notify(event);
         if let Some(attention) = &mut self.attention {
             attention.notify(event);

@@ -8,10 +8,9 @@
 //! phase: a repetition that was read before a fault cannot follow from it. The same holds for a confirmation, which
 //! ends at the first repetition.
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::Model;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
 use splitbrain_core::{
-    Body, ClientKind, Command, Event, Guarantee, Holds, HostSpec, Kind, Name, Nanos, NextCommand, Op, RunView,
+    Body, ClientKind, Command, Event, Guarantee, Holds, HostSpec, Kind, Name, Nanos, NextCommand, Op, Plan, RunView,
 };
 use std::collections::BTreeSet;
 
@@ -47,13 +46,13 @@ pub(crate) struct Scans {
 
 impl Scans {
     /// Returns `None` if the run has neither rows nor effects.
-    pub(crate) fn new(plan: &Model, hosts: &[HostSpec], operations: &[&str]) -> Option<Scans> {
+    pub(crate) fn new(plan: &Plan, hosts: &[HostSpec], operations: &[&str]) -> Option<Scans> {
         let has_rows = operations.contains(&Op::Scan.name());
         let databases = hosts.iter().filter(|host| has_rows && host.accepts_operations);
         let effects = plan.deploy.effects.as_ref().and_then(|effects| effects.host(hosts));
-        let promise = plan.deploy.promises.get(&Guarantee::ExactlyOnce.into());
-        let has_excuses = plan.shape.has_job_rows() && promise.is_some_and(|it| matches!(it.0, Holds::Unless(_)));
-        let is_confirmation = plan.shape.has_job_rows() && plan.speed_after.is_some();
+        let promise = plan.deploy.promises.get(&Guarantee::ExactlyOnce);
+        let has_excuses = plan.shape().has_job_rows() && promise.is_some_and(|it| matches!(it.0, Holds::Unless(_)));
+        let is_confirmation = plan.shape().has_job_rows() && plan.speed_after.is_some();
         let quarter = Nanos(plan.deploy.failure_timeout.unwrap_or_default().0 / 4);
         (has_rows || effects.is_some()).then(|| Scans {
             interval: ((has_excuses || is_confirmation) && !has_rows).then_some(MIN_INTERVAL.max(quarter)),

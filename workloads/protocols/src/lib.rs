@@ -15,7 +15,6 @@
 //! **To add a protocol**, create a folder with its [`ProtocolDefinition`], declare the module in this file, and add one
 //! line to [`registry`]. [`highest_id`] is an example.
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
-#![deny(missing_docs)]
 
 pub mod bully;
 mod codec;

@@ -12,7 +12,7 @@
 //!
 //! Caveat: the state is only in memory, so plans must not kill the storage process.
 use serde::{Deserialize, Serialize};
-use splitbrain_core::world::UnsolicitedEvent;
+use splitbrain_core::event::UnsolicitedEvent;
 use splitbrain_core::{Name, Token};
 
 /// A request from a candidate to the storage, as one JSON line.

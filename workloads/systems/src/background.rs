@@ -4,9 +4,8 @@
 //! rest. The history gets only the number of the writes of the option `writers`.
 use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Nanos, Plan};
+use splitbrain_core::{Nanos, Plan, UnsolicitedEvent};
 use splitbrain_frame::options::parse_positive_duration;
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::cell::Cell;
@@ -124,7 +123,7 @@ impl Background {
             loop {
                 sleep(PAUSE * 5).await;
                 if let count @ 1.. = acknowledged.take() {
-                    writer.write_event(AddedEvent::BackgroundWrites { count }.into());
+                    writer.write_event(UnsolicitedEvent::BackgroundWrites { count }.into());
                 }
             }
         };

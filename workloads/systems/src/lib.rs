@@ -20,9 +20,6 @@
 // Without the feature, nothing calls the code for the servers of ZooKeeper.
 #![cfg_attr(not(feature = "databases"), allow(dead_code))]
 
-#[macro_use]
-mod released;
-
 mod background;
 mod clients;
 pub mod consul;

@@ -1,7 +1,6 @@
 //! One MariaDB server as the service `mariadb`, for elections with `GET_LOCK` or lock tables.
 //!
 //! The server has the database `app`, and accepts the user `root` without a password from every host of the run.
-use splitbrain_core::model::Model;
 use splitbrain_core::{ClusterLayout, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_frame::processes::installed_program_spec;
 use splitbrain_frame::service::CoordinationService;
@@ -52,7 +51,7 @@ exec "$0" --no-defaults --datadir="$PWD/mariadb" --socket=socket --bind-address=
 
 /// Returns the variable that the clients of this server need. Since version 3.4, Connector/C can be built to verify
 /// the certificate by default. It then refuses a server without TLS.
-pub(crate) fn client_variable(plan: &Model) -> Option<(String, String)> {
+pub(crate) fn client_variable(plan: &Plan) -> Option<(String, String)> {
     plan.deploy.first_server(SERVICE.name)?;
     Some(("MARIADB_TLS_DISABLE_PEER_VERIFICATION".into(), "1".into()))
 }

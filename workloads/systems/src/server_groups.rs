@@ -129,7 +129,6 @@ pub(crate) fn addresses(site: &ClusterLayout, servers: &[Name], ports: &[u16]) -
 mod tests {
     use super::*;
     use splitbrain_core::Environment;
-    use splitbrain_core::model::Deploy;
 
     fn plan(servers: &str) -> Plan {
         let mut plan = Plan::new("candidate", Environment::Ssh);
@@ -142,12 +141,7 @@ mod tests {
         for service in crate::services::ALL {
             let plan = plan(&format!("nats@2.12.3:2,{},postgres", service.name));
             let names = |group: &ServerGroup| Vec::from_iter(group.hosts().iter().map(|host| host.name));
-            let known = Vec::from_iter(
-                Deploy::of(&plan.deploy)
-                    .server_kinds()
-                    .into_iter()
-                    .map(|kind| kind.hosts),
-            );
+            let known = Vec::from_iter(plan.deploy.server_kinds().into_iter().map(|kind| kind.hosts));
             assert_eq!((known.len(), known), (3, Vec::from_iter(all(&plan).iter().map(names))));
         }
     }

@@ -3,7 +3,7 @@
 use crate::batch;
 use crate::event::{Direction, Event, Outcome, Protocol, Request, Settled, Snapshot, Unreadable};
 use crate::line::Line;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::collections::BTreeMap;
 
 /// The largest message that is held in memory. A MongoDB document of the maximum size fits.

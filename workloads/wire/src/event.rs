@@ -1,7 +1,7 @@
 //! What a connection is fed, and what it yields.
 
 use crate::batch::{self, Batch};
-use splitbrain_core::added::{UnreadTraffic, WriteChange};
+use splitbrain_core::writes::{UnreadTraffic, WriteChange};
 use std::fmt;
 
 /// The direction of bytes. The client is the side that opened the connection.

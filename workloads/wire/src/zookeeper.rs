@@ -4,7 +4,7 @@ use crate::cursor::{Cursor, signed};
 use crate::decoder::{Access, Decoder, Ledger, MALFORMED, Result};
 use crate::event::{Direction, Outcome};
 use crate::line::Line;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::collections::BTreeMap;
 
 const CREATES: [i64; 4] = [1, 15, 19, CREATE_WITH_TTL];

@@ -3,11 +3,10 @@ use super::{KeyTicks, Rhythm};
 use crate::clients::Gap;
 use crate::fault_log::{FaultLog, LoggedFault};
 use crate::ticks::TickLog;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Kind, Name, Nanos, SmallMap};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Body, Event, Header, Kind, Name, Nanos, SmallMap};
 use std::collections::BTreeMap;
 
 /// A line, and the earliest time at which it can have happened.
@@ -77,13 +76,13 @@ pub struct JobLog {
 }
 
 impl JobLog {
-    pub(super) fn new(header: &TypedHeader) -> JobLog {
+    pub(super) fn new(header: &Header) -> JobLog {
         let (deploy, mut rhythm) = (&header.plan.deploy, Rhythm::default());
         let idle = deploy.judged_signal().and_then(|signal| signal.idle);
-        rhythm.stated = (deploy.period.or(idle.filter(|_| header.plan.shape.is_turns()))).unwrap_or_default();
+        rhythm.stated = (deploy.period.or(idle.filter(|_| header.plan.shape().is_turns()))).unwrap_or_default();
         JobLog {
             rhythm,
-            shape: header.plan.shape,
+            shape: header.plan.shape(),
             reader: deploy.effects.as_ref().and_then(|effects| effects.host(&header.hosts)),
             delay: deploy
                 .judged_signal()
@@ -98,7 +97,7 @@ impl JobLog {
         worker.answered = worker.answered.max(invoked);
     }
 
-    pub(super) fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
+    pub(super) fn apply_event(&mut self, event: &Event, faults: &FaultLog) {
         match (&event.body, event.kind) {
             (Body::Started { host, .. }, _) => self.workers.or_default(*host).incarnation += 1,
             (Body::Phase { phase }, _) => self.is_early = (RunPhase::Faults..RunPhase::Final).contains(phase),
@@ -112,10 +111,10 @@ impl JobLog {
                 }
             }
             _ => {
-                if let Some((host, added)) = event.added() {
+                if let Some(host) = event.body.reporter() {
                     self.ticks.apply_event(event, self.shape);
-                    self.add(host, added, event.position());
-                    if self.shape.started_job(added).is_some() {
+                    self.add(host, &event.body, event.position());
+                    if self.shape.started_job(&event.body).is_some() {
                         self.starts.push(event.position());
                         self.rhythm.add(event.position(), host, faults);
                     }
@@ -184,11 +183,11 @@ impl JobLog {
         injected.filter_map(of_fault).collect()
     }
 
-    fn add(&mut self, host: Name, event: &AddedEvent, at: Position) {
+    fn add(&mut self, host: Name, event: &Body, at: Position) {
         let Worker { incarnation, answered } = *self.workers.or_default(host);
         let earliest = answered - self.delay;
         match event {
-            AddedEvent::Job { key, line } if self.shape.has_jobs() => {
+            Body::Job { key, line, .. } if self.shape.has_jobs() => {
                 self.runs.entry(key.clone()).or_default().push(JobRun {
                     host,
                     line: line.clone(),
@@ -200,7 +199,7 @@ impl JobLog {
                     incarnation,
                 });
             }
-            AddedEvent::Wrote(write) => {
+            Body::Wrote(_, write) => {
                 let (Some(job), earliest) = (write.accepted_job(), write.sent) else {
                     return;
                 };
@@ -220,13 +219,13 @@ impl JobLog {
                 let of_pattern = self.writes.entry((write.pattern, write.database.clone())).or_default();
                 of_pattern.entry(job.into()).or_default().push(run);
             }
-            AddedEvent::JobFinished { key } => {
+            Body::JobFinished { key, .. } => {
                 let mut runs = self.runs.get_mut(key).into_iter().flatten();
                 if let Some(run) = runs.rfind(|run| (run.host, run.incarnation) == (host, incarnation)) {
                     run.finished.get_or_insert(Moment { at, earliest });
                 }
             }
-            AddedEvent::KeyEffects { key, runs } => {
+            Body::KeyEffects { key, runs, .. } => {
                 let (listed, known) = self.rows.entry(key.clone()).or_insert((at, Vec::new()));
                 if known.iter().map(|run| run.rows).sum::<u64>() < 2 {
                     *listed = at;

@@ -20,8 +20,8 @@ pub use work::{Line, Shift, WorkLog};
 
 use crate::fault_log::FaultLog;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{LeaderShape, TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Kind, Process, Role, SmallMap};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Body, Event, Header, Kind, Process, Role, SmallMap};
 
 /// The work and the jobs of a run, or of one key.
 pub struct Activity {
@@ -38,7 +38,7 @@ pub struct Activity {
 
 impl Activity {
     /// Creates the empty timeline of a history with this shape.
-    pub fn new(header: &TypedHeader, shape: LeaderShape) -> Activity {
+    pub fn new(header: &Header, shape: LeaderShape) -> Activity {
         Activity {
             work: WorkLog::new(&header.plan),
             has_work: header.plan.deploy.has_work(),
@@ -49,21 +49,21 @@ impl Activity {
     }
 
     /// Reads a whole history, whose faults are `faults`.
-    pub fn of(header: &TypedHeader, events: &[TypedEvent], faults: &FaultLog) -> Activity {
-        let mut activity = Activity::new(header, header.plan.shape);
+    pub fn of(header: &Header, events: &[Event], faults: &FaultLog) -> Activity {
+        let mut activity = Activity::new(header, header.plan.shape());
         events.iter().for_each(|event| activity.apply_event(event, faults));
         activity
     }
 
     /// Processes the next event of the history. `faults` must have all faults before it.
     #[inline]
-    pub fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
+    pub fn apply_event(&mut self, event: &Event, faults: &FaultLog) {
         if self.has_work || self.jobs.is_some() {
             self.add(event, faults);
         }
     }
 
-    fn add(&mut self, event: &TypedEvent, faults: &FaultLog) {
+    fn add(&mut self, event: &Event, faults: &FaultLog) {
         match (&event.body, event.kind, event.process) {
             (Body::Observe { .. }, Kind::Invoke, Process::Client(client)) => {
                 self.requests.insert(client, event.position());

@@ -10,10 +10,13 @@
 
 use crate::grants::{Grant, GrantLog};
 use crate::steps::CaughtSteps;
-use splitbrain_core::added::{AddedEvent, Disturbance, LockChange, Snapshot, WriteChange, WriteOutcome, WriteProtocol};
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Model, TypedEvent, has_key_group};
-use splitbrain_core::{Body, Name, Nanos, SmallMap};
+use splitbrain_core::shape::has_key_group;
+use splitbrain_core::steps::Disturbance;
+use splitbrain_core::turns::Snapshot;
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::writes::{WriteChange, WriteOutcome, WriteProtocol};
+use splitbrain_core::{Body, Event, Name, Nanos, Plan, SmallMap};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Error of the times of two requests that one tap has read.
@@ -93,7 +96,7 @@ impl Turn {
 /// The begins and the ends of all replicas, for each key. A run without keys has the key `""`.
 #[derive(Default)]
 pub struct TurnLog {
-    shape: splitbrain_core::model::LeaderShape,
+    shape: splitbrain_core::shape::LeaderShape,
     has_begins: bool,
     /// Whether the key of a line `job` is that of its turn.
     has_line_keys: bool,
@@ -115,10 +118,10 @@ pub struct TurnLog {
 }
 
 impl TurnLog {
-    pub(super) fn new(plan: &Model) -> TurnLog {
+    pub(super) fn new(plan: &Plan) -> TurnLog {
         let signal = plan.deploy.judged_signal().cloned().unwrap_or_default();
         TurnLog {
-            shape: plan.shape,
+            shape: plan.shape(),
             has_begins: signal.begins.is_some(),
             has_line_keys: signal.work.is_some() || signal.begins.as_deref().is_some_and(has_key_group),
             delay: signal.line_delay(),
@@ -131,11 +134,11 @@ impl TurnLog {
         *answered = invoked.max(*answered);
     }
 
-    pub(super) fn apply_event(&mut self, event: &TypedEvent) {
+    pub(super) fn apply_event(&mut self, event: &Event) {
         if let Body::Started { host, .. } = event.body {
             self.starts.push((host, event.time));
         }
-        let Some((host, added)) = event.added() else { return };
+        let Some(host) = event.body.reporter() else { return };
         let of_line = (*self.answered.or_default(host) - self.delay, event.time);
         let mark = |text: &String, during: Option<(Nanos, Nanos)>| Mark {
             at: event.position(),
@@ -146,8 +149,8 @@ impl TurnLog {
             order: None,
             snapshot: None,
         };
-        let (key, end, write) = match added {
-            AddedEvent::TurnBegan(begin) => {
+        let (key, end, write) = match &event.body {
+            Body::TurnBegan(_, begin) => {
                 let key = begin.key.clone().unwrap_or_default();
                 let new = Mark {
                     order: begin.order,
@@ -157,11 +160,11 @@ impl TurnLog {
                 let own = &mut self.begins.entry((key, host)).or_default()[usize::from(new.is_line)];
                 return own.insert(own.partition_point(|it| it.earliest <= new.earliest), new);
             }
-            AddedEvent::Unread(traffic) if traffic.lost => {
+            Body::Unread(_, traffic) if traffic.lost => {
                 self.incomplete.insert(host);
                 return;
             }
-            AddedEvent::Step(step) if step.is_work => {
+            Body::Step(_, step) if step.is_work => {
                 self.next_steps.remove(&host);
                 if step.is_commit() {
                     self.commits.insert((host, step.ended), step.sent);
@@ -170,7 +173,7 @@ impl TurnLog {
                 }
                 return;
             }
-            AddedEvent::Step(step) if !step.reads && step.outcome == WriteOutcome::Ok => {
+            Body::Step(_, step) if !step.reads && step.outcome == WriteOutcome::Ok => {
                 return self.changes.entry(host).or_default().push(Change {
                     at: event.position(),
                     sent: step.sent,
@@ -178,8 +181,8 @@ impl TurnLog {
                     step: step.step.clone(),
                 });
             }
-            AddedEvent::Job { key, line } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), None),
-            AddedEvent::Wrote(write) => {
+            Body::Job { key, line, .. } => (Some(key).filter(|_| self.has_line_keys), mark(line, None), None),
+            Body::Wrote(_, write) => {
                 let end = Mark {
                     order: write.order,
                     ..mark(&write.kind, Some((write.sent, write.ended)))
@@ -209,7 +212,7 @@ impl TurnLog {
                     to: write.to,
                     database: write.database.clone(),
                 }),
-                is_beat: self.shape.started_job(added).is_some(),
+                is_beat: self.shape.started_job(&event.body).is_some(),
                 step: step.filter(|_| committed.is_none()),
                 since: Nanos::ZERO,
                 since_of_key: Nanos::ZERO,

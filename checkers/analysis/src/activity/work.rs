@@ -17,10 +17,10 @@
 use super::Rhythm;
 use crate::fault_log::FaultLog;
 use crate::returns::is_work_the_signal;
-use splitbrain_core::added::WriteEvent;
+use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Model, Observe, TypedEvent};
-use splitbrain_core::{Body, Name, Nanos, SmallMap};
+use splitbrain_core::writes::WriteEvent;
+use splitbrain_core::{Body, Event, Name, Nanos, Plan, SmallMap};
 use std::collections::VecDeque;
 
 /// Number of lines that keep their text after a change of the working host.
@@ -149,7 +149,7 @@ impl Worker {
 }
 
 impl WorkLog {
-    pub(super) fn new(plan: &Model) -> WorkLog {
+    pub(super) fn new(plan: &Plan) -> WorkLog {
         let signal = plan.deploy.judged_signal();
         WorkLog {
             is_signal: is_work_the_signal(plan),
@@ -159,7 +159,7 @@ impl WorkLog {
         }
     }
 
-    pub(super) fn apply_event(&mut self, event: &TypedEvent, faults: &FaultLog) {
+    pub(super) fn apply_event(&mut self, event: &Event, faults: &FaultLog) {
         let at = event.position();
         if let Some(host) = event.worker() {
             self.rhythm.add(at, host, faults);

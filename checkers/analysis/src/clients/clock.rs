@@ -4,7 +4,7 @@
 //! The runner receives a batch after the process has sent it. Each of these facts bounds the offset between the two
 //! clocks from one side. A bound widens with its age, because the clocks drift.
 use splitbrain_core::Nanos;
-use splitbrain_core::added::OperationBatch;
+use splitbrain_core::clients::OperationBatch;
 
 /// The rates of two clocks differ by at most one part in this number. NTP slews a clock by at most half as much.
 const DRIFT: i128 = 1000;

@@ -1,6 +1,6 @@
 //! The set that a server holds at the end of a run, and the acknowledged writes that it lacks.
 use super::operation::Operation;
-use splitbrain_core::added::ContentsPart;
+use splitbrain_core::clients::ContentsPart;
 use splitbrain_core::event::Position;
 use splitbrain_core::{Name, Nanos};
 

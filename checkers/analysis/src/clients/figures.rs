@@ -11,8 +11,7 @@ use super::operation::Operation;
 use crate::fault_log::{FaultLog, LoggedFault};
 use serde::Serialize;
 use splitbrain_core::clients::OperationKind;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Guarantee, Kind, Name, Nanos};
+use splitbrain_core::{Event, Guarantee, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Longest time from the last lost write to the start of a fault that has ended these writes.
@@ -100,7 +99,7 @@ pub struct ClientFigures {
 
 impl ClientFigures {
     /// Returns the log and the figures of a history, or `None` if the run has no clients.
-    pub fn of_run(header: &TypedHeader, events: &[TypedEvent]) -> Option<(ClientLog, ClientFigures)> {
+    pub fn of_run(header: &Header, events: &[Event]) -> Option<(ClientLog, ClientFigures)> {
         let log = header
             .plan
             .deploy
@@ -111,7 +110,7 @@ impl ClientFigures {
     }
 
     /// Computes the figures.
-    pub fn new(header: &TypedHeader, log: &ClientLog, faults: &FaultLog) -> ClientFigures {
+    pub fn new(header: &Header, log: &ClientLog, faults: &FaultLog) -> ClientFigures {
         let stale = header.plan.clients_use_register().then(|| log.stale_reads());
         let of_host = |host| {
             let own = log.operations.iter().filter(|it| log.source(it).host == host);
@@ -152,7 +151,7 @@ type ChargedLoss<'a> = (Option<u32>, Vec<&'a Operation>);
 
 impl ClientLog {
     /// Returns the losses of the set, or without one those of the register. `None` if the run cannot tell.
-    fn charged_losses(&self, header: &TypedHeader, faults: &FaultLog) -> Option<Vec<ChargedLoss<'_>>> {
+    fn charged_losses(&self, header: &Header, faults: &FaultLog) -> Option<Vec<ChargedLoss<'_>>> {
         if header.plan.clients_use_set() {
             let losses = self.proven_losses(header)?.into_iter();
             return Some(losses.map(|loss| (loss.fault(faults), loss.writes)).collect());
@@ -166,7 +165,7 @@ impl ClientLog {
     }
 
     /// Returns the losses, or `None` if no server accepts writes at the end, or if a loss may still be repaired.
-    pub fn proven_losses(&self, header: &TypedHeader) -> Option<Vec<Loss<'_>>> {
+    pub fn proven_losses(&self, header: &Header) -> Option<Vec<Loss<'_>>> {
         let recovery = header.guarantee_time_bound(Guarantee::Recovery).unwrap_or_default();
         let (mut losses, mut reads) = (self.losses(), self.contents());
         let had_losses = !losses.is_empty();
@@ -197,7 +196,7 @@ impl ClientLog {
         (times.windows(2).map(|pair| gap(pair[0], pair[1], true)).chain([last])).collect()
     }
 
-    fn fault_figures(&self, header: &TypedHeader, fault_log: &FaultLog) -> Vec<FaultFigures> {
+    fn fault_figures(&self, header: &Header, fault_log: &FaultLog) -> Vec<FaultFigures> {
         let losses = self.charged_losses(header, fault_log);
         let lost_writes = losses.iter().flatten().flat_map(|(_, writes)| writes);
         let lost: BTreeSet<u64> = lost_writes.clone().map(|write| write.value).collect();

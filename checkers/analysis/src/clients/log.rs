@@ -2,11 +2,9 @@
 use super::clock::ProcessClock;
 use super::contents::{self, Contents, Loss};
 use super::operation::Operation;
-use splitbrain_core::added::{AddedEvent, ContentsPart, OperationBatch};
-use splitbrain_core::clients::{OperationKind, VALUES_PER_CLIENT};
+use splitbrain_core::clients::{ContentsPart, OperationBatch, OperationKind, VALUES_PER_CLIENT};
 use splitbrain_core::event::{Position, RunPhase};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, Kind, Name, Nanos};
+use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for which two servers must both acknowledge writes before the first fault, to count as equal members.
@@ -81,14 +79,14 @@ pub struct ClientLog {
 
 impl ClientLog {
     /// Reads all events of a history.
-    pub fn from_events(events: &[TypedEvent]) -> ClientLog {
+    pub fn from_events(events: &[Event]) -> ClientLog {
         let mut log = ClientLog::default();
         events.iter().for_each(|event| log.apply_event(event));
         log
     }
 
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         match &event.body {
             Body::Observe { host, .. } if event.kind == Kind::Invoke => {
                 if let Some(process) = self.processes.get_mut(host) {
@@ -100,13 +98,13 @@ impl ClientLog {
             } => self.judged_from = Some(event.time),
             Body::Phase { phase: RunPhase::Final } => self.stopped_at = Some(event.time),
             Body::Fault(_) => self.has_seen_fault = true,
-            _ => match event.added() {
-                Some((host, AddedEvent::Clients(started))) => {
+            _ => match &event.body {
+                Body::Clients(host, started) => {
                     self.data.clone_from(&started.data);
-                    self.start(host, started.clients.clone(), event.time);
+                    self.start(*host, started.clients.clone(), event.time);
                 }
-                Some((host, AddedEvent::Operations(batch))) => self.add_batch(host, batch, event.position()),
-                Some((host, AddedEvent::Contents(part))) => self.add_contents(host, part.clone(), event.position()),
+                Body::Operations(host, batch) => self.add_batch(*host, batch, event.position()),
+                Body::Contents(host, part) => self.add_contents(*host, part.as_ref().clone(), event.position()),
                 _ => {}
             },
         }

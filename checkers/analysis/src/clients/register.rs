@@ -8,8 +8,7 @@ use super::log::{ClientLog, Origin};
 use super::operation::Operation;
 use crate::fault_log::{FaultLog, LoggedFault};
 use splitbrain_core::clients::OperationKind::{Get, Set};
-use splitbrain_core::model::TypedHeader;
-use splitbrain_core::{FaultKind, Kind, Name, Nanos};
+use splitbrain_core::{FaultKind, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Writes that the only server acknowledged before a restart, and that it no longer had afterwards.
@@ -35,7 +34,7 @@ pub enum RegisterDoubt<'a> {
 }
 
 /// Returns the host that has all data, if the other hosts have only clients.
-fn only_server(header: &TypedHeader) -> Option<Name> {
+fn only_server(header: &Header) -> Option<Name> {
     let client_hosts = header.plan.deploy.client.as_ref().and_then(|client| client.hosts);
     let others = header.hosts.len()
         - client_hosts
@@ -49,7 +48,7 @@ impl ClientLog {
     /// Returns the proven losses of the register, or else the reason why one may have gone unnoticed.
     pub fn register_losses(
         &self,
-        header: &TypedHeader,
+        header: &Header,
         faults: &FaultLog,
     ) -> Result<Vec<RegisterLoss<'_>>, RegisterDoubt<'_>> {
         let mut stale = self.stale_reads();

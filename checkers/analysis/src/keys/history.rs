@@ -10,8 +10,8 @@
 use super::holders::Holders;
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{MAX_KEYS, TypedEvent, TypedHeader};
-use splitbrain_core::{Body, Epoch, Event, Kind, Name, Process, Role, Status};
+use splitbrain_core::shape::MAX_KEYS;
+use splitbrain_core::{Body, Epoch, Event, Header, Kind, Name, Process, Role, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The events of a run with keys, grouped by key.
@@ -109,7 +109,7 @@ struct Answer {
 
 impl KeyedHistory {
     /// Creates an empty history, which has the keys that the plan lists.
-    pub fn new(header: &TypedHeader) -> KeyedHistory {
+    pub fn new(header: &Header) -> KeyedHistory {
         let holders = Holders::new(&header.plan);
         KeyedHistory {
             keys: (holders.required_keys().map(|key| (key.to_string(), OfKey::default()))).collect(),
@@ -126,7 +126,7 @@ impl KeyedHistory {
     }
 
     /// Like [`KeyedHistory::new`], for a reader that needs only the reigns of all keys other than `keys`.
-    pub fn with_work_of(header: &TypedHeader, keys: BTreeSet<String>) -> KeyedHistory {
+    pub fn with_work_of(header: &Header, keys: BTreeSet<String>) -> KeyedHistory {
         KeyedHistory {
             keeps_work_of: Some(keys),
             ..KeyedHistory::new(header)
@@ -134,11 +134,16 @@ impl KeyedHistory {
     }
 
     /// Adds the next event of the run.
-    pub fn push(&mut self, event: &TypedEvent) {
+    pub fn push(&mut self, event: &Event) {
         if self.has_too_many_keys {
             return;
         }
-        if let Some((host, key, line)) = event.body.key_work() {
+        if let Body::KeyWorked {
+            host,
+            ref key,
+            ref line,
+        } = event.body
+        {
             if self.keeps_work_of.as_ref().is_none_or(|keys| keys.contains(key)) {
                 let (position, mut previous) = (self.work.events.len(), None);
                 self.change_key(key, |key| {
@@ -170,7 +175,7 @@ impl KeyedHistory {
             self.own.push(Event {
                 body,
                 error: None,
-                ..**event
+                ..*event
             });
             return;
         }
@@ -257,8 +262,8 @@ impl KeyedHistory {
     }
 
     /// Passes the history of `key` to `visit`. Its only added events are writes.
-    pub fn replay(&self, key: &str, mut visit: impl FnMut(&TypedEvent)) {
-        self.replay_to(key, &mut |event| visit(&TypedEvent::of(event)));
+    pub fn replay(&self, key: &str, mut visit: impl FnMut(&Event)) {
+        self.replay_to(key, &mut |event| visit(event));
     }
 
     /// Without type parameters, the callers do not compile this function again.

@@ -3,12 +3,13 @@
 //! Some locks are taken and released all the time, and need no holder at the end of a run. A plan does not say so,
 //! because the history shows it: a holder *releases* a key if it steps down, although no fault began or ended in its
 //! reign. Such a lock has recovered when it is taken again.
-use splitbrain_core::added::{AddedEvent, LockChange};
 use splitbrain_core::agreement::{Agreement, LatestStatuses};
 use splitbrain_core::belief::Claim;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{LeaderShape, MAX_KEYS, Model, Subject, TypedEvent};
-use splitbrain_core::{Body, Name, Nanos};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::shape::{LeaderShape, MAX_KEYS};
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{Body, Event, Name, Nanos, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Shortest recovery of a system without one lasting leader. A holder can lose its key shortly after a fault.
@@ -53,8 +54,8 @@ impl Key {
 
 impl Holders {
     /// Creates the state at the start of a run.
-    pub fn new(plan: &Model) -> Holders {
-        let (shape, declared) = (plan.shape, &plan.deploy.keys);
+    pub fn new(plan: &Plan) -> Holders {
+        let (shape, declared) = (plan.shape(), &plan.deploy.keys);
         let key = Key {
             is_declared: true,
             ..Key::default()
@@ -71,10 +72,10 @@ impl Holders {
     }
 
     /// Like [`Holders::new`], for a history of this shape without declared keys.
-    pub fn of_shape(shape: LeaderShape, plan: &Model) -> Holders {
+    pub fn of_shape(shape: LeaderShape, plan: &Plan) -> Holders {
         Holders {
             shape,
-            is_active: plan.subject != Subject::Candidates || !plan.shape.is_single(),
+            is_active: plan.subject() != Subject::Candidates || !plan.shape().is_single(),
             has_declared_keys: false,
             min_recovery: MIN_RECOVERY,
             keys: BTreeMap::new(),
@@ -92,30 +93,29 @@ impl Holders {
 
     /// Processes the next event of the history.
     #[inline]
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         if self.is_active && !event.body.is_operation() {
             self.apply_change(event);
         }
     }
 
-    fn apply_change(&mut self, event: &TypedEvent) {
+    fn apply_change(&mut self, event: &Event) {
         let at = event.position();
-        match event.added() {
-            Some((host, added)) if self.shape.started_job(added).is_some() => _ = self.last_jobs.insert(host, at),
+        match &event.body {
+            body if self.shape.started_job(body).is_some() => self.last_jobs.extend(body.host().map(|host| (host, at))),
             // The replicas restart between two ticks, so the holder of the lease is the one that runs the next job.
-            Some((_, AddedEvent::Lock(lock))) if self.shape.skips_waits() => {
+            Body::Lock(_, lock) if self.shape.skips_waits() => {
                 let is_lease = lock.change == LockChange::Renewed || (lock.session && !lock.change.is_end());
                 self.last_jobs
                     .extend(lock.holder.filter(|_| is_lease).map(|host| (host, at)));
             }
-            Some((_, AddedEvent::KeyElected { .. } | AddedEvent::KeyDeposed { .. })) => {
+            Body::KeyElected { .. } | Body::KeyDeposed { .. } => {
                 let (key, body) = event.without_key().expect("the event has a key");
                 self.apply_to_key(key, &body, at);
             }
-            Some((host, AddedEvent::StartCompleted { .. })) => _ = self.started.insert(host),
-            Some(_) => {}
-            None if self.shape.is_cluster() => self.apply_to_key("", &event.body, at),
-            None => {}
+            Body::StartCompleted { host, .. } => _ = self.started.insert(*host),
+            body if self.shape.is_cluster() => self.apply_to_key("", body, at),
+            _ => {}
         }
         let started = match &event.body {
             Body::Started { host, .. } => std::slice::from_ref(host),

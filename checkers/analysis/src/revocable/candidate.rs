@@ -9,7 +9,7 @@
 use super::{Election, Reign, Revocable, SETTLING, Servers, names};
 use crate::election_locks::{LATE_START, NEAR, began};
 use crate::grants::Grant;
-use splitbrain_core::added::{Demand, LockChange, LockEvent, LockServer, is_lock_name};
+use splitbrain_core::witness::{Demand, LockChange, LockEvent, LockServer, is_lock_name};
 use splitbrain_core::{Name, Nanos};
 
 /// Time in which a program logs what a grant has allowed.

@@ -14,8 +14,8 @@ mod tests;
 use crate::election_locks::NEAR;
 use crate::grants::{Grant, GrantLog};
 use candidate::{Candidate, Doubt};
-use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
-use splitbrain_core::{Body, Kind, Name, Nanos};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Body, Event, Kind, Name, Nanos, Plan};
 use std::collections::BTreeMap;
 
 /// Time after an election in which the witnesses may still report its lock.
@@ -37,10 +37,10 @@ pub enum Servers {
 
 impl Servers {
     /// Returns the kind of servers that `plan` uses.
-    pub fn of(plan: &Model) -> Servers {
+    pub fn of(plan: &Plan) -> Servers {
         if plan.creates_lock_servers() {
             Servers::Own
-        } else if plan.placement.is_attached() {
+        } else if plan.placement().is_attached() {
             Servers::Attached
         } else {
             Servers::Shared
@@ -91,16 +91,14 @@ impl LockEvidence {
     }
 
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         self.grants.apply_event(event);
-        match (event.without_key(), event.added(), &event.body) {
-            (Some((key, body)), ..) => self.apply_to_key(key, &body, event.time),
-            (_, Some((_, added)), _) => {
-                let job = self.shape.started_job(added);
-                self.jobs.extend(job.map(|key| (event.time, key.to_string())));
-            }
-            (.., Body::Fault(_) | Body::Heal(_)) if event.kind == Kind::Invoke => self.faults.push(event.time),
-            (.., body) if !self.shape.is_keyed() => self.apply_to_key("", body, event.time),
+        let job = self.shape.started_job(&event.body);
+        self.jobs.extend(job.map(|key| (event.time, key.to_string())));
+        match (event.without_key(), &event.body) {
+            (Some((key, body)), _) => self.apply_to_key(key, &body, event.time),
+            (_, Body::Fault(_) | Body::Heal(_)) if event.kind == Kind::Invoke => self.faults.push(event.time),
+            (_, body) if !self.shape.is_keyed() => self.apply_to_key("", body, event.time),
             _ => {}
         }
         for host in event.killed_or_exited_hosts() {

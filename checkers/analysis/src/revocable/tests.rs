@@ -1,6 +1,6 @@
 use super::*;
-use splitbrain_core::added::{AddedEvent, Demand, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
-use splitbrain_core::{Epoch, Event, Process};
+use splitbrain_core::witness::{Demand, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
+use splitbrain_core::{Epoch, Event, Process, UnsolicitedEvent};
 
 /// c1 leads with a lock that it renews.
 const LEADER: &str = "20 grant leader c1; 20 elect c1; 21 renew leader c1";
@@ -21,7 +21,7 @@ fn body(words: &[&str], server: Name) -> Body {
             };
         }
         ["elect", host, key] => {
-            return AddedEvent::KeyElected {
+            return UnsolicitedEvent::KeyElected {
                 key: key.into(),
                 epoch,
                 token,
@@ -30,7 +30,7 @@ fn body(words: &[&str], server: Name) -> Body {
             .into_body(name(host));
         }
         ["job", key] => {
-            return AddedEvent::Job {
+            return UnsolicitedEvent::Job {
                 key: key.into(),
                 line: String::new(),
             }
@@ -43,7 +43,7 @@ fn body(words: &[&str], server: Name) -> Body {
                 Demand::Looked
             };
             let (key, by) = (key.into(), (by != "?").then(|| name(by)));
-            return AddedEvent::LockWanted(LockDemand { key, by, demand }).into_body(server);
+            return UnsolicitedEvent::LockWanted(LockDemand { key, by, demand }).into_body(server);
         }
         ["grant", key, holder, ..] => (LockChange::Granted, key, holder),
         ["find", key, holder, ..] => (LockChange::Found, key, holder),
@@ -62,14 +62,14 @@ fn body(words: &[&str], server: Name) -> Body {
         grant: Some(1),
         ..LockEvent::new(key, change, (holder != "?").then(|| name(holder)))
     };
-    AddedEvent::Lock(lock).into_body(server)
+    UnsolicitedEvent::Lock(Box::new(lock)).into_body(server)
 }
 
 /// Returns the lock of c1 at 30 s with its servers, or the error. The failure timeout is 5 s. Each step of `script`
 /// begins with its second. `setting` has the kind of the servers, and may have `attached`, `shared` and `keyed`.
 fn choice(setting: &str, script: &str) -> String {
     let shape = match setting.contains("keyed") {
-        true => LeaderShape::Keys(splitbrain_core::model::Leaders::ONE, None),
+        true => LeaderShape::Keys(splitbrain_core::shape::Leaders::ONE, None),
         false => LeaderShape::default(),
     };
     let servers = match setting {
@@ -100,17 +100,17 @@ fn choice(setting: &str, script: &str) -> String {
         }
         for body in [
             body(&words[1..], server),
-            AddedEvent::Witness(report.clone()).into_body(server),
+            UnsolicitedEvent::Witness(Box::new(report.clone())).into_body(server),
         ] {
             let (process, kind, error) = (Process::Control, Kind::Info, None);
-            run.apply_event(&TypedEvent::of(&Event {
+            run.apply_event(&Event {
                 index,
                 time,
                 process,
                 kind,
                 body,
                 error,
-            }));
+            });
         }
     }
     match run.identify(name("c1"), None, Nanos::secs(30)) {

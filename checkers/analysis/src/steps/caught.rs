@@ -1,15 +1,15 @@
 //! Follows the faults of steps: which request they have caught, and when a rival has passed it.
 use super::winner;
-use splitbrain_core::added::{AddedEvent, Disturbance, StepEvent, StepFault};
 use splitbrain_core::event::{FaultStep, Position};
-use splitbrain_core::model::{LeaderShape, TypedEvent};
-use splitbrain_core::{Body, Kind, Name, Nanos};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::steps::{Disturbance, StepEvent, StepFault};
+use splitbrain_core::{Body, Event, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The course of one fault.
 #[derive(Clone, Debug)]
 pub struct StepCatch {
-    pub fault: &'static StepFault,
+    pub fault: StepFault,
     pub injected: Nanos,
     /// The first request that any target has sent. It has its outcome once that is known.
     pub caught: Option<(Name, Position, StepEvent)>,
@@ -43,11 +43,11 @@ impl StepCatch {
     }
 
     /// The steps of a transaction are reported at its end, so this can change after the release.
-    fn follow_start(&mut self, event: &TypedEvent) {
-        if let Some((host, AddedEvent::Step(step))) = event.added()
+    fn follow_start(&mut self, event: &Event) {
+        if let Body::Step(host, step) = &event.body
             && step.may_change()
         {
-            let first = self.first_changes.entry(host).or_insert(step.sent);
+            let first = self.first_changes.entry(*host).or_insert(step.sent);
             *first = step.sent.min(*first);
         }
         self.is_of_lock = self.caught.as_ref().is_some_and(|(host, _, request)| {
@@ -55,11 +55,11 @@ impl StepCatch {
         });
     }
 
-    fn follow(&mut self, event: &TypedEvent, shape: LeaderShape) {
+    fn follow(&mut self, event: &Event, shape: LeaderShape) {
         let Some((own, since, request)) = self.caught.as_ref().filter(|_| self.released.is_none()) else {
             return;
         };
-        let passer = match event.added() {
+        let passer = match &event.body {
             _ if self.fault.disturbance == Disturbance::Crash => {
                 let is_dead = event.killed_or_exited_hosts().contains(own);
                 self.passed = self.passed.or(is_dead.then_some((*own, event.position())));
@@ -71,15 +71,15 @@ impl StepCatch {
                 self.passed = self.passed.or(is_stopped.then_some((*own, event.position())));
                 return;
             }
-            Some((host, AddedEvent::Step(step))) if step.sent > since.time => {
+            Body::Step(host, step) if step.sent > since.time => {
                 if !step.is_work && !self.is_of_lock && self.passed.is_none() {
-                    self.objects.entry(host).or_default().insert(step.object().into());
+                    self.objects.entry(*host).or_default().insert(step.object().into());
                 }
                 // Each standby can send such a request for a session of its own.
-                (step.step == request.step && step.may_change() && !shape.has_leaders()).then_some(host)
+                (step.step == request.step && step.may_change() && !shape.has_leaders()).then_some(*host)
             }
-            Some((host, AddedEvent::Wrote(write))) if shape.follows_writes() => {
-                (write.is_work() && write.sent > since.time).then_some(host)
+            Body::Wrote(host, write) if shape.follows_writes() => {
+                (write.is_work() && write.sent > since.time).then_some(*host)
             }
             _ => winner(event, shape),
         };
@@ -96,12 +96,12 @@ impl StepCatch {
 pub struct CaughtSteps(pub BTreeMap<u32, StepCatch>);
 
 impl CaughtSteps {
-    pub fn apply_event(&mut self, event: &TypedEvent, shape: LeaderShape) {
+    pub fn apply_event(&mut self, event: &Event, shape: LeaderShape) {
         if let (Body::Fault(step), Kind::Invoke) = (&event.body, event.kind)
             && let Some(fault) = step.action.step_fault()
         {
             let catch = StepCatch {
-                fault,
+                fault: fault.clone(),
                 injected: event.time,
                 caught: None,
                 passed: None,
@@ -113,20 +113,20 @@ impl CaughtSteps {
             self.0.insert(step.fault, catch);
         }
         for (id, catch) in &mut self.0 {
-            match (event.added(), &event.body) {
-                (Some((host, AddedEvent::StepCaught(step))), _) if step.fault == Some(*id) => {
-                    (catch.caught).get_or_insert_with(|| (host, event.position(), step.clone()));
+            match &event.body {
+                Body::StepCaught(host, step) if step.fault == Some(*id) => {
+                    (catch.caught).get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
                 }
-                (Some((host, AddedEvent::Step(step))), _) if step.fault == Some(*id) => {
+                Body::Step(host, step) if step.fault == Some(*id) => {
                     // The outcome of a late answer is known before the gate reports its catch.
                     let caught = catch
                         .caught
-                        .get_or_insert_with(|| (host, event.position(), step.clone()));
-                    if caught.0 == host {
+                        .get_or_insert_with(|| (*host, event.position(), StepEvent::clone(step)));
+                    if caught.0 == *host {
                         caught.2.clone_from(step);
                     }
                 }
-                (_, Body::Heal(step)) if step.fault == *id && step.ends_fault() => {
+                Body::Heal(step) if step.fault == *id && step.ends_fault() => {
                     catch.released.get_or_insert(event.position());
                 }
                 _ => catch.follow(event, shape),

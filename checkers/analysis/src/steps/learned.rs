@@ -3,11 +3,11 @@ use super::winner;
 use crate::grants::GrantLog;
 use crate::unread::UnreadConnections;
 use crate::writers::with_reigns;
-use splitbrain_core::added::{AddedEvent, StepEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::belief::Beliefs;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
-use splitbrain_core::{Action, Body, Kind, Name, Nanos};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::writes::{WriteOutcome, WriteProtocol};
+use splitbrain_core::{Action, Body, Event, Header, Kind, Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// When a replica sends a request.
@@ -101,11 +101,11 @@ struct Moments {
 }
 
 impl Moments {
-    fn apply_event(&mut self, event: &TypedEvent, header: &TypedHeader) {
+    fn apply_event(&mut self, event: &Event, header: &Header) {
         self.beliefs.apply_event(event);
         self.grants.apply_event(event);
         self.unread.apply_event(event);
-        if let Some(host) = winner(event, header.plan.shape) {
+        if let Some(host) = winner(event, header.plan.shape()) {
             self.wins.entry(host).or_default().push(event.time);
         }
         match &event.body {
@@ -114,13 +114,13 @@ impl Moments {
             Body::Deposed { host, .. } => self.has_turns |= !self.targets.contains(host),
             _ => {}
         }
-        match (&event.body, event.added()) {
-            (_, Some((host, AddedEvent::Step(step)))) => self.steps.entry(host).or_default().push(step.clone()),
-            (Body::Phase { phase }, _) if *phase == RunPhase::Faults => self.faults_began = Some(event.time),
-            (Body::Fault(step), _) if event.kind == Kind::Invoke && matches!(step.action, Action::Terminate { .. }) => {
+        match &event.body {
+            Body::Step(host, step) => self.steps.entry(*host).or_default().push(step.as_ref().clone()),
+            Body::Phase { phase } if *phase == RunPhase::Faults => self.faults_began = Some(event.time),
+            Body::Fault(step) if event.kind == Kind::Invoke && matches!(step.action, Action::Terminate { .. }) => {
                 (self.shutdowns).extend(step.targets.iter().map(|host| (*host, event.time, Nanos::MAX)));
             }
-            (Body::Started { host, .. }, _) => {
+            Body::Started { host, .. } => {
                 let own = self.shutdowns.iter_mut().filter(|it| it.0 == *host);
                 own.for_each(|(.., end)| *end = event.time.min(*end));
             }
@@ -134,10 +134,10 @@ impl Moments {
     }
 
     /// Returns `None` for the requests of a standby that only waits.
-    fn situation(&self, host: Name, time: Nanos, header: &TypedHeader) -> Option<Situation> {
+    fn situation(&self, host: Name, time: Nanos, header: &Header) -> Option<Situation> {
         let (timeout, is_single) = (
             header.failure_timeout(),
-            header.plan.shape.is_single() && !self.has_turns,
+            header.plan.shape().is_single() && !self.has_turns,
         );
         let leads = |at: Nanos| {
             let mut own = self.beliefs.reigns().iter().filter(|it| it.host == host);
@@ -146,7 +146,7 @@ impl Moments {
         let is_ready = self.ready.get(&host).is_none_or(|ready| *ready <= time);
         let mut shutdowns = self.shutdowns.iter();
         match shutdowns.find(|(own, from, to)| *own == host && (*from..*to).contains(&time)) {
-            _ if header.plan.shape.is_once() => is_ready.then_some(Situation::FirstStart),
+            _ if header.plan.shape().is_once() => is_ready.then_some(Situation::FirstStart),
             Some((_, from, _)) => (is_single && leads(*from)).then_some(Situation::Shutdown),
             None if is_ready && !is_single && self.wins.values().flatten().any(|win| *win <= time + timeout) => {
                 Some(Situation::Job)
@@ -172,11 +172,11 @@ pub fn second_change(steps: &[StepEvent], near: Nanos) -> Option<&StepEvent> {
 }
 
 impl Learned {
-    pub fn of(header: &TypedHeader, events: &[TypedEvent]) -> Learned {
+    pub fn of(header: &Header, events: &[Event]) -> Learned {
         let (mut moments, mut learned) = (Moments::default(), Learned::default());
         with_reigns(&header.plan, events, |event| {
             moments.apply_event(event, header);
-            if let Some((_, AddedEvent::Unread(traffic))) = event.added() {
+            if let Body::Unread(_, traffic) = &event.body {
                 learned
                     .unread
                     .insert(format!("{} ({})", traffic.peer, traffic.why).trim().into());
@@ -237,7 +237,7 @@ impl Learned {
                     Some(next) => moments.has_win(host, step.sent, next.sent),
                     None => moments.has_win(host, step.sent, step.sent + header.failure_timeout()),
                 };
-                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !header.plan.shape.has_leaders());
+                seen.leads_to_work += u64::from(leads_to_work && !step.is_work && !header.plan.shape().has_leaders());
                 seen.reads_work |= step.reads && work.contains(&step.object().to_lowercase());
                 let is_near_win = moments.has_win(host, step.sent - near * 2, step.sent + near * 2)
                     || (moments

@@ -5,16 +5,13 @@ mod learned;
 pub use caught::{CaughtSteps, StepCatch};
 pub use learned::{Learned, Seen, Situation, second_change};
 
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::{LeaderShape, TypedEvent};
-use splitbrain_core::{Body, Name};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::{Body, Event, Name};
 
 /// Returns the host that `event` shows as elected, or as the worker of a new job.
-pub fn winner(event: &TypedEvent, shape: LeaderShape) -> Option<Name> {
-    match (&event.body, event.added()) {
-        (Body::Elected { host, .. }, _) => Some(*host),
-        (_, Some((host, AddedEvent::KeyElected { .. }))) => Some(host),
-        (_, Some((host, added))) => shape.started_job(added).map(|_| host),
-        _ => None,
+pub fn winner(event: &Event, shape: LeaderShape) -> Option<Name> {
+    match &event.body {
+        Body::Elected { host, .. } | Body::KeyElected { host, .. } => Some(*host),
+        body => shape.started_job(body).and(body.host()),
     }
 }

@@ -8,11 +8,10 @@ use crate::figures::figure;
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientFigures, FaultFigures, Gap, Operation};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Guarantee, Nanos, Verdict};
 
 pub(crate) const OUTAGE: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::Outage.name(),
+    name: Guarantee::Outage.name(),
     about: "no time without an acknowledged write exceeds the key max-outage of the clients",
     applies: |header| header.plan.deploy.has_clients(),
     new: || Box::new(AtEnd(judge_outage)),
@@ -40,7 +39,7 @@ fn attempted_time(state: &State, gap: Gap) -> Nanos {
     state.clients.attempted_time(gap, RETRY_DELAY, timeout * 3)
 }
 
-fn describe(state: &State, gap: Gap, guarantee: OwnGuarantee, title: String) -> Fact {
+fn describe(state: &State, gap: Gap, guarantee: Guarantee, title: String) -> Fact {
     let (log, to) = (&state.clients, gap.from + gap.duration);
     let attempts = log
         .attempts()
@@ -85,7 +84,7 @@ fn judge_outage(state: &State) -> Verdict {
             "no write was acknowledged for {} ({}), and max-outage is {bound}",
             gap.duration, it.description
         );
-        describe(state, gap, OwnGuarantee::Outage, title).judge(state)
+        describe(state, gap, Guarantee::Outage, title).judge(state)
     }));
     let summary = format!("the longest time without an acknowledged write was {writes}");
     let mut verdict = match anomalies.is_empty() && !faults.is_empty() {
@@ -133,7 +132,7 @@ fn recovery(state: &State) -> Verdict {
     let has_tried = || attempted_time(state, gap) * 10 > gap.duration * 9 && state.recovery_obstacle().is_none();
     if let Some(bound) = bound.filter(|_| first.is_none() && has_tried()) {
         let title = format!("no write was acknowledged within {bound} after all faults were healed");
-        let found = describe(state, gap, Guarantee::Recovery.into(), title.clone());
+        let found = describe(state, gap, Guarantee::Recovery, title.clone());
         return Verdict::new(RECOVERY.name, title, vec![found.judge(state)]);
     }
     let Some(time) = first.or(probes.min()).map(|time| time - began.time) else {

@@ -3,7 +3,7 @@ use crate::checker::{AtEnd, CheckerInfo};
 use crate::figures::figure;
 use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Operation};
-use splitbrain_core::added::OperationGroup;
+use splitbrain_core::clients::OperationGroup;
 use splitbrain_core::{Kind, Verdict, name};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

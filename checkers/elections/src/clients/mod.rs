@@ -12,9 +12,8 @@ pub(crate) use evidence::CLIENTS;
 pub(crate) use values::WRITTEN_VALUES;
 
 use crate::checker::{AtEnd, CheckerInfo};
-use splitbrain_core::Guarantee;
-use splitbrain_core::model::Subject;
-use splitbrain_core::model::TypedHeader;
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Guarantee, Header};
 
 const EXCLUSION: CheckerInfo = CheckerInfo {
     name: Guarantee::Exclusion.name(),
@@ -35,8 +34,8 @@ const WITHOUT_BELIEFS: [&str; 7] = [
 ];
 
 /// Returns the checker that takes the place of `usual` in a run with clients.
-pub(crate) fn variant(usual: CheckerInfo, header: &TypedHeader) -> Option<CheckerInfo> {
-    let has_signal = header.plan.subject != Subject::Database;
+pub(crate) fn variant(usual: CheckerInfo, header: &Header) -> Option<CheckerInfo> {
+    let has_signal = header.plan.subject() != Subject::Database;
     match usual.name.parse() {
         Ok(Guarantee::DurableWrites) => Some(usual),
         Ok(Guarantee::ReplicaAgreement) => Some(values::REPLICAS),

@@ -7,11 +7,10 @@ use crate::state::State;
 use splitbrain_analysis::clients::{ClientLog, Contents, Origin};
 use splitbrain_core::clients::OperationKind;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Guarantee, Kind, Name, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-const GUARANTEE: OwnGuarantee = OwnGuarantee::WrittenValues;
+const GUARANTEE: Guarantee = Guarantee::WrittenValues;
 
 pub(crate) const WRITTEN_VALUES: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),

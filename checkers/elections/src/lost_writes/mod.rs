@@ -13,9 +13,8 @@ use crate::checker::{Checker, CheckerInfo};
 use crate::figures::figure;
 use crate::findings::count;
 use crate::state::{State, StrongEvidence};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{Guarantee, Name, Nanos, Verdict};
+use splitbrain_core::{Event, Guarantee, Name, Nanos, Verdict};
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: Guarantee::DurableWrites.name(),
@@ -42,7 +41,7 @@ struct DurableWrites {
 }
 
 impl Checker for DurableWrites {
-    fn process_event(&mut self, event: &TypedEvent, _: &State) {
+    fn process_event(&mut self, event: &Event, _: &State) {
         self.scans.apply_event(event);
     }
 

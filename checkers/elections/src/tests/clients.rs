@@ -1,10 +1,11 @@
 //! Tests of the checkers for the clients of a database.
 use super::*;
 use splitbrain_analysis::clients::ClientFigures;
-use splitbrain_core::added::{AddedEvent, ClientsStarted, ContentsPart, OperationBatch, OperationGroup};
-use splitbrain_core::clients::OperationKind::{self, Add, Get, Set};
-use splitbrain_core::clients::VALUES_PER_CLIENT;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::clients::OperationKind::{Add, Get, Set};
+use splitbrain_core::clients::{
+    ClientsStarted, ContentsPart, OperationBatch, OperationGroup, OperationKind, VALUES_PER_CLIENT,
+};
+use splitbrain_core::{Event, Header, UnsolicitedEvent};
 
 /// Returns the header of a run without a signal. `keys` are further keys of `[deploy.client]`.
 pub(super) fn client_header(keys: serde_json::Value) -> Header {
@@ -42,7 +43,7 @@ impl Story {
         };
         let mut started = ClientsStarted::default();
         started.clients = vec![1, 2, 3];
-        story.report(AddedEvent::Clients(started));
+        story.report(UnsolicitedEvent::Clients(started));
         story.phase(RunPhase::Faults);
         let values = Vec::from_iter((0..40).map(|_| story.write(1, Add, Kind::Ok)));
         (story, values)
@@ -64,7 +65,7 @@ impl Story {
         });
     }
 
-    fn report(&mut self, event: AddedEvent) {
+    fn report(&mut self, event: UnsolicitedEvent) {
         self.push(Kind::Info, event.into_body(name("n1")));
     }
 
@@ -92,7 +93,7 @@ impl Story {
         (batch.asked, batch.asked_at, batch.groups, batch.last) = (self.requests, self.now * 1000, groups, last);
         self.now += duration;
         batch.sent_at = self.now * 1000;
-        self.report(AddedEvent::Operations(batch));
+        self.report(UnsolicitedEvent::Operations(batch));
     }
 
     /// Adds an operation that takes 20 ms, with a pause of 5 ms before it.
@@ -127,7 +128,7 @@ impl Story {
             (part.writable, part.began) = (*writable, self.now * 1000);
             part.ranges = values.iter().map(|value| (*value, *value)).collect();
             part.ranges.sort_unstable();
-            self.report(AddedEvent::Contents(part));
+            self.report(UnsolicitedEvent::Contents(Box::new(part)));
         }
         self.now += seconds * 1000;
     }
@@ -153,9 +154,7 @@ impl Story {
     }
 
     fn figures(&self) -> ClientFigures {
-        ClientFigures::of_run(&TypedHeader::of(&self.header), &TypedEvent::of_all(&self.events))
-            .unwrap()
-            .1
+        ClientFigures::of_run(&self.header, &self.events).unwrap().1
     }
 }
 
@@ -324,11 +323,7 @@ fn a_plan_can_withdraw_the_promise_of_an_outage() {
         story.stop(false);
         story.expect("outage", validity, "2s");
     }
-    let refusal = |header| {
-        crate::check_promises(&TypedHeader::of(&header))
-            .err()
-            .unwrap_or_default()
-    };
+    let refusal = |header| crate::check_promises(&header).err().unwrap_or_default();
     assert_eq!(refusal(bounded("outage", "always")), "");
     assert!(refusal(bounded("outage", "unless kill")).contains("always or never"));
     let unbounded = header(serde_json::json!({}), serde_json::json!({"outage": "always"}));

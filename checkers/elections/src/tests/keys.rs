@@ -3,8 +3,8 @@ use super::observed::{with_signal, working};
 use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::MAX_KEYS;
+use splitbrain_core::UnsolicitedEvent;
+use splitbrain_core::shape::MAX_KEYS;
 
 /// Parses `takes KEY EPOCH/REIGN`, `drops KEY REIGN`, `serves KEY`, `starts KEY`, `finishes KEY` and
 /// `lists-for KEY WRITER...`.
@@ -14,26 +14,26 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
     let event = match word {
         "takes" => {
             let (epoch, reign, token) = w.claim();
-            AddedEvent::KeyElected {
+            UnsolicitedEvent::KeyElected {
                 key,
                 epoch,
                 token,
                 reign,
             }
         }
-        "drops" => AddedEvent::KeyDeposed {
+        "drops" => UnsolicitedEvent::KeyDeposed {
             key,
             reign: Reign(w.number()),
             why: "test".into(),
         },
-        "serves" => AddedEvent::KeyWorked {
+        "serves" => UnsolicitedEvent::KeyWorked {
             key,
             line: "synced".into(),
         },
-        "starts" => AddedEvent::Job { key, line },
-        "finishes" => AddedEvent::JobFinished { key },
+        "starts" => UnsolicitedEvent::Job { key, line },
+        "finishes" => UnsolicitedEvent::JobFinished { key },
         _ => match observed::parse(host, "lists", w) {
-            Body::Effects { runs, .. } => AddedEvent::KeyEffects { key, runs },
+            Body::Effects { runs, .. } => UnsolicitedEvent::KeyEffects { key, runs },
             _ => unreachable!(),
         },
     };
@@ -300,11 +300,11 @@ fn the_effects_of_each_key_have_their_own_order() {
 
 #[test]
 fn too_many_keys_make_the_verdict_unknown() {
-    let mut judge = crate::Judge::new(&keyed(""));
+    let mut judge = crate::Judge::new(keyed(""));
     let mut event = history("10 n1 serves a").remove(0);
     for number in 0..=MAX_KEYS {
         let (key, line) = (number.to_string(), String::new());
-        event.body = AddedEvent::KeyWorked { key, line }.into_body(name("n1"));
+        event.body = UnsolicitedEvent::KeyWorked { key, line }.into_body(name("n1"));
         judge.process_event(&event);
     }
     let verdicts = judge.finish();

@@ -3,15 +3,15 @@ use super::jobs::pool;
 use super::keys::{answers, check, deployed, keyed, run, unkeyed};
 use super::observed::working;
 use super::*;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
+use splitbrain_core::Header;
 
 /// Returns whether the lookout prolongs the phase at the time `now`, after the events of `text` up to then.
 fn prolongs(header: &Header, text: &str, now: u64) -> bool {
-    let (mut lookout, now) = (crate::lookout(&TypedHeader::of(header)).unwrap(), Nanos::millis(now));
+    let (mut lookout, now) = (crate::lookout(header).unwrap(), Nanos::millis(now));
     let events = history(text).into_iter();
     events
         .filter(|event| event.time <= now)
-        .for_each(|event| lookout.notify(&TypedEvent::of(&event)));
+        .for_each(|event| lookout.notify(&event));
     lookout.prolongs_phase(now)
 }
 
@@ -78,7 +78,7 @@ fn the_faults_wait_for_the_third_job_unless_it_is_too_rare() {
 
 #[test]
 fn nothing_delays_the_faults_of_a_survey() {
-    let has_lookout = |header: Header| crate::lookout(&TypedHeader::of(&header)).is_some();
+    let has_lookout = |header: Header| crate::lookout(&header).is_some();
     assert!(has_lookout(unkeyed("")));
     assert!(!has_lookout(deployed(r#"{"survey":true}"#, "")));
 }

@@ -1,12 +1,12 @@
 //! Tests of signals that outlive their program, and of the checker `address`.
 use super::observed::with_signal;
 use super::*;
+use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::action::ProcessSignal;
-use splitbrain_core::added::AddedEvent;
 
 pub(super) fn parse(host: Name, w: &mut Words) -> Body {
     let by = Some(w.next()).filter(|by| *by != "nobody").map(name);
-    AddedEvent::Reached { by }.into_body(host)
+    UnsolicitedEvent::Reached { by }.into_body(host)
 }
 
 pub(super) fn address_header() -> Header {

@@ -90,7 +90,7 @@ pub(super) fn header() -> Header {
             host("n3", HostRole::Member, true),
             host("storage", HostRole::Storage, false),
         ],
-        promises: Guarantee::ALL.map(promise).to_vec(),
+        promises: Guarantee::families().map(promise).collect(),
         belief_source: String::new(),
         versions: Default::default(),
     }

@@ -5,8 +5,8 @@ use crate::facts::fact;
 use crate::findings::Findings;
 use crate::state::State;
 use crate::{CheckerInfo, Judge, coverage};
-use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::plan::{FencingDevice, Storage};
+use splitbrain_core::{Event, Header};
 
 #[test]
 fn every_checker_applies_to_some_workload_under_its_own_name() {
@@ -33,8 +33,8 @@ fn every_checker_applies_to_some_workload_under_its_own_name() {
                 header.plan.script = vec![serde_json::from_value(step).unwrap()];
                 header
             }))
-            .find(|header| (checker.applies)(&TypedHeader::of(header)));
-        let header = TypedHeader::of(&header.expect(checker.name));
+            .find(|header| (checker.applies)(header));
+        let header = header.expect(checker.name);
         let mut checkers = vec![*checker];
         checkers.extend(crate::JOB_CHECKERS.iter().filter(|job| (job.applies)(&header)));
         let mut judge = Judge::with(State::new(header), &checkers);
@@ -57,7 +57,7 @@ const ONE_ELECTION: CheckerInfo = CheckerInfo {
 struct OneElection(Findings);
 
 impl Checker for OneElection {
-    fn process_event(&mut self, event: &TypedEvent, state: &State) {
+    fn process_event(&mut self, event: &Event, state: &State) {
         if let (Some(belief), 2..) = (&state.belief_from_event, state.beliefs.reigns().len()) {
             let story = vec![format!("{} was elected too.", belief.host)];
             let (title, evidence) = ("two elections".to_string(), [event.position()]);
@@ -78,10 +78,7 @@ impl Checker for OneElection {
 
 #[test]
 fn a_new_checker_is_one_module_and_one_entry() {
-    let mut judge = Judge::with(
-        State::new(TypedHeader::of(&header())),
-        &[coverage::CHECKER, ONE_ELECTION],
-    );
+    let mut judge = Judge::with(State::new(header()), &[coverage::CHECKER, ONE_ELECTION]);
     assert_eq!(judge.end_of_history_checkers(), ["coverage"]);
     let mut found = Vec::new();
     for event in history("10 n1 elected 1/1; 20 n2 elected 2/1; 30 phase end") {
@@ -97,9 +94,7 @@ fn a_new_checker_is_one_module_and_one_entry() {
 #[test]
 fn checkers_apply_to_what_is_there() {
     let all = |header: &Header| -> Vec<&str> {
-        let applicable = crate::CHECKERS
-            .iter()
-            .filter(|checker| (checker.applies)(&TypedHeader::of(header)));
+        let applicable = crate::CHECKERS.iter().filter(|checker| (checker.applies)(header));
         applicable.map(|checker| checker.name).collect()
     };
     let applies = |header: &Header, checker| all(header).contains(&checker);

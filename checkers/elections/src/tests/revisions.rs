@@ -1,9 +1,10 @@
 //! Tests of the revisions and the watches of etcd.
 use super::*;
-use splitbrain_core::added::{AddedEvent, KeyChange, MemberRevision, WatchBatch};
+use splitbrain_core::UnsolicitedEvent;
+use splitbrain_core::revisions::{KeyChange, MemberRevision, WatchBatch};
 
 /// Parses `revision 7 at 9`, `acknowledges 7:+1` or `watches 6 7:+1 8:-1`. `8:-1` deletes the key 1 at revision 8.
-pub(super) fn parse(word: &str, w: &mut Words) -> AddedEvent {
+pub(super) fn parse(word: &str, w: &mut Words) -> UnsolicitedEvent {
     let changes = |w: &mut Words| {
         let change = |(revision, key): (&str, &str)| KeyChange {
             revision: revision.parse().unwrap(),
@@ -13,12 +14,12 @@ pub(super) fn parse(word: &str, w: &mut Words) -> AddedEvent {
         Vec::from_iter(w.0.by_ref().map(|it| change(it.split_once(':').unwrap())))
     };
     match word {
-        "revision" => AddedEvent::Revision(MemberRevision {
+        "revision" => UnsolicitedEvent::Revision(MemberRevision {
             revision: w.number(),
             index: w.0.nth(1).map(|it| it.parse().unwrap()),
         }),
-        "acknowledges" => AddedEvent::Changed { changes: changes(w) },
-        _ => AddedEvent::Watched(WatchBatch {
+        "acknowledges" => UnsolicitedEvent::Changed { changes: changes(w) },
+        _ => UnsolicitedEvent::Watched(WatchBatch {
             after: w.number(),
             changes: changes(w),
         }),

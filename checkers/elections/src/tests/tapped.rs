@@ -6,7 +6,7 @@
 use super::*;
 use Validity::{Invalid, Unknown, Valid, ValidWithHazards};
 use serde_json::{Value, json};
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 
 const WORK: &str = "exclusive-work";
 const ORDER: &str = "ordered-effects";
@@ -31,7 +31,9 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
             _ => json!(value.replace('_', " ")),
         };
     }
-    serde_json::from_value::<AddedEvent>(event).unwrap().into_body(host)
+    serde_json::from_value::<UnsolicitedEvent>(event)
+        .unwrap()
+        .into_body(host)
 }
 
 fn with_log() -> Value {
@@ -137,7 +139,7 @@ fn each_key_has_its_own_writer() {
 
 #[test]
 fn a_log_with_dropped_lines_proves_nothing() {
-    let why = splitbrain_core::added::machines::LINES_DROPPED_LINE.replace(' ', "_");
+    let why = splitbrain_core::machines::LINES_DROPPED_LINE.replace(' ', "_");
     let text = format!("{HANDOVER} 2000 n1 unread lost why={why}");
     let observe = json!({"elected": "won", "deposed": "lost"});
     check(&observe, "signals", HANDOVER, Valid, "");

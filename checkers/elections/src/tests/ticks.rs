@@ -3,7 +3,7 @@ use super::jobs::pool;
 use super::keys::{answers, check, run};
 use super::*;
 use serde_json::json;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 
 const SCHEDULE: &str = r#""schedule":"@daily","#;
 const FAULT: &str = "901..902 fault 1 pause n1; 1503..1504 heal 1 resume n1";
@@ -14,7 +14,9 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
         "tick" => json!({"event": "tick", "tick": w.next().to_string(), "step": w.next().to_string()}),
         _ => json!({"event": "skipped", "duration": Nanos::secs(w.number())}),
     };
-    serde_json::from_value::<AddedEvent>(event).unwrap().into_body(host)
+    serde_json::from_value::<UnsolicitedEvent>(event)
+        .unwrap()
+        .into_body(host)
 }
 
 /// Returns a run with the tick a before the faults, b among them, and c and d after them.

@@ -2,7 +2,7 @@
 use super::*;
 use Validity::{Invalid, Unknown, Valid, ValidWithHazards};
 use serde_json::{Value, json};
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 
 /// Parses `event JSON`. In the text, numbers are milliseconds.
 pub(super) fn parse(host: Name, w: &mut Words) -> Body {
@@ -16,7 +16,9 @@ pub(super) fn parse(host: Name, w: &mut Words) -> Body {
     }
     let mut event = serde_json::from_str(&w.rest()).unwrap();
     scale(&mut event);
-    serde_json::from_value::<AddedEvent>(event).unwrap().into_body(host)
+    serde_json::from_value::<UnsolicitedEvent>(event)
+        .unwrap()
+        .into_body(host)
 }
 
 fn event(at: u64, host: &str, mut fields: Value, more: Value) -> String {

@@ -1,11 +1,11 @@
 //! Tests of the promises that a run cannot judge.
 use super::*;
+use splitbrain_core::Header;
 use splitbrain_core::deploy::HoldsText;
-use splitbrain_core::model::TypedHeader;
 
 fn refusal(mut header: Header, guarantee: Guarantee, holds: Holds) -> Option<String> {
     header.plan.deploy.promises.insert(guarantee, HoldsText(holds));
-    crate::check_promises(&TypedHeader::of(&header)).err()
+    crate::check_promises(&header).err()
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tests of the checkers that read the grants of a lock server.
 use super::observed::{observed_header, working};
 use super::*;
-use splitbrain_core::added::{AddedEvent, LockEvent, LockServer, WitnessReport};
-use splitbrain_core::model::TypedHeader;
+use splitbrain_core::UnsolicitedEvent;
+use splitbrain_core::witness::{LockEvent, LockServer, WitnessReport};
 
 /// Parses `lock CHANGE HOLDER [by SENDER] [ttl MILLISECONDS] [forever] [key KEY]`, and
 /// `witness alone|shared|etcd|lost`.
@@ -20,7 +20,7 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
             replicated: first == "shared" || first == "etcd",
             note: "refused".into(),
         };
-        return AddedEvent::Witness(report).into_body(host);
+        return UnsolicitedEvent::Witness(Box::new(report)).into_body(host);
     }
     let mut event = LockEvent::new(
         "leader",
@@ -35,7 +35,7 @@ pub(super) fn parse(host: Name, word: &str, w: &mut Words) -> Body {
             _ => event.permanent = true,
         }
     }
-    AddedEvent::Lock(event).into_body(host)
+    UnsolicitedEvent::Lock(Box::new(event)).into_body(host)
 }
 
 fn reports(server: &str, kind: &str, to: u64) -> String {
@@ -298,7 +298,7 @@ fn only_a_log_with_step_downs_can_show_a_silent_loss() {
         let deploy = format!(r#"{{"candidate":{{"observe":{signal}}},"promises":{{"lock-continuity":"always"}}}}"#);
         header.plan.deploy = serde_json::from_str(&deploy).unwrap();
         assert!(
-            format!("{:?}", crate::check_promises(&TypedHeader::of(&header))).contains("elected and deposed"),
+            format!("{:?}", crate::check_promises(&header)).contains("elected and deposed"),
             "{signal}"
         );
     }

@@ -1,8 +1,9 @@
 //! Tests of the checkers `late-write` and `lost-answer`.
 use super::*;
 use serde_json::{from_value, json};
-use splitbrain_core::added::{AddedEvent, WriteFault};
-use splitbrain_core::model::AddedFault;
+use splitbrain_core::UnsolicitedEvent;
+use splitbrain_core::impairment::Impairment;
+use splitbrain_core::writes::WriteFault;
 
 pub(super) fn planned() -> Header {
     let mut header = observed::with_signal(r#"{"elected":"won","deposed":"lost","writes":"INSERT"}"#);
@@ -22,12 +23,12 @@ fn event(kind: WriteFault, index: u64, line: &str) -> Event {
         action: Action::Impair {
             hosts: vec![name("n1")],
             fault: 1,
-            impairment: Box::new(AddedFault::Write(kind).into()),
+            impairment: Box::new(Impairment::Write(kind).into()),
         },
         proofs: Vec::new(),
     };
     let added = |host, json| {
-        let body = from_value::<AddedEvent>(json).unwrap().into_body(name(host));
+        let body = from_value::<UnsolicitedEvent>(json).unwrap().into_body(name(host));
         (Process::Host(name(host)), Kind::Info, body)
     };
     let (process, kind, body) = match words[0] {

@@ -14,8 +14,8 @@ use crate::state::State;
 use splitbrain_analysis::activity::Turn;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::LockChange;
 use splitbrain_core::event::Position;
+use splitbrain_core::witness::LockChange;
 use splitbrain_core::{Action, FaultKind, Name, Nanos};
 use std::collections::BTreeMap;
 

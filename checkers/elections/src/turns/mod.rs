@@ -20,19 +20,18 @@ use crate::table::Kind;
 use lost_locks::LostLocks;
 use splitbrain_analysis::activity::Turn;
 use splitbrain_analysis::fault_log::LoggedFault;
-use splitbrain_core::added::WriteOutcome;
-use splitbrain_core::model::OwnGuarantee;
+use splitbrain_core::writes::WriteOutcome;
 use splitbrain_core::{FaultKind, Guarantee, Name, Nanos, Validity, Verdict};
 
 pub(crate) const ALONE: CheckerInfo = CheckerInfo {
     name: Guarantee::ExclusiveWork.name(),
     about: "no two turns overlap",
-    applies: |header| header.plan.shape.is_turns(),
+    applies: |header| header.plan.shape().is_turns(),
     new: || Box::new(AtEnd(alone)),
 };
 
 pub(crate) const PERIOD: CheckerInfo = CheckerInfo {
-    name: OwnGuarantee::Period.name(),
+    name: Guarantee::Period.name(),
     about: "no turn comes after less than half of the period",
     applies: |header| header.plan.deploy.period.is_some(),
     new: || Box::new(AtEnd(period)),
@@ -143,13 +142,7 @@ fn period(state: &State) -> Verdict {
             let (host, other) = (next.host, first.host);
             let title = format!("{host} took its turn at most {gap} after that of {other}, but the period is {period}");
             let (story, evidence) = (vec![tell_end(first), tell_end(next)], [first.end.at, next.end.at]);
-            let found = fact(
-                OwnGuarantee::Period,
-                of_key(key, title),
-                story,
-                &evidence,
-                &[host, other],
-            );
+            let found = fact(Guarantee::Period, of_key(key, title), story, &evidence, &[host, other]);
             of_one_host += u64::from(host == other);
             findings.add(match catches_up || is_disturbed(first, next, period, state) {
                 true => found.of_kind(Kind::DisturbedTurn),

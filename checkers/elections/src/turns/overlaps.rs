@@ -15,7 +15,8 @@ use crate::findings::Findings;
 use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::{Mark, Turn};
-use splitbrain_core::added::{DefaultReads, WriteChange, WriteOutcome, WriteProtocol};
+use splitbrain_core::witness::DefaultReads;
+use splitbrain_core::writes::{WriteChange, WriteOutcome, WriteProtocol};
 use splitbrain_core::{Guarantee, Nanos};
 
 /// Time in which a server that no fault delays begins to execute a request.
@@ -201,7 +202,7 @@ impl Found {
     fn add(&mut self, key: &str, pair: &[Span; 2], locks: &LostLocks, state: &State) -> bool {
         let [own, other] = pair.map(|span| span.turn);
         let mut found = describe(key, pair, state);
-        let promise = state.header.plan.deploy.promises.get(&Guarantee::ExclusiveWork.into());
+        let promise = state.header.plan.deploy.promises.get(&Guarantee::ExclusiveWork);
         let is_excuse = |kind| promise.is_none_or(|holds| holds.0.excludes(kind));
         let lost = [(own, other), (other, own)].into_iter().find_map(|(turn, rival)| {
             let (loss, fault) = locks.during(key, turn, rival.end.latest)?;

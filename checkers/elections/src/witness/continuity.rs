@@ -18,14 +18,14 @@ use crate::facts::fact;
 use crate::findings::count;
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
-use splitbrain_core::added::{LockChange, LockEvent, LockServer};
 use splitbrain_core::belief::ReignInterval;
+use splitbrain_core::deploy::Observe;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::{Observe, OwnGuarantee};
-use splitbrain_core::{Anomaly, FaultKind, Nanos, Verdict};
+use splitbrain_core::witness::{LockChange, LockEvent, LockServer};
+use splitbrain_core::{Anomaly, FaultKind, Guarantee, Nanos, Verdict};
 use std::collections::BTreeMap;
 
-const GUARANTEE: OwnGuarantee = OwnGuarantee::LockContinuity;
+const GUARANTEE: Guarantee = Guarantee::LockContinuity;
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
@@ -37,7 +37,7 @@ pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
             false => it.elected.is_some() && it.deposed.is_some(),
         };
         let plan = &header.plan;
-        plan.has_witnesses() && plan.shape.holders() == 1 && plan.deploy.judged_signal().is_some_and(shows_step_down)
+        plan.has_witnesses() && plan.shape().holders() == 1 && plan.deploy.judged_signal().is_some_and(shows_step_down)
     },
     new: || Box::new(AtEnd(judge)),
 };

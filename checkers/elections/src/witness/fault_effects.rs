@@ -3,15 +3,14 @@ use super::{NEAR, election_locks};
 use crate::state::State;
 use splitbrain_analysis::fault_log::LoggedFault;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::{LockChange, LockServer};
 use splitbrain_core::impairment::{ConnectionMode, Impairment, WhichConnection};
-use splitbrain_core::model::AddedFault;
+use splitbrain_core::witness::{LockChange, LockServer};
 use splitbrain_core::{Action, Name, Nanos};
 
 /// Returns a fault of a scenario that moved the clocks of lock servers ahead, if each election lock has outlasted it.
 pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
     let plan = &state.header.plan;
-    let is_scenario = plan.awaits_takeover && plan.has_episodes() && state.shape.has_leaders();
+    let is_scenario = plan.awaits_takeover() && plan.has_episodes() && state.shape.has_leaders();
     let is_jump = |it: &&LoggedFault| matches!(it.action, Action::Clock { skew, .. } if skew.offset.0 > 0);
     let mut jumps = state.fault_log.faults().iter().filter(|it| is_scenario && is_jump(it));
     jumps.find(|jump| {
@@ -31,8 +30,7 @@ pub(crate) fn idle_clock_jump(state: &State) -> Option<&LoggedFault> {
 /// Returns `true` if `action` has broken the connections of `host` at `since`, and the lock of this host still lasts
 /// without any sign of it. A host can open new connections, so the fault alone does not prove this.
 pub(crate) fn has_lost_its_server(host: Name, action: &Action, since: Nanos, state: &State) -> bool {
-    let is_of_connections = |it: &&Impairment| it.added().is_none_or(|it| matches!(it, AddedFault::Requests(_)));
-    let Some(Impairment::Connection(fault)) = action.impairment().filter(is_of_connections) else {
+    let Some(Impairment::Connection(fault)) = action.impairment() else {
         return false;
     };
     let is_silenced = |grant: &Grant| {

@@ -5,10 +5,9 @@ use crate::facts::{Fact, fact};
 use crate::findings::count;
 use crate::state::State;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::{LockChange, is_lock_name};
-use splitbrain_core::model::OwnGuarantee::{BoundedExpiry, LockExpiry, LockOwner};
-use splitbrain_core::model::{OwnGuarantee, TypedEvent};
-use splitbrain_core::{Name, Verdict};
+use splitbrain_core::Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
+use splitbrain_core::witness::{LockChange, is_lock_name};
+use splitbrain_core::{Event, Guarantee, Name, Verdict};
 use std::collections::BTreeSet;
 
 pub(crate) const LOCK_OWNER: CheckerInfo = CheckerInfo {
@@ -43,11 +42,7 @@ const RISES: usize = 3;
 
 /// The guarantee, the function that finds a breach in one grant, and the summary without a breach.
 #[derive(Clone, Copy)]
-struct LockUse(
-    OwnGuarantee,
-    fn(&ElectionLock, &Grant, Name) -> Option<Fact>,
-    &'static str,
-);
+struct LockUse(Guarantee, fn(&ElectionLock, &Grant, Name) -> Option<Fact>, &'static str);
 
 fn foreign_request(lock: &ElectionLock, grant: &Grant, _: Name) -> Option<Fact> {
     let (holder, key, server) = (grant.holder?, lock.key, grant.server);
@@ -113,7 +108,7 @@ impl Checker for LockUse {
         &[]
     }
 
-    fn process_event(&mut self, _: &TypedEvent, _: &State) {}
+    fn process_event(&mut self, _: &Event, _: &State) {}
 
     fn finish(&mut self, state: &State) -> Verdict {
         let (LockUse(guarantee, find, clean), locks) = (*self, election_locks(state));

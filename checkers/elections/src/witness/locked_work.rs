@@ -22,20 +22,21 @@ use crate::state::State;
 use crate::table::Kind;
 use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::{LockChange, LockEvent};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::event::Position;
-use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Name, Nanos, Verdict};
+use splitbrain_core::witness::{LockChange, LockEvent};
+use splitbrain_core::{Anomaly, Guarantee, Name, Nanos, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
-const GUARANTEE: OwnGuarantee = OwnGuarantee::LockedWork;
+const GUARANTEE: Guarantee = Guarantee::LockedWork;
 const CONFIRMATION: Nanos = Nanos::millis(500);
 
 pub(crate) const CHECKER: CheckerInfo = CheckerInfo {
     name: GUARANTEE.name(),
     about: "no replica works while the lock server names another holder",
-    applies: |header| header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape.holders() == 1,
+    applies: |header| {
+        header.plan.has_witnesses() && header.plan.deploy.has_work() && header.plan.shape().holders() == 1
+    },
     new: || Box::new(AtEnd(judge)),
 };
 

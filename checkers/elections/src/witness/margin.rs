@@ -6,7 +6,7 @@ use super::{ElectionLock, Hold, NEAR, began};
 use crate::state::State;
 use splitbrain_analysis::activity::Line;
 use splitbrain_analysis::fault_log::LoggedFault;
-use splitbrain_core::added::{LockChange, LockServer};
+use splitbrain_core::witness::{LockChange, LockServer};
 use splitbrain_core::{FaultKind, Name, Nanos};
 use std::collections::BTreeMap;
 

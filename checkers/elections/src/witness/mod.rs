@@ -15,14 +15,13 @@ pub(crate) use unconfirmed::CHECKER as UNCONFIRMED_LEADERS;
 use crate::lock_promises::is_promised;
 use crate::state::State;
 use splitbrain_analysis::election_locks::{ElectionLock, Hold, NEAR, began, find};
-use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Name, Verdict};
+use splitbrain_core::{Guarantee, Name, Verdict};
 
 fn election_locks(state: &State) -> Vec<ElectionLock<'_>> {
     find(
         &state.grants,
         state.beliefs.reigns(),
-        state.header.plan.shape.is_single(),
+        state.header.plan.shape().is_single(),
     )
 }
 
@@ -39,7 +38,7 @@ fn quorum(lock: &ElectionLock, shown_by: Name, state: &State) -> usize {
 }
 
 /// Returns the verdict of a checker that has found no election lock.
-fn without_lock(state: &State, guarantee: OwnGuarantee) -> Verdict {
+fn without_lock(state: &State, guarantee: Guarantee) -> Verdict {
     let mut witnesses = state.grants.witnesses().iter();
     let why = match witnesses.clone().all(|(_, witness)| witness.contacts.is_empty()) {
         false => "no lock that a witness saw belongs to the election".to_string(),

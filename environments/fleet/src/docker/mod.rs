@@ -75,7 +75,6 @@ pub fn prepare_hosts_with_cleanup(
 
 /// Like [`prepare_hosts_with_cleanup`]. The agents of the hosts `tapped` also get the capability `NET_RAW`.
 /// `aliases` are further names of hosts.
-#[doc(hidden)]
 pub fn prepare_hosts_with_taps(
     config: &HostBackendConfig,
     settings: &environment::Docker,

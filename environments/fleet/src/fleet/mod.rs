@@ -160,7 +160,6 @@ impl Fleet {
     }
 
     /// Makes the checks of [`Fleet::start`] that need no connection, for `needed` hosts on `given` machines.
-    #[doc(hidden)]
     pub fn check(needed: usize, given: usize, network: Option<&str>) -> Result<()> {
         handshake::check_machines(needed, given, network).map(drop)
     }

@@ -4,12 +4,11 @@ use anyhow::{Result, anyhow};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use splitbrain_core::Name;
-use splitbrain_core::added::machines::HOSTNAMES_VARIABLE;
+use splitbrain_core::machines::HOSTNAMES_VARIABLE;
 use splitbrain_host::proto::{AgentCommand, FilePart, NAMES_FILE};
 
 impl Fleet {
     /// Makes the names and the `aliases` of the hosts resolve for the processes. Must precede the first process.
-    #[doc(hidden)]
     pub fn publish_names(&mut self, aliases: &[(String, Name)]) -> Result<()> {
         let hosts = self.all_hosts();
         let mut lines = String::from_iter(

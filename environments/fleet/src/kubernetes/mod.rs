@@ -74,7 +74,6 @@ impl std::fmt::Display for ApiServerLost {
 }
 
 /// Returns an error if no pod can be created with these settings.
-#[doc(hidden)]
 pub fn check_settings(settings: &Kubernetes) -> Result<()> {
     ensure!(!settings.image.is_empty(), MISSING_IMAGE);
     Ok(())

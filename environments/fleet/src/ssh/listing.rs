@@ -4,7 +4,7 @@ use super::host::{Shared, SshHost};
 use super::inventory::{self, InventoryHost};
 use super::target::Destination;
 use anyhow::{Result, bail, ensure};
-use splitbrain_core::model::Ssh;
+use splitbrain_core::environment::Ssh;
 use splitbrain_host::linux::wildcard;
 use splitbrain_host::remote::Remote;
 use std::collections::BTreeMap;

@@ -20,7 +20,6 @@
 //! (`inventory`). A run can also [`attach`] to the services of the hosts.
 //!
 //! Caveat: password authentication is not supported.
-#[doc(hidden)]
 pub mod attach;
 mod auth;
 mod config;
@@ -32,18 +31,16 @@ mod inventory;
 mod known_hosts;
 mod listing;
 mod pump;
-mod released;
 mod shutdown_handle;
 mod target;
 mod tokens;
 mod vagrant;
 
-pub use released::prepare_hosts;
 pub use vagrant::vagrant_hosts;
 
 use anyhow::{Context, Result};
 use auth::{DEFAULT_KEYS, ssh_dir_file};
-use splitbrain_core::model::Ssh;
+use splitbrain_core::environment::Ssh;
 use splitbrain_host::doctor::Check;
 use splitbrain_host::remote::Remote;
 use std::env;
@@ -51,9 +48,9 @@ use std::fs;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-/// Like [`prepare_hosts`], for the decoded table.
-#[doc(hidden)]
-pub fn listed_hosts(settings: &Ssh) -> Result<Vec<Arc<dyn Remote>>> {
+/// Returns one [`Remote`] per host of the plan's section `[ssh]`, in the plan's order. Validates the settings, but
+/// opens no connection.
+pub fn prepare_hosts(settings: &Ssh) -> Result<Vec<Arc<dyn Remote>>> {
     Ok(listing::into_remotes(listing::machines(settings)?))
 }
 

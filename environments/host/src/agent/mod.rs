@@ -45,8 +45,8 @@ use crate::clock::pace;
 use crate::network::stand_in::relay;
 use crate::network::tap::backlog;
 use crate::stderr_note;
-use splitbrain_core::added::machines::ALL_UNITS;
 use splitbrain_core::compose::words;
+use splitbrain_core::machines::ALL_UNITS;
 
 /// Subcommand that heals the host after the watchdog (the agent's parent process) has died.
 const FINISH: &str = "finish";

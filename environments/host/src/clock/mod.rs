@@ -25,7 +25,6 @@
 
 mod capability_probe;
 mod host;
-#[doc(hidden)]
 pub mod pace;
 mod process;
 mod regs;

@@ -11,7 +11,6 @@ use std::process::Command;
 
 impl Executor {
     /// Carries out an order for the time of `host`. The first one starts its pacer.
-    #[doc(hidden)]
     pub fn pace(&mut self, host: Name, order: PaceOrder) -> Result<PaceReport, String> {
         let Some(pacer) = self.process_table.pacer(host) else {
             return self.start_pacer(host, order);

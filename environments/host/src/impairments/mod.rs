@@ -205,7 +205,7 @@ impl ImpairedHost {
         let rng = rng_for_label(injection.seed, &format!("fault {fault} on {host}"));
         let mut peers = injection.addresses.clone();
         peers.remove(&host);
-        if let Some(trap) = injection.impairment.added().and_then(|added| added.trap()) {
+        if let Some(trap) = injection.impairment.trap() {
             let tap = self
                 .tap
                 .as_ref()
@@ -218,6 +218,9 @@ impl ImpairedHost {
             self.active.insert(fault, Active::Flows);
         }
         match injection.impairment {
+            Impairment::Revoke | Impairment::Write(_) | Impairment::Step(_) => {
+                Err("a witness or the tap injects this fault".to_string())
+            }
             Impairment::Connection(wanted) => {
                 // A network namespace of the run has no sockets of other programs.
                 let is_private = self.netns.is_some() || matches!(table.isolation, ProcessIsolation::Sidecar);
@@ -226,7 +229,7 @@ impl ImpairedHost {
                     let is_own = &|inode| own.as_ref().is_none_or(|own| own.contains(&inode));
                     flows.break_connections(
                         fault,
-                        *wanted,
+                        wanted,
                         Candidates {
                             addresses: &peers,
                             is_own,

@@ -9,8 +9,6 @@ mod stderr_note;
 pub mod threads;
 pub mod tree;
 pub mod untrusted;
-#[doc(hidden)]
 pub mod wildcard;
 
-#[doc(hidden)]
 pub use splitbrain_core::escape::escape_lines;

@@ -15,9 +15,9 @@ use crate::network::requests::{OWN_MARK, Proxy};
 use crate::network::sockets::{self, TcpSocket};
 use crate::network::tap::TapHandle;
 use rand::seq::IndexedRandom;
-use splitbrain_core::added::{Prey, Trap};
 use splitbrain_core::impairment::{ConnectionFault, ConnectionMode, DnsFailure, FailingRequests, WhichConnection};
 use splitbrain_core::seed::Rng;
+use splitbrain_core::steps::{Prey, Trap};
 use splitbrain_core::{Name, Proof};
 use std::collections::BTreeMap;
 use std::io;
@@ -85,7 +85,6 @@ impl FlowFaults {
     }
 
     /// Sets the addresses that hosts have in addition to [`Candidates::addresses`].
-    #[doc(hidden)]
     pub fn set_further_addresses(&mut self, owners: BTreeMap<IpAddr, Name>) {
         self.further_addresses = owners;
     }
@@ -130,14 +129,14 @@ impl FlowFaults {
     pub fn break_connections(
         &mut self,
         fault: u32,
-        wanted: ConnectionFault,
+        wanted: &ConnectionFault,
         mut candidates: Candidates,
         bypass: bool,
     ) -> io::Result<String> {
         if let Some(requests) = wanted.failing_requests() {
             return self.fail_requests(fault, requests, candidates, bypass);
         }
-        let (selected, mode) = (self.select(wanted, &mut candidates)?, wanted.mode);
+        let (selected, mode) = (self.select(wanted.clone(), &mut candidates)?, wanted.mode);
         let queue = (mode == ConnectionMode::Hold).then(NetfilterQueue::open).transpose()?;
         let rules_of = |socket: &TcpSocket| {
             let [incoming, outgoing] = [Direction::In, Direction::Out].map(|direction| packets_of(socket, direction));
@@ -174,7 +173,7 @@ impl FlowFaults {
     fn fail_requests(
         &mut self,
         fault: u32,
-        wanted: &'static FailingRequests,
+        wanted: &FailingRequests,
         mut candidates: Candidates,
         bypass: bool,
     ) -> io::Result<String> {
@@ -188,11 +187,12 @@ impl FlowFaults {
                 peer,
                 port,
                 which,
+                requests: None,
             },
             &mut candidates,
         )?;
         open.retain(|socket| !socket.is_accepted && socket.remote.is_ipv4());
-        let (proxy, mut peers) = (Proxy::start(wanted)?, self.owners(&candidates));
+        let (proxy, mut peers) = (Proxy::start(wanted.clone())?, self.owners(&candidates));
         peers.retain(|ip, name| ip.is_ipv4() && peer.is_none_or(|peer| peer == *name));
         let rules = Vec::from_iter(peers.keys().map(|ip| {
             let rule = Rule::new(Direction::Opening).peer(*ip).protocol(true, TCP);
@@ -219,7 +219,6 @@ impl FlowFaults {
     }
 
     /// Sends the packets of all `peers` through a gate that catches one request (module `gate`).
-    #[doc(hidden)]
     pub fn catch_request(
         &mut self,
         fault: u32,

@@ -18,7 +18,6 @@
 
 pub mod commands;
 mod delay_queues;
-#[doc(hidden)]
 pub mod dns_message;
 mod duplicator;
 mod egress;
@@ -39,9 +38,7 @@ pub mod sample_size;
 mod script_tests;
 mod shaper;
 mod sockets;
-#[doc(hidden)]
 pub mod stand_in;
-#[doc(hidden)]
 pub mod tap;
 
 pub use prober::{PROBE_UDP_PORT, ProbeArrival, ProbeBurst, monotonic_raw_now};

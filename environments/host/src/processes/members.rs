@@ -99,13 +99,11 @@ impl ProcessTable {
     }
 
     /// Lets clock and connection faults also reach the processes in these control groups.
-    #[doc(hidden)]
     pub fn adopt_groups(&mut self, groups: impl IntoIterator<Item = PathBuf>) {
         self.adopted_groups.extend(groups);
     }
 
     /// Makes later processes see `file` as `/etc/hosts`. Fails if this process cannot create a mount namespace.
-    #[doc(hidden)]
     pub fn replace_hosts_file(&mut self, file: &Path) -> io::Result<()> {
         let file = CString::new(file.as_os_str().as_encoded_bytes())?;
         in_new_thread(|| mount_as_hosts_file(&file))??;

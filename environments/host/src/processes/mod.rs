@@ -1,7 +1,6 @@
 //! Starts, kills, pauses and resumes the processes of a host, and verifies that each action took effect.
 //!
 //! [`ProcessLookup`] defines which processes belong to a host.
-#[doc(hidden)]
 pub mod control_groups;
 mod disk;
 mod kill;

@@ -150,7 +150,6 @@ impl LocalCluster {
     }
 
     /// Gives hosts further names. Must precede all other calls.
-    #[doc(hidden)]
     pub fn add_aliases(&mut self, aliases: Vec<(String, Name)>) -> Result<()> {
         let file = self.hosts_folder.join(NAMES_FILE);
         // A machine without `/etc/hosts` has no copy of it.

@@ -2,7 +2,7 @@
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use splitbrain_core::Plan;
-use splitbrain_core::model::Written;
+use splitbrain_core::plan::Written;
 use splitbrain_experiment::backends::{Flag, FlagValueKind, RUN_FLAGS, RunFlag, all_flags};
 
 /// The environment-specific flags that the user passed, with their values.

@@ -6,9 +6,8 @@ use super::checks::HOST;
 use crate::exit::{self, Failure};
 use crate::uploads::Uploads;
 use crate::{Registry, interrupts};
-use splitbrain_core::model::Model;
 use splitbrain_core::system::HostLocation;
-use splitbrain_core::{ClusterLayout, Environment, ProcessSpec};
+use splitbrain_core::{ClusterLayout, Environment, Plan, ProcessSpec};
 use splitbrain_live::conformance::Server;
 use splitbrain_systems::custom::{Deployment, SYSTEM_NAME};
 use std::net::{Ipv4Addr, TcpStream};
@@ -34,16 +33,14 @@ pub(super) struct Servers {
 impl Servers {
     /// Starts the servers of a supported service, such as etcd. `selection` is the value of `--servers`.
     pub(super) fn start_service(selection: &str) -> Result<Servers, Failure> {
-        let mut plan = Model::new(SYSTEM_NAME, Environment::Local);
-        plan.edit_deploy(|deploy| {
-            deploy.server_system = Some(selection.to_string());
-            deploy.candidate.command = HOST.to_string();
-        });
+        let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
+        plan.deploy.server_system = Some(selection.to_string());
+        plan.deploy.candidate.command = HOST.to_string();
         Servers::start(plan)
     }
 
     /// Starts the servers of a plan, and waits until they accept connections.
-    pub(super) fn start(mut plan: Model) -> Result<Servers, Failure> {
+    pub(super) fn start(mut plan: Plan) -> Result<Servers, Failure> {
         if plan.system != SYSTEM_NAME {
             let advice = "conform needs a plan with the table [deploy.candidate], see `splitbrain man deploy`";
             return Err(Failure::usage_error(advice));
@@ -52,8 +49,8 @@ impl Servers {
             let advice = "an observed program does not implement the candidate protocol: use `splitbrain run PLAN`";
             return Err(Failure::usage_error(advice));
         }
-        let hosts = Registry::new().supporting_system(&plan)?.hosts_for(&plan);
-        let uploads = plan.edit_deploy(Uploads::of_table)?;
+        let hosts = Registry::new().system_for_plan(&plan)?.hosts(&plan);
+        let uploads = Uploads::read(&mut plan.deploy)?;
         let failed = |error: std::io::Error| Failure::harness_error(format!("failed to start the servers: {error}"));
         // The path goes into the configuration files of the servers.
         let parent = Some(std::env::temp_dir()).filter(|folder| splitbrain_live::local::is_plain_path(folder));
@@ -81,7 +78,7 @@ impl Servers {
             std::fs::create_dir(dir).map_err(failed)?;
             (uploads.for_role(host.role).try_for_each(|file| file.write(dir, false))).map_err(failed)?;
         }
-        let deployment = Deployment::of_model(plan.clone(), &site);
+        let deployment = Deployment::new(plan.clone(), &site);
         let candidate = deployment.first_candidate_process();
         let candidate_dir = site.host_locations[&candidate.host].dir.clone();
         let mut servers = Servers {

@@ -1,9 +1,8 @@
 //! Stores the plan for each answer, so that `init --pick` needs no run.
 use crate::exit::Failure;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::Validity;
-use splitbrain_core::model::Model;
 use splitbrain_core::secrets::{Secrets, masked_plan};
+use splitbrain_core::{Plan, Validity};
 use splitbrain_experiment::Discovery;
 use splitbrain_experiment::asking::{Judgement, Pick, Question};
 use splitbrain_runner::run_store::write_private;
@@ -51,12 +50,12 @@ fn key(line: &str) -> &str {
 }
 
 impl Answers {
-    pub fn new(discovery: &Discovery, draft: &Model, file: PathBuf) -> Answers {
+    pub fn new(discovery: &Discovery, draft: &Plan, file: PathBuf) -> Answers {
         let answer = |pick, it: &Discovery| Answer {
             pick,
-            plan: it.plan_text_for(draft, file.parent().unwrap_or(Path::new(""))),
+            plan: it.plan_text(draft, file.parent().unwrap_or(Path::new(""))),
             signal: it.signal_text_for(draft),
-            times: (it.signal.as_ref()).map(|_| format!("{} {}", it.failovers(), it.duration_for(draft))),
+            times: (it.signal.as_ref()).map(|_| format!("{} {}", it.failovers(), it.duration(draft))),
             bug: it.bug().map(|(what, arguments)| (what.into(), arguments.into())),
             verdict: it.verdict().cloned(),
         };
@@ -77,9 +76,9 @@ impl Answers {
         self.all.iter_mut().chain([&mut self.proposed]).map(|it| &mut it.plan)
     }
 
-    pub fn save(&self, store: &Path, draft: &Model) -> std::io::Result<()> {
+    pub fn save(&self, store: &Path, draft: &Plan) -> std::io::Result<()> {
         let (secrets, mut stored) = (Secrets::from_plan(draft), self.clone());
-        let has_secrets = masked_plan(draft) != *draft.released();
+        let has_secrets = masked_plan(draft) != *draft;
         let hide = |line: &str| match (has_secrets && line.contains("env = {")) || secrets.mask(line) != line {
             true if !line.starts_with('#') => format!("{}{HIDDEN}\n", secrets.mask(key(line))),
             _ => format!("{}\n", secrets.mask(line)),

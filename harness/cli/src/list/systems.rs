@@ -5,13 +5,12 @@ use crate::args::ListArgs;
 use crate::exit::Failure;
 use crate::output::{format_terminal_table, terminal_width, wrap};
 use serde_json::{Value, json};
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::promise::Holds;
 use splitbrain_core::script::Trigger;
 use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::time::format_exact;
-use splitbrain_core::{Environment, Promise};
+use splitbrain_core::{Environment, Plan, Promise};
 use splitbrain_experiment::Registry;
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::program_versions::{self, InstalledProgram};
@@ -122,7 +121,7 @@ impl Requirements {
 /// Returns the programs and files that `system` needs with its default settings.
 pub fn programs(system: &dyn System) -> Vec<ProgramRequirement> {
     let programs = system
-        .requirements_for(&Model::new(system.manifest().name, Environment::Local))
+        .requirements(&Plan::new(system.manifest().name, Environment::Local))
         .programs;
     programs.into_iter().map(|(_, program)| program).collect()
 }
@@ -186,14 +185,14 @@ fn compact(rows: Vec<Vec<String>>) -> String {
 
 /// Returns the promises of `system` with its default settings.
 pub fn promises(system: &dyn System) -> Vec<Promise> {
-    let plan = Model::new(system.manifest().name, Environment::Local);
-    system.promises_for(&plan, &Default::default())
+    let plan = Plan::new(system.manifest().name, Environment::Local);
+    system.promises_of_versions(&plan, &Default::default())
 }
 
 /// Returns the reason why the system cannot run on this machine.
 fn problem(system: &dyn System) -> Option<String> {
     system
-        .check_model(&Model::new(system.manifest().name, Environment::Local))
+        .check_plan(&Plan::new(system.manifest().name, Environment::Local))
         .err()
 }
 
@@ -266,16 +265,16 @@ fn details(system: &dyn System, requirements: &Requirements) -> String {
         &["guarantee", "promised", "source"],
         promises(system).into_iter().map(promise_row),
     );
-    let plan = Model::new(manifest.name, Environment::Local);
+    let plan = Plan::new(manifest.name, Environment::Local);
     let failure_timeout = promises(system).iter().find_map(|promise| promise.failure_timeout);
     let timers = [
         ("election timeout or lease time", failure_timeout),
-        ("election timeout of the servers", system.server_timeout_for(&plan)),
+        ("election timeout of the servers", system.server_timeout(&plan)),
     ];
     for (name, time) in timers {
         text.extend(time.map(|time| format!("  {name}: {}\n", format_exact(time))));
     }
-    let triggers = system.triggers_for(&plan);
+    let triggers = system.triggers(&plan);
     let row = |(trigger, source): (Trigger, String)| vec![trigger.name().to_string(), source];
     text += &format_terminal_table(&["trigger", "source"], triggers.into_iter().map(row));
     let options = options_of(system);

@@ -1,8 +1,6 @@
 //! Summaries of all stored runs, including those created by `splitbrain matrix`.
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use splitbrain_core::history::Header;
-use splitbrain_core::model::Model;
-use splitbrain_core::{Promise, Severity, Validity, Verdict};
+use splitbrain_core::{Header, Plan, Promise, Severity, Validity, Verdict};
 use splitbrain_report::findings::group_anomalies;
 use splitbrain_report::text::truncate_text;
 use splitbrain_report::{anomaly_count, validity_name};
@@ -129,7 +127,7 @@ impl RunSummary {
             .map(|program| &program.command)
             .find(|command| !command.is_empty())
         {
-            Some(command) if plan.name == plan.system => shorten(&format!("{} ({command})", Model::of(plan).title())),
+            Some(command) if plan.name == plan.system => shorten(&format!("{} ({command})", plan.title())),
             _ => shorten(&plan.name),
         };
         (self.environment, self.seed) = (plan.environment.to_string(), Some(header.seed));

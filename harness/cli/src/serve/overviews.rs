@@ -75,7 +75,11 @@ impl<'a> Selected<'a> {
                 &filter.system,
                 Vec::from_iter(systems.iter().map(String::as_str)),
             ),
-            ("fault", &filter.fault, FaultKind::ALL.map(FaultKind::name).to_vec()),
+            (
+                "fault",
+                &filter.fault,
+                FaultKind::families().map(FaultKind::name).collect(),
+            ),
             ("outcome", &filter.outcome, RunFilter::OUTCOMES.to_vec()),
             (
                 "checker",

@@ -9,9 +9,8 @@ use crate::backends::{RunStartInput, backend_for_environment};
 use crate::exit::{self, Failure};
 use crate::output::print;
 use crate::uploads::Uploads;
-use splitbrain_core::model::Model;
 use splitbrain_core::{
-    Answer, Environment, HostRole, Name, Nanos, Op, Outcome, UnsolicitedEvent, World, WorldEvent, name,
+    Answer, Environment, HostRole, Name, Nanos, Op, Outcome, Plan, UnsolicitedEvent, World, WorldEvent, name,
 };
 use splitbrain_protocols::complexity::{
     COUNT_MESSAGES_OPTION, RECEIVED_MESSAGE_COUNT_OP, SENT_MESSAGE_COUNT_OP, StartCondition,
@@ -130,17 +129,17 @@ fn clusters(environments: &[Environment], sizes: &[u32]) -> Result<Vec<(Environm
     Ok(clusters)
 }
 
-fn plan(kind: ProtocolKind, condition: &StartCondition, environment: Environment, size: u32, seed: u32) -> Model {
-    let mut plan = Model::new(kind.name(), environment);
-    plan.edit(|plan| plan.seed = Some(seed.into()));
+fn plan(kind: ProtocolKind, condition: &StartCondition, environment: Environment, size: u32, seed: u32) -> Plan {
+    let mut plan = Plan::new(kind.name(), environment);
+    plan.seed = Some(seed.into());
     match kind
         .definition()
         .nodes
         .iter()
         .any(|(role, _)| *role == HostRole::Candidate)
     {
-        true => plan.edit(|plan| plan.candidates = size),
-        false => plan.edit(|plan| plan.nodes = size),
+        true => plan.candidates = size,
+        false => plan.nodes = size,
     }
     for (key, value) in condition
         .options
@@ -148,13 +147,13 @@ fn plan(kind: ProtocolKind, condition: &StartCondition, environment: Environment
         .chain(&[(COUNT_MESSAGES_OPTION, condition.name)])
     {
         let value = value.replace(StartCondition::SEED_PLACEHOLDER, &seed.to_string());
-        plan.edit(|plan| plan.options.insert(key.to_string(), value));
+        plan.options.insert(key.to_string(), value);
     }
     plan
 }
 
 /// Runs one election, and returns the number of messages. The folder with the logs is kept only after an error.
-fn count_messages(kind: ProtocolKind, plan: Model, study: &RunDir) -> Result<u64, Failure> {
+fn count_messages(kind: ProtocolKind, plan: Plan, study: &RunDir) -> Result<u64, Failure> {
     let (system, uploads) = (&BuiltinProtocolSystem(kind), &Uploads::default());
     let header = &splitbrain_experiment::create_history_header(&plan, plan.seed.unwrap_or_default(), system);
     let dir = &RunDir::create(&study.path, "logs").map_err(Failure::harness_error)?;

@@ -79,7 +79,7 @@ fn check_and_add_seed(mut flags: Vec<String>) -> Result<Vec<String>, Failure> {
     else {
         unreachable!("the command is `run`");
     };
-    let mut plan = plan_file::complete_model(&plan_flags::plan_from_args(&args)?)?;
+    let mut plan = plan_file::complete(plan_flags::plan_from_args(&args)?)?;
     let reserved = [
         "--unfenced",
         "--storage",
@@ -96,8 +96,8 @@ fn check_and_add_seed(mut flags: Vec<String>) -> Result<Vec<String>, Failure> {
             reserved.join(", ")
         )));
     }
-    plan.edit(|plan| plan.stonith = Some(FencingDevice::Reliable));
-    Registry::new().supporting_system(&plan)?;
+    plan.stonith = Some(FencingDevice::Reliable);
+    Registry::new().system_for_plan(&plan)?;
     if plan.seed.is_none() {
         flags.extend(words(&format!("--seed {}", crate::random_seed())));
     }

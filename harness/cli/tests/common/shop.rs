@@ -1,6 +1,7 @@
 //! A web server that stores orders, and a client that places them, for the tests of the tap in each environment.
 use super::Bench;
-use splitbrain_core::added::{AddedEvent, WriteEvent, WriteOutcome};
+use splitbrain_core::writes::{WriteEvent, WriteOutcome};
+use splitbrain_core::{Body, UnsolicitedEvent};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -59,12 +60,12 @@ pub fn run(flags: &str) {
 pub fn writes(bench: &Bench) -> Vec<WriteEvent> {
     let mut writes = Vec::new();
     for event in bench.history("candidate").events {
-        match event.body.added() {
-            Some((_, AddedEvent::Wrote(write))) => {
+        match &event.body {
+            Body::Wrote(_, write) => {
                 assert!(write.sent <= write.ended && write.ended <= event.time, "{event:?}");
                 writes.push(write);
             }
-            Some((host, AddedEvent::Unread(traffic))) => panic!("{host}: {traffic:?}"),
+            Body::Unread(host, traffic) => panic!("{host}: {traffic:?}"),
             _ => {}
         }
     }

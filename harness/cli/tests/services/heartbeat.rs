@@ -1,7 +1,7 @@
 //! Tests that a run which asks rarely still proves short anomalies.
 use crate::common::{Bench, verdict};
-use splitbrain_core::added::{AddedEvent, LockChange};
-use splitbrain_core::{Body, Kind};
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{Body, Kind, UnsolicitedEvent};
 use std::fs;
 
 /// c1 always leads. After a calm time, c2 works for a tenth of the timeout. With `$CLAIMS`, it also says that it leads.
@@ -93,8 +93,8 @@ fn a_watch_shows_the_locks_between_two_heartbeats() {
              [deploy.candidate]\ncommand = '/usr/bin/python3 app {server}'\nfiles = ['app']\nobserve.elected = 'won'"
         );
         let events = run(SHORT_LOCKS, &plan, 0).history("candidate").events;
-        let grants = Vec::from_iter(events.iter().filter_map(|event| match event.body.added()? {
-            (_, AddedEvent::Lock(lock)) if lock.change == LockChange::Granted => Some(lock.key),
+        let grants = Vec::from_iter(events.iter().filter_map(|event| match &event.body {
+            Body::Lock(_, lock) if lock.change == LockChange::Granted => Some(lock.key),
             _ => None,
         }));
         assert_eq!(grants, ["/lock0", "/lock1", "/lock2"], "{server}");

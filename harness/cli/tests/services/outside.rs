@@ -1,6 +1,6 @@
 //! Tests of the stand-in for outside services on local hosts, which have no route out.
 use crate::common::{Bench, Ran, shop};
-use splitbrain_core::added::WriteOutcome;
+use splitbrain_core::writes::WriteOutcome;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,6 +1,7 @@
 //! Tests of several kinds of built-in servers, of manifests, and of shared folders.
 use crate::common::{Bench, one_large_cluster, verdict};
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::Body;
+use splitbrain_core::UnsolicitedEvent;
 use std::fs;
 
 /// `keys` are further keys of `[deploy]`.
@@ -36,10 +37,10 @@ fn a_row_cuts_the_leader_from_its_lock_alone() {
     for server in ["s1", "s2"] {
         let mut own = events
             .iter()
-            .filter_map(|it| it.body.added())
+            .map(|event| &event.body)
             .filter(|it| it.0.as_str() == server);
         assert!(
-            own.any(|(_, it)| matches!(it, AddedEvent::Witness(report) if report.contact)),
+            own.any(|body| matches!(body, Body::Witness(_, report) if report.contact)),
             "{server}"
         );
     }
@@ -54,8 +55,8 @@ fn revokes(servers: &str, key: &str) {
     );
     bench.run("run plan.toml --fetch").exits(0);
     let events = bench.history("candidate").events;
-    let mut added = events.iter().filter_map(|it| it.body.added());
-    assert!(added.any(|(_, it)| matches!(it, AddedEvent::Lock(lock) if lock.key == key && lock.change.is_end())));
+    let mut added = events.iter().map(|event| &event.body);
+    assert!(added.any(|body| matches!(body, Body::Lock(_, lock) if lock.key == key && lock.change.is_end())));
 }
 
 #[test]

@@ -132,9 +132,6 @@ fn kafka_loses_acknowledged_records_in_an_unclean_election() {
     assert!(
         events
             .iter()
-            .filter_map(|event| event.body.added())
-            .any(|(host, added)| {
-                matches!(added.without_key(host), Some((_, Body::Elected { epoch, .. })) if !epoch.is_none())
-            })
+            .any(|event| { matches!(event.without_key(), Some((_, Body::Elected { epoch, .. })) if !epoch.is_none()) })
     );
 }

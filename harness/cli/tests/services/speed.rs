@@ -1,8 +1,7 @@
 //! Tests of runs and scorecards whose time is faster.
 use crate::common::{Bench, elections, faults};
 use serde_json::Value;
-use splitbrain_core::Body;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::{Body, UnsolicitedEvent};
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -30,8 +29,8 @@ fn each_fault_acts_in_the_time_of_the_system() {
     let history = bench.history("candidate");
     // With timers at real speed, the lease would outlast each fault.
     assert!(faults(&history) == 6 && elections(&history) >= 5);
-    let proven = history.events.iter().filter_map(|event| match event.body.added()? {
-        (host, AddedEvent::Speed(report)) => report.proof.map(|_| host),
+    let proven = history.events.iter().filter_map(|event| match &event.body {
+        Body::Speed(host, report) => report.proof.map(|_| host),
         _ => None,
     });
     assert_eq!(BTreeSet::from_iter(proven).len(), 3);
@@ -50,8 +49,8 @@ fn a_fault_waits_for_a_job_at_real_speed() {
     bench.run("run plan.toml --seed 1 --speed 10").exits(0);
     let events = bench.history("candidate").events;
     let fault = events.iter().position(|it| matches!(it.body, Body::Fault(_))).unwrap();
-    let speeds = Vec::from_iter(events[..fault].iter().filter_map(|event| match event.body.added()? {
-        (_, AddedEvent::Speed(report)) => Some(report.factor),
+    let speeds = Vec::from_iter(events[..fault].iter().filter_map(|event| match &event.body {
+        Body::Speed(_, report) => Some(report.factor),
         _ => None,
     }));
     assert!(speeds.contains(&10) && speeds.last() == Some(&1), "{speeds:?}");

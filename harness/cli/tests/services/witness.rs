@@ -1,7 +1,7 @@
 //! Tests of the witnesses, of the checkers that read their grants, and of the fault `revoke`.
 use crate::common::{Bench, verdict};
-use splitbrain_core::added::{AddedEvent, DefaultReads, LockChange, LockEvent};
-use splitbrain_core::{Body, Name};
+use splitbrain_core::witness::{DefaultReads, LockChange, LockEvent};
+use splitbrain_core::{Body, Name, UnsolicitedEvent};
 
 const HOLDER: &str = include_str!("witness/holder.py");
 const SIGNAL: &str = "elected = 'acquired'\ndeposed = 'lost'\nwork = 'working'";
@@ -23,8 +23,8 @@ fn run(servers: &str, arguments: &str, observe: &str, fault: &str, code: i32) ->
 }
 
 fn locks(bench: &Bench) -> Vec<LockEvent> {
-    let lock = |event: &splitbrain_core::Event| match event.body.added()? {
-        (_, AddedEvent::Lock(lock)) => Some(lock),
+    let lock = |event: &splitbrain_core::Event| match &event.body {
+        Body::Lock(_, lock) => Some(lock),
         _ => None,
     };
     bench.history("candidate").events.iter().filter_map(lock).collect()
@@ -136,8 +136,8 @@ fn the_default_isolation_level_is_reported_when_it_changes() {
         std::fs::write(bench.dir.path().join("app"), HOLDER).unwrap();
         std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
         bench.run("run plan.toml --faults none").exits(0);
-        let reads = |event: &splitbrain_core::Event| match event.body.added()? {
-            (_, AddedEvent::Witness(report)) => report.default_reads,
+        let reads = |event: &splitbrain_core::Event| match &event.body {
+            Body::Witness(_, report) => report.default_reads,
             _ => None,
         };
         let reported: Vec<_> = bench.history("candidate").events.iter().filter_map(reads).collect();

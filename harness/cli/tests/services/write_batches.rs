@@ -1,6 +1,7 @@
 //! Compares the outcomes of the rows of a batch with what the server has stored.
 use crate::common::Bench;
-use splitbrain_core::added::{AddedEvent, WriteOutcome};
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Body, UnsolicitedEvent};
 
 /// The table `once` has a unique key, and `many` has none. `ways` has a statement for a list of jobs, by its name.
 const POSTGRES: &str = r#"
@@ -69,8 +70,8 @@ fn compare(server: &str, client: &str, ways: &[(&str, &str)]) {
     assert!(out.contains("job-rows-2"), "{out}");
     let log = std::fs::read_to_string(bench.latest("candidate").join("logs/c1-candidate.log")).unwrap();
     let history = bench.history("candidate");
-    let writes = Vec::from_iter(history.events.iter().filter_map(|event| match event.body.added()? {
-        (_, AddedEvent::Wrote(write)) => Some((write.job?, write.outcome)),
+    let writes = Vec::from_iter(history.events.iter().filter_map(|event| match &event.body {
+        Body::Wrote(_, write) => Some((write.job?, write.outcome)),
         _ => None,
     }));
     for (way, expected) in ways {

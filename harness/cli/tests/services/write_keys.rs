@@ -1,6 +1,7 @@
 //! Tests of the writes to etcd and ZooKeeper, with real clients and servers.
 use crate::common::Bench;
-use splitbrain_core::added::{AddedEvent, WriteOutcome};
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Body, UnsolicitedEvent};
 
 const ETCD: &str = r#"
 import base64, json, subprocess, urllib.request
@@ -52,8 +53,8 @@ fn only_the_first_of_two_conditional_writes_is_accepted() {
         bench.run("run plan.toml --faults none --time-limit 3s").exits(0);
         let history = bench.history("candidate");
         for job in ["0", "1"] {
-            let outcomes = history.events.iter().filter_map(|event| match event.body.added()? {
-                (_, AddedEvent::Wrote(write)) if write.job.as_deref() == Some(job) => Some(write.outcome),
+            let outcomes = history.events.iter().filter_map(|event| match &event.body {
+                Body::Wrote(_, write) if write.job.as_deref() == Some(job) => Some(write.outcome),
                 _ => None,
             });
             assert_eq!(

@@ -3,7 +3,8 @@
 //! The hosts `c1`, `c2` and `c3` run clients in Python, Perl and PHP. In each round, a client writes in several ways.
 //! The value of a write is `job-HOST-ROUND-WAY`, where the round is its time. A client exits at an unexpected error.
 use crate::common::Bench;
-use splitbrain_core::added::{AddedEvent, WriteOutcome};
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Body, UnsolicitedEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 const CLIENTS: [(&str, &str, &str); 3] = [
@@ -50,10 +51,10 @@ fn compare(protocol: &str, keys: &str, server: &str, dump: &str) {
     bench.run("run plan.toml --seed 1").exits(0);
     let (mut writes, mut stored) = (Vec::new(), Vec::new());
     for event in &bench.history("candidate").events {
-        match event.body.added() {
-            Some((_, AddedEvent::Wrote(write))) => writes.push((write.job.unwrap(), write.outcome)),
-            Some((_, AddedEvent::KeyEffects { key, .. })) => stored.push(key),
-            Some((_, AddedEvent::Unread(traffic))) => panic!("{traffic:?}"),
+        match &event.body {
+            Body::Wrote(_, write) => writes.push((write.job.unwrap(), write.outcome)),
+            Body::KeyEffects { key, .. } => stored.push(key),
+            Body::Unread(_, traffic) => panic!("{traffic:?}"),
             _ => {}
         }
     }

@@ -5,72 +5,156 @@
 //! - a *signal* shows that a replica believes that it leads ([`Observe`]);
 //! - *work* is a log line that only a leader may write ([`Observe::work`]);
 //! - *effects* are the writes in the program's own resource ([`Effects`]).
-use crate::ids::Token;
+use super::keys::{Column, KeySelector};
+use super::selector::Selector;
 use crate::named::named_enum;
-use crate::time::{self, Nanos};
+use crate::writes::WritePatterns;
+use crate::{HostRole, HostSpec, Name, Nanos, Token, is_default, time};
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::net::IpAddr;
+
+/// Programs that print state of the kernel. Unlike a file of the tested program, such state is never out of date.
+const KERNEL_READERS: [&str; 4] = ["ip", "ifconfig", "findmnt", "mountpoint"];
+
+/// Returns `true` if a regular expression has a group with this name.
+pub fn has_group(pattern: &str, name: &str) -> bool {
+    let mut groups = pattern.split("(?").skip(1);
+    groups.any(|group| {
+        let named = group.strip_prefix('P').unwrap_or(group).strip_prefix('<');
+        named
+            .and_then(|rest| rest.strip_prefix(name))
+            .is_some_and(|rest| rest.starts_with('>'))
+    })
+}
 
 /// Table `observe` of a program. It selects where the program shows that it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Observe {
-    /// The key `elected`.
+    /// Regular expression for the log line of a new leader; the optional group `(?P<epoch>\d+)` is the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub elected: Option<String>,
-    /// The key `deposed`.
+    /// Regular expression for the line of a leader that steps down; not needed if the program exits instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deposed: Option<String>,
-    /// The key `work`.
+    /// Regular expression for a line that only a leader may write; it can be combined with every source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub work: Option<String>,
-    /// The key `log`.
+    /// File that these expressions read instead of standard output and standard error; it may be rotated or truncated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log: Option<String>,
-    /// The key `url`.
+    /// Status page, such as `"http://{ip}:8080/status"`; redirects are not followed; `https` accepts any
+    /// certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The key `post`.
+    /// JSON body; with it, the request is a POST.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub post: Option<String>,
-    /// The key `command`.
+    /// Command whose output is read like a page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// The key `lease`.
+    /// Kubernetes Lease as `"NAMESPACE/NAME"`; the host that `holderIdentity` names leads; needs `kubectl`, except
+    /// with `servers = "kubernetes"` and in [attached pods](../guides/kubernetes.md#signals).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
-    /// The key `leader`.
+    /// Condition that holds on the page of a leader. Default: required with `url` and `command`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<Selector>,
-    /// The key `epoch`.
+    /// Position of the epoch on the page or in the Lease; the epoch 0 counts as no epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub epoch: Option<Selector>,
-    /// The key `interval`.
+    /// Time between two requests. Default: `"100ms"` for `http` and `address`; otherwise `"250ms"`.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub interval: Option<Nanos>,
-    /// The key `delay`.
+    /// Longest time between an event and its line; increase it for an asynchronous logger. Default: `"100ms"`.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub delay: Option<Nanos>,
-    /// The key `idle`.
+    /// Only if `work` or `writes` is the only source: time without work after which a replica no longer leads. Default:
+    /// `"2s"`; for `writes`, at least the failure timeout.
     #[serde(skip_serializing_if = "Option::is_none", with = "time::optional_text")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<Nanos>"))]
     pub idle: Option<Nanos>,
-    /// The key `survey`.
+    /// Whether the history also gets all lines, status fields and requests with their values, as in the runs of
+    /// [`init`](init.md).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub survey: bool,
+    /// Regular expression for the line at the start of a [job](keys.md#jobs); the group `key` names the job.
+    #[serde(skip_serializing_if = "is_default")]
+    pub job: Option<String>,
+    /// Regular expression for the line at the end of a job, also with the group `key`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub finished: Option<String>,
+    /// Table that says where a page names the [keys](keys.md#keys); `leader` and `epoch` then read the entry of each
+    /// key.
+    #[serde(skip_serializing_if = "is_default")]
+    pub key: Option<KeySelector>,
+    /// Whether the patterns are [guesses](init.md#guessed-patterns), so that the verdict is unknown if the log
+    /// contradicts them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub guessed: bool,
+    /// With `survey`: further [probes](init.md#probes), as the text of their file.
+    #[serde(skip_serializing_if = "is_default")]
+    pub probes: Option<String>,
+    /// [Virtual address](observation.md#state-of-the-machine); a host leads while it has this address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub address: Option<IpAddr>,
+    /// With `address`: TCP port that must accept connections, or else nobody answers at the address.
+    #[serde(skip_serializing_if = "is_default")]
+    pub port: Option<u16>,
+    /// Whether the signal is [state of the machine](observation.md#state-of-the-machine), which is also observed while
+    /// the program is dead or paused. Default: `true` for `address`, and for a `command` that starts with `ip`,
+    /// `ifconfig`, `findmnt` or `mountpoint`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outlives: Option<bool>,
+    /// Regular expression for the [requests](writes.md) that only a leader may send, or a list of them; the optional
+    /// groups are `key`, `job` and `token`; it needs no other source, and can be combined with every source.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes: Option<WritePatterns>,
+    /// With turns: regular expression for the request or the line with which a [turn](turns.md#turns) begins; the
+    /// optional group is `key`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub begins: Option<String>,
+    /// With the shape `once`: regular expression for the line after [the start](turns.md#work-at-the-start). Default:
+    /// the program exits with 0.
+    #[serde(skip_serializing_if = "is_default")]
+    pub started: Option<String>,
 }
 
 impl Observe {
     /// Longest time for which an observer withholds an answer. The checker `step-down` needs an answer every 500 ms.
     pub const MAX_HOLD: Nanos = Nanos::millis(300);
 
-    pub(crate) const DEFAULT_DELAY: Nanos = Nanos::millis(100);
+    const DEFAULT_DELAY: Nanos = Nanos::millis(100);
 
     /// Variable in the table `env` of the program that holds the bearer token for `url`.
     pub const TOKEN_VARIABLE: &str = "SPLITBRAIN_STATUS_TOKEN";
 
     /// Returns `true` if the signal is requested periodically. Returns `false` if it is read from log lines.
     pub fn is_sampled(&self) -> bool {
-        self.url.is_some() || self.command.is_some() || self.lease.is_some()
+        self.url.is_some() || self.command.is_some() || self.lease.is_some() || self.address.is_some()
+    }
+
+    /// Returns `true` if the signal is state of the machine, which leads whether or not the program runs.
+    pub fn outlives_program(&self) -> bool {
+        let program = self
+            .command
+            .as_ref()
+            .and_then(|it| it.split_whitespace().next()?.rsplit('/').next());
+        let reads_kernel = program.is_some_and(|program| KERNEL_READERS.contains(&program));
+        self.outlives.unwrap_or(self.address.is_some() || reads_kernel)
+    }
+
+    /// Returns the patterns of the key `writes`.
+    pub fn write_patterns(&self) -> &[String] {
+        self.writes.as_ref().map(WritePatterns::as_slice).unwrap_or_default()
+    }
+
+    /// Returns those patterns of `writes` that show the work of a leader. The others show jobs.
+    pub fn work_patterns(&self) -> impl Iterator<Item = &String> {
+        self.write_patterns().iter().filter(|it| !has_group(it, "job"))
     }
 
     /// Returns the longest time between an event in the program and its log line.
@@ -85,54 +169,65 @@ impl Observe {
             false => self.line_delay().min(Observe::MAX_HOLD),
         }
     }
+
+    /// Returns `true` if no key says where or how to read a signal.
+    pub fn has_no_source(&self) -> bool {
+        let lines = [&self.elected, &self.deposed, &self.work, &self.log, &self.post];
+        let has_reading = self.leader.is_some() || self.epoch.is_some() || self.survey;
+        let has_times = [self.interval, self.delay, self.idle].iter().any(Option::is_some);
+        !self.is_sampled() && !has_reading && !has_times && lines.iter().all(|text| text.is_none())
+    }
 }
 
-/// Selects a value on a status page, and optionally compares it.
+/// Table `[deploy.effects]`: a command that lists who wrote to the program's own resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
-pub struct Selector {
-    /// JSON pointer (RFC 6901), such as `/raft/role`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub pointer: Option<String>,
-    /// Name of a Prometheus metric, optionally with labels: `is_leader{lock="jobs"}`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub metric: Option<String>,
-    /// HTTP status code of a leader, or the exit status of the command.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub status: Option<u16>,
-    /// Value on a leader. In a text, `{ip}` and `{name}` stand for the observed host.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub equals: Option<Scalar>,
-    /// Regular expression for the selected value, or else for the whole page. Its first group captures an epoch.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub matches: Option<String>,
-    /// JSON pointer of a second field. On a leader, both fields have the same value.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub same_as: Option<String>,
+#[serde(deny_unknown_fields)]
+pub struct Effects {
+    /// Host that runs the command after the recovery; a server, or an observed candidate. Default: the first
+    /// host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on: Option<String>,
+    /// Prints one row for each write, in the order of the resource: `WRITER`, or `WRITER TOKEN`.
+    pub command: String,
+    /// Meaning of the fields of each row: `writer`, `token`, [`key`](keys.md#keys) or [`job`](keys.md#jobs). Default:
+    /// the writer, and optionally the token.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub columns: Option<Vec<Column>>,
 }
 
-/// Value of the key `equals`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(untagged, expecting = "expected a text, a whole number, true or false")]
-pub enum Scalar {
-    /// `true` or `false`.
-    Boolean(bool),
-    /// A whole number.
-    Number(i64),
-    /// A text.
-    Text(String),
-}
-
-impl fmt::Display for Scalar {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Scalar::Boolean(value) => value.fmt(f),
-            Scalar::Number(value) => value.fmt(f),
-            Scalar::Text(value) => value.fmt(f),
-        }
+impl Effects {
+    /// Returns the host that runs the command, or `None` if `hosts` contains no such host.
+    pub fn host(&self, hosts: &[HostSpec]) -> Option<Name> {
+        let names = hosts.iter().filter(|host| host.role != HostRole::Storage);
+        (names.map(|host| host.name)).find(|name| self.on.as_ref().is_none_or(|on| on == name.as_str()))
     }
+}
+
+/// Table `[deploy.workload]`: commands that write to the tested system and read from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct WorkloadCommands {
+    /// Stores the number `{value}`, which is also in `$SPLITBRAIN_VALUE`; the exit status 0 acknowledges the write, and
+    /// any other status leaves its outcome unknown. Default: required without `set`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub write: String,
+    /// Prints all stored numbers; the final leader must have every acknowledged number. Default: required with `write`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub read: String,
+    /// Regular expression for the output of a write that certainly had no effect, whatever its exit status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejected: Option<String>,
+    /// Whether only hosts that believe that they lead run `write`.
+    #[serde(default, rename = "leader-only", skip_serializing_if = "std::ops::Not::not")]
+    pub is_leader_only: bool,
+    /// For `workload = "register"`: stores `{value}` in a register; the run then has [clients](clients.md#commands).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub set: Option<String>,
+    /// Prints the register, or nothing if it is empty.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub get: Option<String>,
 }
 
 named_enum! {
@@ -149,17 +244,6 @@ named_enum! {
     }
 }
 
-/// Table `[deploy.effects]`: a command that lists who wrote to the program's own resource.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Effects {
-    /// The key `on`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub on: Option<String>,
-    /// The key `command`.
-    pub command: String,
-}
-
 /// Consecutive effects of one writer whose tokens do not decrease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriterRun {
@@ -172,22 +256,4 @@ pub struct WriterRun {
     /// Tokens of the first row and of the last row, if the rows have tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens: Option<(Token, Token)>,
-}
-
-/// Table `[deploy.workload]`: commands that write to the tested system and read from it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct WorkloadCommands {
-    /// The key `write`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub write: String,
-    /// The key `read`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub read: String,
-    /// The key `rejected`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rejected: Option<String>,
-    /// The key `leader-only`.
-    #[serde(default, rename = "leader-only", skip_serializing_if = "std::ops::Not::not")]
-    pub is_leader_only: bool,
 }

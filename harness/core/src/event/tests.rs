@@ -69,3 +69,34 @@ fn a_fault_carries_its_action() {
         ),
     );
 }
+
+#[test]
+fn a_record_shares_its_object_with_the_host() {
+    let skip = crate::calendar::Skip {
+        duration: Nanos(7),
+        counted: true,
+    };
+    let event = Event {
+        index: 0,
+        time: Nanos(5),
+        process: Process::Host(n1()),
+        kind: Kind::Info,
+        body: UnsolicitedEvent::Skipped(skip).into_body(n1()),
+        error: None,
+    };
+    assert_eq!(event.body.host(), Some(n1()));
+    let value = r#""value":{"host":"n1","duration":7,"counted":true}"#;
+    let sorted = r#"{"value":{"counted":true,"duration":7,"host":"n1"},"f":"skipped","index":0,"process":"n1",
+        "time":5,"type":"info"}"#;
+    assert_eq!(Event::read_line(sorted.as_bytes()).unwrap(), event);
+    check(
+        event,
+        &format!(r#"{{"index":0,"time":5,"process":"n1","type":"info","f":"skipped",{value}}}"#),
+    );
+}
+
+#[test]
+fn a_line_without_a_field_of_its_event_is_an_error() {
+    let line = br#"{"index":0,"time":5,"process":"c1","type":"info","f":"job","value":{"host":"c1","line":"x"}}"#;
+    assert!(Event::read_line(line).unwrap_err().to_string().contains("`key`"));
+}

@@ -17,7 +17,7 @@ pub use plans::{PlanSecrets, masked_plan, unmasked_plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Variable of a plan that has the password of the URL of its clients.
-pub(crate) const CLIENT_PASSWORD_VARIABLE: &str = "SPLITBRAIN_CLIENT_PASSWORD";
+pub(crate) const CLIENT_PASSWORD_VARIABLE: &str = crate::deploy::Client::PASSWORD_VARIABLE;
 /// Text that replaces a secret.
 pub const SECRET_PLACEHOLDER: &str = "<secret>";
 const MIN_BYTES: usize = 4;
@@ -44,7 +44,7 @@ pub fn is_secret_name(name: &str) -> bool {
 
 /// Returns the names and values of the secret variables in a plan.
 pub fn plan_secrets_mut(plan: &mut Plan) -> impl Iterator<Item = (&String, &mut String)> {
-    let variables = plan.deploy.programs_mut().flat_map(|(_, program)| &mut program.env);
+    let variables = plan.deploy.programs_mut().flat_map(|program| &mut program.env);
     (variables.chain(&mut plan.compose.env)).filter(|(name, _)| is_secret_name(name))
 }
 

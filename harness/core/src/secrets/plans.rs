@@ -157,6 +157,19 @@ pub fn masked_plan(plan: &Plan) -> Plan {
     PlanSecrets::of(plan).mask_plan(plan)
 }
 
+impl Plan {
+    /// Replaces each masked secret with the value of its name.
+    ///
+    /// # Errors
+    /// See [`unmasked_plan`].
+    pub fn unmask(&mut self, value_of: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+        if let Some(plan) = unmasked_plan(self, value_of)? {
+            *self = plan;
+        }
+        Ok(())
+    }
+}
+
 /// The simulator runs no program of the user, and a search prepares thousands of its plans in a second.
 fn is_simulated(plan: &Plan) -> bool {
     plan.environment == Environment::Sim && crate::is_default(&plan.deploy) && crate::is_default(&plan.compose)

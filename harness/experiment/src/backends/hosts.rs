@@ -5,11 +5,11 @@ use crate::error::Error;
 use crate::harness::Harness;
 use crate::plans::{fault_inputs, run_mounts};
 use splitbrain_core::environment::Isolation;
-use splitbrain_core::fault::FaultKind;
-use splitbrain_core::model::{Model, Pacing, Placement};
+use splitbrain_core::plan::Placement;
 use splitbrain_core::secrets::Secrets;
+use splitbrain_core::speed::Pacing;
 use splitbrain_core::system::Requirements;
-use splitbrain_core::{Environment, Header, HostRole, Name, Nanos, Plan};
+use splitbrain_core::{Environment, FaultKind, Header, HostRole, Name, Nanos, Plan};
 use splitbrain_fleet::IsSignal;
 use splitbrain_fleet::docker::compose::RunningProject;
 use splitbrain_fleet::kubernetes::ApiServerLost;
@@ -35,16 +35,16 @@ impl Launch<'_> {
             && !self.plan.deploy.has_units()
     }
 
-    fn upgraded_plan(&self) -> Option<Model> {
+    fn upgraded_plan(&self) -> Option<Plan> {
         fault_inputs::plan_with_upgraded_servers(self.plan, self.system).expect("the plan was checked")
     }
 
     /// Returns the programs and connections that the system needs. If the plan upgrades the servers, the new program
     /// versions are included.
     fn requirements(&self) -> Requirements {
-        let mut all = self.system.requirements_for(self.plan);
+        let mut all = self.system.requirements(self.plan);
         let mut upgraded =
-            Vec::from_iter((self.upgraded_plan().iter()).flat_map(|plan| self.system.requirements_for(plan).programs));
+            Vec::from_iter((self.upgraded_plan().iter()).flat_map(|plan| self.system.requirements(plan).programs));
         upgraded.retain(|program| !all.programs.contains(program));
         all.programs.extend(upgraded);
         all
@@ -52,9 +52,9 @@ impl Launch<'_> {
 
     fn pacing(&self) -> Option<Pacing> {
         let (plan, timeout) = (self.plan, self.header.failure_timeout());
-        let speed = plan.speed.filter(|_| plan.shape.gains_by_speed());
+        let speed = plan.speed.filter(|_| plan.shape().gains_by_speed());
         (speed.and_then(|speed| speed.pacing(timeout)))
-            .filter(|it| plan.placement.allows_speed() || !it.is_auto)
+            .filter(|it| plan.placement().allows_speed() || !it.is_auto)
             .or(plan.deploy.schedule.as_ref().map(|_| Pacing::real(timeout)))
     }
 
@@ -67,7 +67,7 @@ impl Launch<'_> {
             HostRole::Server
         };
         // The requests of an attached program have real data, and its connections are older than the tap.
-        let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement.is_attached();
+        let is_survey = deploy.judged_signal().is_some_and(|it| it.survey) && !self.plan.placement().is_attached();
         let has_patterns = !deploy.write_patterns().is_empty() || deploy.begin_pattern().is_some();
         let has_taps = is_survey || has_patterns || self.plan.records_steps();
         let hosts = (self.header.hosts.iter()).filter(|host| host.role == role && has_taps);
@@ -122,8 +122,8 @@ impl Launch<'_> {
                 problems.join("\n  ")
             )));
         }
-        let processes = |plan: &Model| {
-            let specs = (self.system).process_specs_for(plan, self.header.seed, hosts.cluster_layout());
+        let processes = |plan: &Plan| {
+            let specs = (self.system).process_specs(plan, self.header.seed, hosts.cluster_layout());
             fault_inputs::with_point_calls(plan, specs)
         };
         let options = StartOptions {
@@ -138,7 +138,7 @@ impl Launch<'_> {
             patterns: self.plan.deploy.write_patterns().to_vec(),
             begins: self.plan.deploy.begin_pattern().map(String::from),
             has_steps: self.plan.records_steps(),
-            is_attached: self.plan.placement.is_attached(),
+            is_attached: self.plan.placement().is_attached(),
         };
         // The hosts of the clients have the role of candidates too.
         (taps.hosts).retain(|host| processes.iter().any(|it| it.host == *host && it.is_under_test));
@@ -169,8 +169,8 @@ fn connection_failure(plan: &Plan, message: String) -> Error {
 }
 
 /// Makes the checks of a start that need no host.
-pub fn check_start(plan: &Model, header: &Header) -> Result<(), Error> {
-    match plan.placement {
+pub fn check_start(plan: &Plan, header: &Header) -> Result<(), Error> {
+    match plan.placement() {
         Placement::Sandbox => drop(local_mounts(plan, &Requirements::default())?),
         Placement::Pods => kubernetes::check_settings(&plan.kubernetes)?,
         Placement::ListedMachines => {
@@ -179,7 +179,7 @@ pub fn check_start(plan: &Model, header: &Header) -> Result<(), Error> {
             (settings.identity, settings.known_hosts) = (None, None);
             Fleet::check(
                 header.hosts.len(),
-                ssh::listed_hosts(&settings)?.len(),
+                ssh::prepare_hosts(&settings)?.len(),
                 settings.network.as_deref(),
             )?;
         }
@@ -202,7 +202,7 @@ pub fn sandbox_command_line(harness: &Harness) -> Result<Vec<String>, Error> {
 pub fn launch(input: &RunStartInput, start: fn(&Launch) -> Result<StartedRun, Error>) -> Result<StartedRun, Error> {
     start(&Launch {
         input: RunStartInput { ..*input },
-        plan: &Model::decode(input.plan).map_err(Error::usage_error)?,
+        plan: input.plan,
     })
 }
 
@@ -216,7 +216,7 @@ pub fn start_docker(launch: &Launch) -> Result<StartedRun, Error> {
 
 /// Starts a run on the machines that the plan lists.
 pub fn start_ssh(launch: &Launch) -> Result<StartedRun, Error> {
-    start_machines(launch, || ssh::listed_hosts(&launch.plan.ssh))
+    start_machines(launch, || ssh::prepare_hosts(&launch.plan.ssh))
 }
 
 /// Starts a run on the machines of a Vagrantfile.
@@ -258,7 +258,7 @@ pub fn start_local(launch: &Launch) -> Result<StartedRun, Error> {
 }
 
 /// Returns the mounts that the programs of a local run need, and the mounts that the plan declares.
-fn local_mounts(plan: &Model, requirements: &Requirements) -> anyhow::Result<Vec<Mount>> {
+fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<Mount>> {
     if plan.hosts.isolation == Isolation::Off {
         return Ok(Vec::new());
     }
@@ -268,7 +268,7 @@ fn local_mounts(plan: &Model, requirements: &Requirements) -> anyhow::Result<Vec
             .iter()
             .flat_map(|(_, program)| mounts_for_program(&program.path)),
     );
-    for command in plan.released().deploy.commands() {
+    for command in plan.deploy.commands() {
         mounts.extend(mounts_for_shell_command(command));
     }
     for entry in crate::plans::project_folder::entries(plan) {
@@ -319,7 +319,7 @@ fn start_machines(
     list: impl Fn() -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Error> {
     let plan = launch.plan;
-    if plan.placement != Placement::AttachedMachines {
+    if plan.placement() != Placement::AttachedMachines {
         return start_remote(launch, |_| list());
     }
     let requirements = launch.requirements();
@@ -333,7 +333,7 @@ fn start_machines(
 pub fn start_compose(launch: &Launch) -> Result<StartedRun, Error> {
     let requirements = launch.requirements();
     let config = remote_config(launch, &requirements)?;
-    let Plan { compose, docker, .. } = launch.plan.released();
+    let Plan { compose, docker, .. } = launch.plan;
     match compose.attach {
         None if !launch.plan.deploy.outside_names().is_empty() => (start_project(launch)?.start_run)(launch),
         None => launch.deploy(
@@ -369,7 +369,7 @@ pub fn start_project(launch: &Launch) -> Result<StartedProject, Error> {
 /// Starts a run in new pods, or in running ones.
 pub fn start_pods(launch: &Launch) -> Result<StartedRun, Error> {
     let plan = launch.plan;
-    if plan.attaches_to_pods() {
+    if plan.placement() == Placement::AttachedPods {
         return attach_to_pods(launch);
     }
     let was_interrupted = || launch.harness.cancellation.was_interrupted();
@@ -410,7 +410,7 @@ fn remote_config(launch: &Launch, requirements: &Requirements) -> Result<HostBac
         settings
             .mounts
             .extend(entries.iter().map(|entry| entry.display().to_string()));
-        settings.unprivileged |= launch.plan.released().deploy.needs_unprivileged_user();
+        settings.unprivileged |= launch.plan.deploy.needs_unprivileged_user();
     }
     Ok(HostBackendConfig {
         run_id: format!("{:08x}", random & 0xffff_ffff),
@@ -480,10 +480,7 @@ pub fn heal_pods(scope: &HealOptions) -> Result<HealReport, Error> {
 
 /// Heals the machines that the plan lists, or whose units it names.
 pub fn heal_ssh(scope: &HealOptions) -> Result<HealReport, Error> {
-    heal_machines(scope, |plan| {
-        let plan = Model::decode(plan).map_err(anyhow::Error::msg)?;
-        ssh::listed_hosts(&ssh::attach::ssh_settings(&plan))
-    })
+    heal_machines(scope, |plan| ssh::prepare_hosts(&ssh::attach::ssh_settings(&plan)))
 }
 
 /// Removes the remaining processes and network rules of killed runs from the machines in the plan.

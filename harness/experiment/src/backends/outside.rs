@@ -1,8 +1,8 @@
 //! Prepares the stand-in of a run, and warns of hosts that can reach real services.
 use crate::error::Error;
 use splitbrain_core::deploy::SYSTEM_NAME;
-use splitbrain_core::model::{Model, Placement};
-use splitbrain_core::{HostRole, HostSpec, Name, ProcessSpec};
+use splitbrain_core::plan::Placement;
+use splitbrain_core::{HostRole, HostSpec, Name, Plan, ProcessSpec};
 use splitbrain_host::backend::{HostBackend, HostFile};
 use splitbrain_host::network::stand_in::{Settings, Trust, variables};
 
@@ -11,7 +11,7 @@ fn failure(why: impl std::fmt::Display) -> Error {
 }
 
 /// Returns the settings of the stand-in with a new authority, if the plan has outside names.
-pub(super) fn settings(plan: &Model) -> Result<Option<Settings>, Error> {
+pub(super) fn settings(plan: &Plan) -> Result<Option<Settings>, Error> {
     let (deploy, names) = (&plan.deploy, plan.deploy.outside_names());
     if names.is_empty() {
         return Ok(None);
@@ -23,9 +23,9 @@ pub(super) fn settings(plan: &Model) -> Result<Option<Settings>, Error> {
 }
 
 /// Warns if the user's program runs in a network that the run does not control.
-pub(super) fn warn_of_open_network(plan: &Model) {
+pub(super) fn warn_of_open_network(plan: &Plan) {
     use Placement::{ComposeProject, Containers, Sandbox};
-    if plan.system == SYSTEM_NAME && !matches!(plan.placement, Sandbox | Containers | ComposeProject) {
+    if plan.system == SYSTEM_NAME && !matches!(plan.placement(), Sandbox | Containers | ComposeProject) {
         let text = "the hosts keep their network, so a fault can make the program repeat a call to a real service";
         splitbrain_fleet::note_once(text.into());
     }
@@ -34,12 +34,12 @@ pub(super) fn warn_of_open_network(plan: &Model) {
 /// Makes the user's programs trust a new stand-in. Returns its settings and its hosts. The copy of a compose project
 /// has started its own.
 pub(super) fn prepare(
-    plan: &Model,
+    plan: &Plan,
     hosts: &[HostSpec],
     backend: &dyn HostBackend,
     processes: &mut [ProcessSpec],
 ) -> Result<Option<(Settings, Vec<Name>)>, Error> {
-    if plan.placement == Placement::ComposeProject {
+    if plan.placement() == Placement::ComposeProject {
         return Ok(None);
     }
     let Some(settings) = settings(plan)? else {

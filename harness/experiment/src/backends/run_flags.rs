@@ -1,14 +1,14 @@
 //! The flags that set a key of the plan in each environment.
 use super::flags::Flag;
 use super::flags::FlagValueKind::{self, List, Number, SingleValue};
-use splitbrain_core::model::{OwnKind, Written};
+use splitbrain_core::FaultKind;
+use splitbrain_core::plan::Written;
 use std::fmt::Display;
 use std::str::FromStr;
 
 type Setter = fn(&mut Written, &str) -> Result<(), String>;
 
 /// A flag, and the function that parses its value into the keys that the user has written.
-#[doc(hidden)]
 pub struct RunFlag {
     pub flag: Flag,
     /// Receives a list with its commas.
@@ -32,7 +32,6 @@ const fn flag(
 }
 
 /// The command that repeats a run has the flags in this order.
-#[doc(hidden)]
 pub static RUN_FLAGS: &[RunFlag] = &[
     flag(
         "system",
@@ -218,7 +217,7 @@ fn set_command(keys: &mut Written, text: &str) -> Result<(), String> {
 fn set_kinds(keys: &mut Written, text: &str) -> Result<(), String> {
     let kind = |name: &str| match name.eq_ignore_ascii_case("none") {
         true => Err("--faults none cannot be combined with other faults: remove one of them".to_string()),
-        false => OwnKind::from_str(name)
+        false => FaultKind::from_str(name)
             .map_err(|why| format!("{why}, or none"))?
             .at_random(),
     };

@@ -2,10 +2,8 @@
 use crate::error::Error;
 use crate::harness::Harness;
 use crate::plans::uploads::Uploads;
-use splitbrain_core::history::Header;
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::Storage;
-use splitbrain_core::{FaultBypass, Plan, World};
+use splitbrain_core::{FaultBypass, Header, Plan, World};
 use splitbrain_protocols::complexity::COUNT_MESSAGES_OPTION;
 use splitbrain_protocols::registry::{self, ProtocolKind};
 use splitbrain_runner::run_store::RunDir;
@@ -46,7 +44,7 @@ pub struct RunStartInput<'a> {
 /// A [`RunStartInput`] with the model of its plan.
 pub(crate) struct Launch<'a> {
     pub input: RunStartInput<'a>,
-    pub plan: &'a Model,
+    pub plan: &'a Plan,
 }
 
 impl<'a> std::ops::Deref for Launch<'a> {

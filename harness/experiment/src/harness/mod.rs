@@ -39,7 +39,6 @@ impl Harness {
     }
 
     /// Creates the harness of the `splitbrain` binary itself. Other programs must use [`Harness::new`].
-    #[doc(hidden)]
     pub fn of_the_binary(store: impl Into<PathBuf>) -> Harness {
         Harness {
             binary: Binary::ThisProgram,

@@ -1,6 +1,5 @@
 //! What a harness reports while it works.
 use crate::harness::shard::Shard;
-use splitbrain_core::model::Model;
 use splitbrain_core::{Event, Nanos, Plan};
 use splitbrain_report::causes::Diagnosis;
 use splitbrain_report::matrix::Cell;
@@ -223,19 +222,14 @@ pub enum Progress<'a> {
     /// The last run of a matrix has ended.
     MatrixEnded,
     /// The next [`Progress::Event`] is the start of a job.
-    #[doc(hidden)]
     JobStarted,
     /// The model of the plan in the step `RunStarted` or `SearchStarted`, which follows.
-    #[doc(hidden)]
-    Starting(&'a Model),
+    Starting(&'a Plan),
     /// A row of a scorecard is the first to show this cause.
-    #[doc(hidden)]
     Diagnosed(&'a Diagnosis),
     /// Before the first run, other programs keep this number of processors busy.
-    #[doc(hidden)]
     Busy(f64),
     /// The state of a scorecard. This step is reported several times per second.
-    #[doc(hidden)]
     Scored {
         /// Number of rows with a result.
         done: usize,

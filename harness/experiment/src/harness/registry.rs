@@ -3,7 +3,6 @@ use crate::error::{Error, ErrorKind};
 use crate::harness::checker::Checker;
 use crate::plans::definition_file;
 use crate::plans::plan_text::system_name;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Event, Header, Plan, Verdict};
 use splitbrain_protocols::ProtocolDefinition;
 use splitbrain_protocols::registry::{self as protocols, ExternalProtocol, ProtocolKind};
@@ -129,15 +128,6 @@ impl Registry {
     /// Returns the verdict of each checker that applies to a history.
     pub fn judge(&self, header: &Header, events: &[Event]) -> Vec<Verdict> {
         let mut verdicts = splitbrain_elections::judge(header, events);
-        verdicts.extend(self.added_verdicts(header, events));
-        verdicts
-    }
-
-    /// Like [`Registry::judge`], with the typed view of the events.
-    pub(crate) fn judge_typed(&self, header: &TypedHeader, typed: &[TypedEvent], events: &[Event]) -> Vec<Verdict> {
-        let mut judge = splitbrain_elections::Judge::of(header.clone());
-        typed.iter().for_each(|event| judge.process_typed(event));
-        let mut verdicts = judge.finish();
         verdicts.extend(self.added_verdicts(header, events));
         verdicts
     }

@@ -1,7 +1,7 @@
 //! Turns the command of a program into the plan that starts it.
 use crate::error::Error;
 use crate::plan_file::shell_quote;
-use splitbrain_core::model::{DeployedProgram, Model};
+use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::path::Path;
 
@@ -15,7 +15,6 @@ const PROJECT_FILES: [&str; 5] = [
 ];
 
 /// What the flags of `splitbrain init` say about a program.
-#[doc(hidden)]
 pub struct Program<'a> {
     pub command: &'a [String],
     pub setup: Option<&'a str>,
@@ -32,11 +31,11 @@ pub struct Program<'a> {
 
 impl Program<'_> {
     /// Returns `plan` with this program.
-    pub fn add_to(&self, plan: &Plan) -> Result<Model, Error> {
-        let mut plan = Model::decode(plan).map_err(Error::usage_error)?;
+    pub fn add_to(&self, plan: &Plan) -> Result<Plan, Error> {
+        let mut plan = plan.clone();
         let has_folder = self.needs_folder(&plan);
         let has_containers =
-            plan.placement.has_containers_of_user() || plan.compose.attach.is_some() || plan.deploy.has_units();
+            plan.placement().has_containers_of_user() || plan.compose.attach.is_some() || plan.deploy.has_units();
         let mut deploy = plan.deploy.clone();
         deploy.server_system = self.servers.map(str::to_string).or(deploy.server_system.take());
         deploy.failure_timeout = self.failure_timeout.or(deploy.failure_timeout);
@@ -49,8 +48,8 @@ impl Program<'_> {
                     "--replicas needs a command: set the number of containers or machines in your own files",
                 ));
             }
-            Some(count) if is_candidate => plan.edit(|plan| plan.candidates = count),
-            Some(count) => plan.edit(|plan| plan.nodes = count),
+            Some(count) if is_candidate => plan.candidates = count,
+            Some(count) => plan.nodes = count,
             None => {}
         }
         let program = match is_candidate {

@@ -10,7 +10,6 @@ mod text;
 mod verdict;
 
 /// What `init` shows, and what the user can tell it.
-#[doc(hidden)]
 pub mod asking {
     pub use super::inquiry::Hints;
     pub use super::inquiry::question::{Choice, Lanes, Pick, Question, Source, Value};
@@ -23,9 +22,8 @@ use crate::harness::progress::Progress;
 use asking::{Hints, Judgement, Pick, Question};
 use inquiry::{Bug, Failover, Finding, Told, Way};
 use runs::Runs;
-use splitbrain_core::added::WorkShape;
 use splitbrain_core::deploy::Observe;
-use splitbrain_core::model::Model;
+use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{Event, FaultKind, Name, Nanos, Plan, Validity};
 use splitbrain_systems::definitions::probe::Kind;
 use std::collections::BTreeSet;
@@ -109,7 +107,7 @@ impl Discovery {
 
     /// Returns the discovery with its verdict, and with those of all answers. If its plan proves nothing, the first
     /// fallback that does replaces it. `events` is the history of the survey.
-    fn judged(mut finding: Finding, surveyed: &Plan, draft: &Model, events: &[Event]) -> Discovery {
+    fn judged(mut finding: Finding, surveyed: &Plan, draft: &Plan, events: &[Event]) -> Discovery {
         let calm = verdict::calm_part(events, &finding.hosts);
         let judge = |finding| Discovery::new(finding, surveyed).with_verdict(draft, calm);
         let (answers, fallbacks) = (
@@ -128,8 +126,8 @@ impl Discovery {
         best
     }
 
-    fn with_verdict(mut self, draft: &Model, calm: Option<&[Event]>) -> Discovery {
-        let (text, Finding { proven, hosts, .. }) = (self.plan_text_for(draft, Path::new("")), &self.finding);
+    fn with_verdict(mut self, draft: &Plan, calm: Option<&[Event]>) -> Discovery {
+        let (text, Finding { proven, hosts, .. }) = (self.plan_text(draft, Path::new("")), &self.finding);
         self.verdict = (proven.first().zip(calm)).and_then(|(found, calm)| verdict::judge(&text, found, hosts, calm));
         if let Some(verdict) = self.verdict.as_ref().filter(|it| it.validity == Validity::Invalid) {
             let what = format!("{}, without any fault", verdict.summary);
@@ -140,31 +138,26 @@ impl Discovery {
     }
 
     /// Returns what the checkers say about the recording with this plan, if the recording has what the plan observes.
-    #[doc(hidden)]
     pub fn verdict(&self) -> Option<&Judgement> {
         self.verdict.as_ref()
     }
 
     /// Returns `true` if the plan has a signal, and would have a verdict in a run without faults.
-    #[doc(hidden)]
     pub fn is_complete(&self) -> bool {
         self.signal.is_some() && self.verdict.as_ref().is_none_or(|it| it.validity != Validity::Unknown)
     }
 
     /// Returns a failure that the program has shown already, and the arguments with which `run` shows it again.
-    #[doc(hidden)]
     pub fn bug(&self) -> Option<(&str, &str)> {
         self.finding.bug.as_ref().map(|bug| (bug.what.as_str(), bug.arguments))
     }
 
     /// Returns what differs between the replicas.
-    #[doc(hidden)]
     pub fn question(&self) -> &Question {
         &self.finding.question
     }
 
     /// Returns the discovery for each answer to the question.
-    #[doc(hidden)]
     pub fn answers(&self) -> &[(Pick, Discovery)] {
         &self.answers
     }
@@ -213,10 +206,13 @@ impl Discovery {
 }
 
 impl Harness {
-    /// Like [`Harness::discover_all`], for a decoded plan. `show` gets the choices of a service after its first
+    /// Finds where each replicated service of `draft` shows that it leads. The list is not empty. Applications come
+    /// first, then databases, and then coordination services. `show` gets the choices of a service after its first
     /// failover, and must not block.
-    #[doc(hidden)]
-    pub fn discover_in(&self, draft: &Model, hints: Hints, show: &dyn Fn(Question)) -> Result<Vec<Discovery>, Error> {
+    ///
+    /// # Errors
+    /// Returns an error if a program does not start. The run then remains in the store, under the name `init`.
+    pub fn discover(&self, draft: &Plan, hints: Hints, show: &dyn Fn(Question)) -> Result<Vec<Discovery>, Error> {
         let told = Told {
             hints: hints.clone(),
             draft: plan::drafted(draft),
@@ -231,8 +227,9 @@ impl Harness {
                 let step = "a replica has exited with 0: starting again, for a program that works once";
                 self.report(Progress::Discovering(step));
                 let mut once = draft.clone();
-                once.edit_deploy(|deploy| deploy.shape = Some(WorkShape::Once));
-                return self.discover_in(&once, hints, show);
+                once.deploy.shape = Some(WorkShape::Once);
+                once.deploy.observe_job_rows();
+                return self.discover(&once, hints, show);
             }
             findings => findings?,
         };
@@ -248,7 +245,7 @@ impl Harness {
                     ..Discovery::new(finding.clone(), &runs.surveyed)
                 };
                 let plan = found.plan(draft);
-                let Some(why) = runs.flaw_of_clients(plan.into_released(), &finding.service)? else {
+                let Some(why) = runs.flaw_of_clients(plan, &finding.service)? else {
                     break;
                 };
                 // The port of a proxy can lead to the replicas.

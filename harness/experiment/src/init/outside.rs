@@ -1,7 +1,6 @@
 //! Finds the outside names that a program asks for.
-use splitbrain_core::Event;
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::{Model, TypedEvent, is_outside_name};
+use splitbrain_core::deploy::is_outside_name;
+use splitbrain_core::{Body, Event, Plan};
 use std::collections::BTreeSet;
 
 /// Unlike `*`, this leaves the network of a compose project as it is.
@@ -10,7 +9,7 @@ pub(super) const COMMENT: &str = "A stand-in plays these services, and forwards 
 pub(super) const DOWNLOADS: &str = "outside names lead to a stand-in; a container that downloads needs --outside none";
 
 /// Returns the key `outside` of the survey. A shared network has names that the run does not know.
-pub(super) fn of_survey(draft: &Model) -> Option<Vec<String>> {
+pub(super) fn of_survey(draft: &Plan) -> Option<Vec<String>> {
     // A draft gets its environment only when its run is prepared.
     let is_attached = draft.compose.attach.is_some() || draft.kubernetes.selector.is_some() || draft.deploy.has_units();
     let is_possible = !is_attached && draft.obstacle_to_stand_in().is_none() && draft.compose.share.networks.is_empty();
@@ -20,8 +19,8 @@ pub(super) fn of_survey(draft: &Model) -> Option<Vec<String>> {
 /// Returns the names that the hosts have asked for. A name with a masked secret becomes a pattern.
 pub(super) fn names_in(events: &[Event]) -> BTreeSet<String> {
     let label = |label: &str| if is_outside_name(label) { label } else { "*" }.to_string();
-    let name = |event: &Event| match TypedEvent::of(event).added()? {
-        (_, AddedEvent::Resolved { name }) => match Vec::from_iter(name.split('.').map(label)).join(".") {
+    let name = |event: &Event| match &event.body {
+        Body::Resolved { name, .. } => match Vec::from_iter(name.split('.').map(label)).join(".") {
             name if name == "*" => Some(ALL_NAMES.into()),
             name => Some(name),
         },
@@ -31,7 +30,7 @@ pub(super) fn names_in(events: &[Event]) -> BTreeSet<String> {
 }
 
 /// Returns the key `outside` of the result.
-pub(super) fn of_plan(draft: &Model, asked: &BTreeSet<String>) -> Option<Vec<String>> {
+pub(super) fn of_plan(draft: &Plan, asked: &BTreeSet<String>) -> Option<Vec<String>> {
     let found = || (!asked.is_empty()).then(|| asked.iter().cloned().collect());
     let for_answers = || (!draft.deploy.answers.is_empty()).then(|| vec![ALL_NAMES.into()]);
     draft.deploy.outside.clone().or_else(found).or_else(for_answers)

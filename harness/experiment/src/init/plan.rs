@@ -1,8 +1,9 @@
 //! Derives the plan of the survey and the plan of a discovery from the draft of the user.
 use super::inquiry::Signal;
 use super::{Discovery, outside};
-use splitbrain_core::added::{Client, WorkShape, WritePatterns};
-use splitbrain_core::model::{Deploy, DeployedProgram, Model, Observe};
+use splitbrain_core::deploy::{Client, Deploy, DeployedProgram, Observe};
+use splitbrain_core::turns::WorkShape;
+use splitbrain_core::writes::WritePatterns;
 use splitbrain_core::{Nanos, Plan};
 use splitbrain_systems::definitions::observer::staying_after;
 use std::num::NonZeroU32;
@@ -12,7 +13,7 @@ const SLOW_START: Nanos = Nanos::secs(15);
 const SLOW_RECOVERY: Nanos = Nanos::secs(31);
 
 /// Returns `true` if the draft describes candidates beside its servers.
-fn has_candidates(draft: &Model) -> bool {
+fn has_candidates(draft: &Plan) -> bool {
     let candidate = &draft.deploy.candidate;
     !candidate.command.is_empty() || !candidate.units.is_empty() || draft.compose.candidates.is_some()
 }
@@ -34,10 +35,23 @@ fn elector(deploy: &mut Deploy, is_server: bool, are_all_alike: bool) -> &mut De
 }
 
 /// Returns the table `[deploy]` of the draft without what an earlier discovery has added.
-fn without_signal(draft: &Model) -> Deploy {
+fn without_signal(draft: &Plan) -> Deploy {
     let mut deploy = draft.deploy.clone();
     for observe in deploy.programs_mut().flat_map(|program| &mut program.observe) {
-        *observe = observe.released().into();
+        *observe = Observe {
+            job: None,
+            finished: None,
+            key: None,
+            guessed: false,
+            probes: None,
+            address: None,
+            port: None,
+            outlives: None,
+            writes: None,
+            begins: None,
+            started: None,
+            ..observe.clone()
+        };
     }
     (deploy.holders, deploy.client) = (None, None);
     deploy.host_ports.clear();
@@ -45,7 +59,7 @@ fn without_signal(draft: &Model) -> Deploy {
 }
 
 /// Returns what the draft says about the signal.
-pub(super) fn drafted(draft: &Model) -> Observe {
+pub(super) fn drafted(draft: &Plan) -> Observe {
     let own = draft.deploy.judged_signal().cloned().unwrap_or_default();
     Observe {
         survey: false,
@@ -55,7 +69,7 @@ pub(super) fn drafted(draft: &Model) -> Observe {
 }
 
 /// Returns the shape of the draft. A program that works on request takes turns.
-pub(super) fn drafted_shape(draft: &Model) -> Option<WorkShape> {
+pub(super) fn drafted_shape(draft: &Plan) -> Option<WorkShape> {
     let deploy = &draft.deploy;
     deploy.shape.or(deploy.load.as_ref().map(|_| WorkShape::Turns))
 }
@@ -97,9 +111,9 @@ pub(super) fn writes_of(signal: &Signal) -> Option<WritePatterns> {
 }
 
 /// Returns the plan of a run that records all that the program shows.
-pub(super) fn survey(draft: &Model) -> Plan {
+pub(super) fn survey(draft: &Plan) -> Plan {
     let mut deploy = without_signal(draft);
-    let are_all_alike = draft.placement.has_containers_of_user() && draft.compose.candidates.is_none();
+    let are_all_alike = draft.placement().has_containers_of_user() && draft.compose.candidates.is_none();
     elector(&mut deploy, !has_candidates(draft), are_all_alike).observe = Some(Observe {
         survey: true,
         log: drafted(draft).log,
@@ -114,24 +128,21 @@ pub(super) fn survey(draft: &Model) -> Plan {
     deploy.invariants.clear();
     deploy.promises.clear();
     deploy.outside = outside::of_survey(draft);
-    Plan {
-        deploy: deploy.encode(),
-        ..draft.released().clone()
-    }
+    draft.with(|plan| plan.set_deploy(deploy))
 }
 
 impl Discovery {
     /// Returns `draft` with the signal, and with what follows from the failovers.
-    pub(super) fn plan(&self, draft: &Model) -> Model {
+    pub(super) fn plan(&self, draft: &Plan) -> Plan {
         let mut plan = draft.clone();
         let mut deploy = without_signal(draft);
         deploy.outside = outside::of_plan(draft, &self.outside);
-        plan.edit_compose(|compose| compose.candidates = compose.candidates.take().or(self.candidates.clone()));
+        plan.compose.candidates = plan.compose.candidates.take().or(self.candidates.clone());
         deploy.failure_timeout = deploy.failure_timeout.or(self.failure_timeout());
         let timeout = deploy.failure_timeout;
-        let are_all_alike = draft.placement.has_containers_of_user() && plan.compose.candidates.is_none();
+        let are_all_alike = draft.placement().has_containers_of_user() && plan.compose.candidates.is_none();
         let program = elector(&mut deploy, self.is_server, are_all_alike);
-        program.observe = self.signal.clone().map(Observe::from);
+        program.observe = self.signal.clone();
         if let Some(signal) = self.finding.proven.first() {
             program.observe.take_if(|_| signal.client.is_some());
             if let Some(observe) = &mut program.observe {
@@ -178,7 +189,7 @@ impl Discovery {
             let failover = failover + deploy.period.unwrap_or_default() * 3;
             let time = (self.finding.start * 2).max(SLOW_RECOVERY).max(failover);
             let seconds = time.0.div_ceil(Nanos::secs(1).0);
-            plan.edit(|plan| _ = plan.options.entry("recovery".into()).or_insert(format!("{seconds}s")));
+            _ = plan.options.entry("recovery".into()).or_insert(format!("{seconds}s"));
         }
         plan.set_deploy(deploy);
         plan

@@ -13,9 +13,10 @@ use crate::runs::run::{Experiment, RunOptions};
 use crate::runs::steering::{Order, Orders};
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, Speed, TypedEvent};
 use splitbrain_core::plan::Faults;
+use splitbrain_core::plan::Placement;
 use splitbrain_core::script::ScheduledFault;
+use splitbrain_core::speed::Speed;
 use splitbrain_core::{Body, Event, FaultKind, HostSpec, Nanos, Plan, Validity};
 use splitbrain_host::load::is_crowded;
 use splitbrain_runner::RunOutcome;
@@ -41,7 +42,7 @@ const CLIENT_TIME: Nanos = Nanos::secs(3);
 pub(super) struct Runs<'a> {
     harness: &'a Harness,
     /// Complete plan of the survey.
-    pub surveyed: Model,
+    pub surveyed: Plan,
     patience: Nanos,
     pub told: Told,
     /// Gets the choices of a service before the end of the survey.
@@ -99,7 +100,7 @@ fn check_ending(run: &Run) -> Result<(), Error> {
 }
 
 /// Evaluates the events of a survey as they arrive, until the inquiry or the run ends.
-fn reason(mut inquiry: Inquiry, events: &Receiver<TypedEvent>, steps: &Sender<Step>) -> Inquiry {
+fn reason(mut inquiry: Inquiry, events: &Receiver<Event>, steps: &Sender<Step>) -> Inquiry {
     let mut next = Instant::now();
     while let Ok(first) = events.recv() {
         (std::iter::once(first).chain(events.try_iter())).for_each(|event| inquiry.apply_event(&event));
@@ -118,7 +119,7 @@ fn reason(mut inquiry: Inquiry, events: &Receiver<TypedEvent>, steps: &Sender<St
 }
 
 impl<'a> Runs<'a> {
-    pub fn new(harness: &'a Harness, draft: &Model) -> Result<Runs<'a>, Error> {
+    pub fn new(harness: &'a Harness, draft: &Plan) -> Result<Runs<'a>, Error> {
         let patience = PATIENCE.max(draft.deploy.failure_timeout.unwrap_or_default() * 2);
         let mut plan = without_faults(plan::survey(draft), (patience * 100).min(Nanos::secs(86_400)));
         // The setup phase lasts until the first fault, and its time limit follows from this key.
@@ -129,7 +130,7 @@ impl<'a> Runs<'a> {
         plan.options.remove("recovery");
         // A pod gets only the containers that the planned faults need, and a container that they would remove is
         // refused. The run ends long before these faults.
-        if plan.attaches_to_pods() || plan.compose.attach.is_some() {
+        if plan.placement() == Placement::AttachedPods || plan.compose.attach.is_some() {
             let (second, kinds) = (
                 Nanos::secs(1),
                 [FaultKind::Kill, FaultKind::Terminate, FaultKind::Pause],
@@ -138,12 +139,12 @@ impl<'a> Runs<'a> {
                 .map(|kind| ScheduledFault::new(kind, plan.time_limit - second, second))
                 .into();
         }
-        if draft.placement.has_containers_of_user() && outside::of_survey(draft) != draft.deploy.outside {
+        if draft.placement().has_containers_of_user() && outside::of_survey(draft) != draft.deploy.outside {
             harness.report(Progress::Discovering(outside::DOWNLOADS));
         }
         Ok(Runs {
             harness,
-            surveyed: plan_file::complete_model(&plan)?,
+            surveyed: plan_file::complete(plan.clone())?,
             told: Told::default(),
             show: &|_| (),
             patience,
@@ -185,7 +186,7 @@ impl<'a> Runs<'a> {
             return self.survey_ticks();
         }
         let (harness, written) = (self.harness, self.surveyed.speed);
-        if !is_automatic(written) || !self.surveyed.placement.allows_speed() || is_crowded() {
+        if !is_automatic(written) || !self.surveyed.placement().allows_speed() || is_crowded() {
             return self.survey_at(written.filter(|_| !is_automatic(written)), None);
         }
         let faster = Cell::new(None);
@@ -240,9 +241,9 @@ impl<'a> Runs<'a> {
             told: self.told.clone(),
             probes: probe::with_built_in(probes.as_deref()).map_err(invalid)?,
             patience: self.patience,
-            is_attached: plan.placement.is_attached(),
+            is_attached: plan.placement().is_attached(),
             server: servers.first().filter(|_| servers.len() == 1).map(|host| host.name),
-            are_servers: !plan.deploy.has_candidates() && !plan.placement.has_containers_of_user(),
+            are_servers: !plan.deploy.has_candidates() && !plan.placement().has_containers_of_user(),
         };
         let inquiry = Inquiry::new(self.members(hosts)?, setting);
         let ((events, received), (steps, taken)) = (channel(), channel());
@@ -251,8 +252,8 @@ impl<'a> Runs<'a> {
         let lasting = self.patience * 10;
         // The result of a faster run may need a repetition, which has other choices.
         let show = Some(self.show).filter(|_| speed.is_none() || speed == plan.speed);
-        let watch = move |event: &TypedEvent| {
-            let _ = events.send(event.detached());
+        let watch = move |event: &Event| {
+            let _ = events.send(event.clone());
             lease.set(lease.get().map(|lease| lease.after(event)));
             loop {
                 match taken.try_recv() {
@@ -287,7 +288,7 @@ impl<'a> Runs<'a> {
         let _ = write_private(&harness.store.join(EVIDENCE_FILE), inquiry.evidence());
         self.has_finished_replica = run.has_finished_replica();
         check_ending(&run)?;
-        if !self.surveyed.placement.is_attached() {
+        if !self.surveyed.placement().is_attached() {
             self.recorded = run.history.events;
         }
         Ok(inquiry.into_findings())
@@ -307,7 +308,7 @@ impl<'a> Runs<'a> {
         Ok(flaw.map(|why| format!("a run of the clients without faults says: {why}")))
     }
 
-    fn execute(&mut self, experiment: Experiment, is_finished: &dyn Fn(&TypedEvent) -> bool) -> Result<Run, Error> {
+    fn execute(&mut self, experiment: Experiment, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let run = experiment.run_until(&self.harness.store, is_finished)?;
         run.remove_host_disks();
         self.dirs.extend(run.dir.clone());

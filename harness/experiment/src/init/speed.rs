@@ -2,9 +2,8 @@
 //!
 //! A survey does not know the failure timeout, so it starts at real speed. Before its first fault, the locks on the
 //! server tell how long each failover will take.
-use splitbrain_core::Nanos;
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::{Speed, TypedEvent};
+use splitbrain_core::speed::Speed;
+use splitbrain_core::{Body, Event, Nanos};
 
 /// Real time that the shortest lock keeps. It is longer than in a search, because the speed does not follow the load.
 const REAL_LEASE: Nanos = Nanos::secs(3);
@@ -17,9 +16,9 @@ const WAITS: u64 = 3;
 pub(super) struct ShortestLease(Option<Nanos>);
 
 impl ShortestLease {
-    pub fn after(self, event: &TypedEvent) -> ShortestLease {
-        match event.added() {
-            Some((_, AddedEvent::Lock(lock))) => ShortestLease(self.0.into_iter().chain(lock.ttl).min()),
+    pub fn after(self, event: &Event) -> ShortestLease {
+        match &event.body {
+            Body::Lock(_, lock) => ShortestLease(self.0.into_iter().chain(lock.ttl).min()),
             _ => self,
         }
     }

@@ -4,9 +4,8 @@ use super::inquiry::Signal;
 use super::plan::writes_of;
 use super::{Discovery, outside};
 use crate::plans::plan_text::scale_default_times;
-use splitbrain_core::added::WorkShape;
-use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
+use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::path::Path;
 use toml::{Table, Value};
@@ -32,10 +31,9 @@ balance = \"SELECT * FROM account WHERE balance < 0\"";
 const MAX_DROPPED: usize = 5;
 
 impl Discovery {
-    /// Like [`Discovery::plan_text`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn plan_text_for(&self, draft: &Model, folder: &Path) -> String {
-        let plan_is_once = self.plan(draft).shape.is_once();
+    /// Returns the text of a plan that tests the program of `draft`. The plan will be stored in `folder`.
+    pub fn plan_text(&self, draft: &Plan, folder: &Path) -> String {
+        let plan_is_once = self.plan(draft).shape().is_once();
         let mut plan = with_relative_paths(self.plan(draft), folder);
         let (timeout, has_faults) = (plan.deploy.failure_timeout.take(), has_own_faults(draft));
         let role = if self.is_server { "server" } else { "candidate" };
@@ -49,7 +47,7 @@ impl Discovery {
         }
         let mut text = Document::default();
         text.comment("`splitbrain man deploy` explains the keys.");
-        text.comment(&self.duration_for(draft));
+        text.comment(&self.duration(draft));
         if plan.options.get("recovery") != draft.options.get("recovery") {
             text.comment(
                 "`recovery` is the time in which the work must resume. It allows for a slow start and rare work.",
@@ -91,7 +89,7 @@ impl Discovery {
     }
 
     /// Takes the table `faults` out of `top`, and completes it. It can have times, but it has no kinds.
-    fn random_faults(&self, top: &mut Table, draft: &Model) -> Table {
+    fn random_faults(&self, top: &mut Table, draft: &Plan) -> Table {
         let mut faults = take_table(top, "faults");
         faults.insert("kinds".into(), FAULT_KINDS.to_vec().into());
         faults.entry("targets").or_insert(vec!["leader", "one"].into());
@@ -140,13 +138,12 @@ impl Discovery {
         self.signal.is_some() && draft.deploy.failure_timeout.or(self.failure_timeout()).is_none()
     }
 
-    /// Like [`Discovery::duration`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn duration_for(&self, draft: &Model) -> String {
+    /// Says in one sentence how long a run of the plan takes.
+    pub fn duration(&self, draft: &Plan) -> String {
         if draft.deploy.schedule.is_some() {
             return "`splitbrain run` skips the time between the ticks.".into();
         }
-        let mut plan = self.plan(draft).into_released();
+        let mut plan = self.plan(draft);
         let is_given = plan.time_limit != Plan::new(&plan.system, plan.environment).time_limit;
         scale_default_times(&mut plan, |_| is_given);
         if self.is_untimed(draft) && !is_given && !has_own_faults(draft) {
@@ -168,8 +165,7 @@ impl Discovery {
     }
 
     /// Like [`Discovery::signal_text`], with the keys of the draft.
-    #[doc(hidden)]
-    pub fn signal_text_for(&self, draft: &Model) -> String {
+    pub fn signal_text_for(&self, draft: &Plan) -> String {
         let plan = self.plan(draft);
         match plan.deploy.judged_signal().filter(|_| self.client_url().is_none()) {
             Some(observe) => self.text_of_signal(&to_table(observe)),
@@ -307,8 +303,8 @@ fn has_own_faults(draft: &Plan) -> bool {
     !draft.faults.kinds.is_empty() || !draft.script.is_empty()
 }
 
-fn with_relative_paths(plan: Model, folder: &Path) -> Plan {
-    let (mut deploy, mut ssh, mut plan) = (plan.deploy.clone(), plan.ssh.clone(), plan.into_released());
+fn with_relative_paths(mut plan: Plan, folder: &Path) -> Plan {
+    let deploy = &mut plan.deploy;
     deploy
         .manifests
         .iter_mut()
@@ -316,11 +312,10 @@ fn with_relative_paths(plan: Model, folder: &Path) -> Plan {
     let own = deploy
         .programs_mut()
         .flat_map(|it| it.files.iter_mut().chain(&mut it.folder));
-    let paths = own.chain(&mut ssh.inventory).chain([&mut plan.compose.file]);
+    let paths = own.chain(&mut plan.ssh.inventory).chain([&mut plan.compose.file]);
     paths
         .filter(|path| !path.is_empty())
         .for_each(|path| *path = relative_to(folder, path));
-    (plan.deploy, plan.ssh) = (deploy.encode(), ssh.encode());
     plan
 }
 

@@ -9,12 +9,14 @@ use crate::plan_file;
 use crate::runs::event_loop::create_history_header;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::{AddedEvent, SampledRequest, TickStep, WriteEvent};
-use splitbrain_core::deploy::{SYSTEM_NAME, Sighting};
+use splitbrain_core::calendar::TickStep;
+use splitbrain_core::deploy::{Deploy, SYSTEM_NAME, Sighting};
 use splitbrain_core::event::{Process, RunPhase};
-use splitbrain_core::model::{Deploy, Model, OwnGuarantee, TypedEvent, TypedHeader};
 use splitbrain_core::secrets::Secrets;
-use splitbrain_core::{Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, Validity, Verdict};
+use splitbrain_core::writes::{SampledRequest, WriteEvent};
+use splitbrain_core::{
+    Body, Environment, Event, Guarantee, Header, Kind, Name, Nanos, Plan, Token, UnsolicitedEvent, Validity, Verdict,
+};
 use splitbrain_elections::Judge;
 use splitbrain_systems::definitions::observer::Replay;
 use splitbrain_systems::definitions::signal;
@@ -26,7 +28,6 @@ const DELAY: Nanos = Nanos::millis(700);
 const SIGNALS: &str = "signals";
 
 /// What the checkers say about the time without faults.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judgement {
     pub validity: Validity,
@@ -71,21 +72,20 @@ pub(super) fn judge(text: &str, found: &Signal, hosts: &[Name], calm: &[Event]) 
 }
 
 /// Returns `true` if the draft has given the plan something by which its turns can fail.
-fn has_own_proof(text: &str, header: &TypedHeader) -> bool {
-    let written = plan_file::parse(text).and_then(|plan| Model::decode(&plan));
+fn has_own_proof(text: &str, header: &Header) -> bool {
+    let written = plan_file::parse(text);
     let deploy = &header.plan.deploy;
     let has_invariants = written.is_ok_and(|plan| !plan.deploy.invariants.is_empty());
-    has_invariants || deploy.period.is_some() || deploy.begin_pattern().is_some() || header.plan.shape.has_jobs()
+    has_invariants || deploy.period.is_some() || deploy.begin_pattern().is_some() || header.plan.shape().has_jobs()
 }
 
 /// Returns the header of a run that has only the replicas of the plan, so that it needs no file and no server.
-fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
-    let written = Model::decode(&plan_file::parse(text)?)?;
+fn decode(text: &str, hosts: &[Name]) -> Result<Header, String> {
+    let written = plan_file::parse(text)?;
     let mut observe = written.deploy.judged_signal().cloned();
     if let Some(observe) = &mut observe {
-        signal::check_with_keys(
-            &observe.released(),
-            &observe.further_keys(),
+        signal::check(
+            observe,
             written.deploy.effects.is_some() || written.deploy.shape.is_some(),
         )?;
         // The recording has no secrets, but a pattern of the draft can.
@@ -103,13 +103,13 @@ fn decode(text: &str, hosts: &[Name]) -> Result<TypedHeader, String> {
     };
     deploy.server.get_or_insert_default().observe = observe;
     let mut plan = Plan::new(SYSTEM_NAME, Environment::Local);
-    (plan.nodes, plan.deploy) = (hosts.len() as u32, deploy.encode());
-    let plan = Model::decode(&plan)?;
+    plan.nodes = hosts.len() as u32;
+    plan.set_deploy(deploy);
     let system = Registry::new().system_of(&plan).map_err(|it| it.to_string())?;
-    let mut header = Header::clone(&create_history_header(&plan, 0, system.as_ref()));
+    let mut header = create_history_header(&plan, 0, system.as_ref());
     header.hosts.truncate(hosts.len());
     (header.hosts.iter_mut().zip(hosts)).for_each(|(host, name)| host.name = *name);
-    Ok(TypedHeader::new(header, plan))
+    Ok(Header { plan, ..header })
 }
 
 /// Returns the worst verdict of the checkers that need no complete run. A recording can be too short for a proof of
@@ -121,7 +121,7 @@ fn summarize(verdicts: &[Verdict], has_claims: bool) -> (Validity, String) {
     let names = [
         patterns[0],
         ExclusiveWork.name(),
-        OwnGuarantee::Period.name(),
+        Guarantee::Period.name(),
         OrderedEffects.name(),
     ]
     .into_iter();
@@ -146,7 +146,7 @@ struct Observed {
 
 /// Turns the events of a survey into those of a run.
 struct Transcript<'a> {
-    header: &'a TypedHeader,
+    header: &'a Header,
     found: &'a Signal,
     writes: Vec<Regex>,
     processes: BTreeMap<Name, Observed>,
@@ -157,7 +157,7 @@ struct Transcript<'a> {
 }
 
 impl<'a> Transcript<'a> {
-    fn new(header: &'a TypedHeader, found: &'a Signal) -> Transcript<'a> {
+    fn new(header: &'a Header, found: &'a Signal) -> Transcript<'a> {
         let patterns = header.plan.deploy.write_patterns().iter();
         Transcript {
             header,
@@ -177,10 +177,10 @@ impl<'a> Transcript<'a> {
         for event in calm {
             self.now = event.time;
             self.ask();
-            self.read(&TypedEvent::of(event));
+            self.read(event);
         }
         phase(&mut self, RunPhase::End);
-        let mut judge = Judge::of(self.header.clone());
+        let mut judge = Judge::new(self.header.clone());
         self.events.iter().for_each(|event| judge.process_event(event));
         judge.finish()
     }
@@ -223,30 +223,24 @@ impl<'a> Transcript<'a> {
         };
         act(&mut process.observer);
         for mut what in Vec::from_iter(std::iter::from_fn(|| process.observer.take_event())) {
-            if let Some(mut added) = what.added()
-                && let AddedEvent::Job { key, .. } | AddedEvent::JobFinished { key } = &mut added
+            if let UnsolicitedEvent::Job { key, .. } | UnsolicitedEvent::JobFinished { key } = &mut what
                 && key.is_empty()
             {
                 *key = format!("of tick {}", self.ticks);
-                what = added.into();
             }
-            self.add(
-                Process::Host(host),
-                Kind::Info,
-                splitbrain_runner::candidate_event(host, what),
-            );
+            self.add(Process::Host(host), Kind::Info, what.into_body(host));
         }
     }
 
-    fn read(&mut self, event: &TypedEvent) {
+    fn read(&mut self, event: &Event) {
         let header = self.header;
         let is_replica = |host: &Name| header.hosts.iter().any(|it| it.name == *host);
-        match (event.added(), &event.body) {
-            (Some((_, AddedEvent::Tick(tick))), _) => return self.ticks += usize::from(tick.step == TickStep::Due),
-            (Some((host, AddedEvent::Sampled(request))), _) if is_replica(&host) => return self.write(host, request),
-            (Some((host, AddedEvent::Requested { .. })), _) if is_replica(&host) => {}
-            (None, Body::Surveyed { host, sighting }) => return self.show(*host, sighting),
-            (_, Body::Started { host, .. }) if is_replica(host) => {
+        match &event.body {
+            Body::Tick(_, tick) => return self.ticks += usize::from(tick.step == TickStep::Due),
+            Body::Sampled(host, request) if is_replica(&host) => return self.write(*host, request),
+            Body::Requested { host, .. } if is_replica(&host) => {}
+            Body::Surveyed { host, sighting } => return self.show(*host, sighting),
+            Body::Started { host, .. } if is_replica(host) => {
                 let Ok(observer) = Replay::new(&header.plan, self.now) else {
                     return;
                 };
@@ -260,10 +254,10 @@ impl<'a> Transcript<'a> {
                     },
                 );
             }
-            (_, Body::Ready { host }) if is_replica(host) => {
+            Body::Ready { host } if is_replica(host) => {
                 self.processes.entry(*host).and_modify(|it| it.is_ready = true);
             }
-            (_, Body::Exited { host, .. }) if is_replica(host) => _ = self.processes.remove(host),
+            Body::Exited { host, .. } if is_replica(host) => _ = self.processes.remove(host),
             _ => return,
         }
         self.add(event.process, event.kind, event.body.clone());
@@ -317,7 +311,7 @@ impl<'a> Transcript<'a> {
             self.add(
                 Process::Host(host),
                 Kind::Info,
-                AddedEvent::Wrote(write).into_body(host),
+                UnsolicitedEvent::Wrote(Box::new(write)).into_body(host),
             );
         }
     }

@@ -4,10 +4,10 @@ mod engine;
 
 use crate::error::Error;
 use crate::plans::text_file;
-use splitbrain_core::compose::ComposeContainer;
-use splitbrain_core::deploy::Observe;
-use splitbrain_core::model::{Compose, DeployedProgram, Model, Placement};
-use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos};
+use splitbrain_core::compose::{Compose, ComposeContainer};
+use splitbrain_core::deploy::{DeployedProgram, Observe};
+use splitbrain_core::plan::Placement;
+use splitbrain_core::{Environment, FaultKind, HostRole, Name, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 use splitbrain_runner::run_store::{MATRIX_FOLDER, SEARCHES_FOLDER, SWEEPS_FOLDER};
 use std::collections::BTreeMap;
@@ -50,21 +50,21 @@ pub fn plan_text(file: &Path, max_megabytes: u64) -> Result<String, Error> {
 }
 
 /// Derives the hosts from the running containers, or else from the compose file unless the plan has them already.
-pub fn resolve(plan: &mut Model) -> Result<(), Error> {
+pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     match plan.environment {
         _ if plan.compose.attach.is_none() => {}
-        Environment::Local | Environment::Compose => plan.edit(|plan| plan.environment = Environment::Compose),
+        Environment::Local | Environment::Compose => plan.environment = Environment::Compose,
         other => {
             return Err(Error::usage_error(format!(
                 "--attach needs the environment compose: remove --env {other}"
             )));
         }
     }
-    if plan.kubernetes.selector.is_some() && !plan.attaches_to_pods() {
+    if plan.kubernetes.selector.is_some() && plan.placement() != Placement::AttachedPods {
         return Err(Error::usage_error("--selector needs --env kubernetes"));
     }
-    let is_resolved = !plan.compose.containers.is_empty() && !plan.placement.is_attached();
-    if !plan.placement.has_containers_of_user() || is_resolved {
+    let is_resolved = !plan.compose.containers.is_empty() && !plan.placement().is_attached();
+    if !plan.placement().has_containers_of_user() || is_resolved {
         return Ok(());
     }
     let mut compose = plan.compose.clone();
@@ -78,7 +78,7 @@ pub fn resolve(plan: &mut Model) -> Result<(), Error> {
     compose.containers.clear();
     compose.restarting.clear();
     if let Some(project) = project.filter(|_| plan.name == splitbrain_core::deploy::SYSTEM_NAME) {
-        plan.edit(|plan| plan.name = plan_name(&project));
+        plan.name = plan_name(&project);
         compose.project = Some(plan.name.clone());
     }
     for replica in &replicas {
@@ -110,9 +110,9 @@ pub fn resolve(plan: &mut Model) -> Result<(), Error> {
     {
         *on = container.host.to_string();
     }
-    plan.edit_compose(|table| *table = compose);
+    plan.compose = compose;
     // A line passes through the engine, or through the kubelet and the API server, and through the control process.
-    let delay = if plan.placement == Placement::AttachedPods {
+    let delay = if plan.placement() == Placement::AttachedPods {
         POD_LOG_DELAY
     } else {
         Observe::MAX_HOLD
@@ -126,18 +126,16 @@ pub fn resolve(plan: &mut Model) -> Result<(), Error> {
 }
 
 /// Returns the plan without the hosts of the services that have turned out to be `jobs`.
-pub fn without_jobs(plan: &Model, jobs: &[String]) -> Model {
+pub fn without_jobs(plan: &Plan, jobs: &[String]) -> Plan {
     let mut plan = plan.clone();
-    plan.edit_compose(|compose| {
-        compose.jobs.get_or_insert_default().extend_from_slice(jobs);
-        compose.containers.retain(|it| !jobs.contains(&it.service));
-    });
+    plan.compose.jobs.get_or_insert_default().extend_from_slice(jobs);
+    plan.compose.containers.retain(|it| !jobs.contains(&it.service));
     plan
 }
 
 /// Returns `true` if only a start of the project can tell whether all hosts of the resolved plan keep running.
-pub fn may_have_jobs(plan: &Model) -> bool {
-    let has_doubt: Result<bool, Error> = match plan.placement {
+pub fn may_have_jobs(plan: &Plan) -> bool {
+    let has_doubt: Result<bool, Error> = match plan.placement() {
         Placement::ComposeProject => with_hosts!(engine::may_have_jobs(&plan.compose).map_err(refused)),
         _ => Ok(false),
     };
@@ -145,8 +143,8 @@ pub fn may_have_jobs(plan: &Model) -> bool {
 }
 
 /// Returns the image and the start of each container of the resolved plan. Both are empty for a running container.
-pub fn programs(plan: &Model) -> Result<Vec<(String, String)>, Error> {
-    match plan.placement {
+pub fn programs(plan: &Plan) -> Result<Vec<(String, String)>, Error> {
+    match plan.placement() {
         Placement::ComposeProject => with_hosts!(engine::programs(&plan.compose).map_err(refused)),
         _ => Ok(vec![Default::default(); plan.compose.containers.len()]),
     }
@@ -166,7 +164,7 @@ struct Replica {
 }
 
 /// Returns the services of the candidates. The list is empty if the servers elect among themselves.
-fn candidate_services(plan: &Model, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
+fn candidate_services(plan: &Plan, services: &BTreeMap<&str, u64>) -> Result<Vec<String>, Error> {
     let known = Vec::from_iter(services.keys().copied());
     let Some(named) = &plan.compose.candidates else {
         let replicated = services
@@ -204,7 +202,7 @@ fn host_name(service: &str, replica: Option<u64>, taken: &[ComposeContainer]) ->
 }
 
 /// Returns an error if the plan has a setting that the compose file replaces, or that a container does not support.
-pub fn check(plan: &Model) -> Result<(), String> {
+pub fn check(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     let sets_program = |it: &DeployedProgram| it.describes_start() || it.observe.iter().any(|it| it.log.is_some());
     let has_role = |role| plan.compose.containers.iter().any(|container| container.role == role);
@@ -239,11 +237,10 @@ pub fn check(plan: &Model) -> Result<(), String> {
     Err(problem.to_string())
 }
 
-fn obstacle_to_attaching(plan: &Model) -> Option<String> {
+fn obstacle_to_attaching(plan: &Plan) -> Option<String> {
     let names = |is_wanted: &dyn Fn(&FaultKind) -> bool| {
         Vec::from_iter(
-            FaultKind::ALL
-                .iter()
+            FaultKind::families()
                 .filter(|kind| is_wanted(kind))
                 .map(|kind| kind.name()),
         )
@@ -251,7 +248,7 @@ fn obstacle_to_attaching(plan: &Model) -> Option<String> {
     let works_in_pods = |kind: &FaultKind| host_support(*kind).in_attached_pods;
     let needs_own_copy = |kind: &FaultKind| !host_support(*kind).in_attached_containers;
     let has_address = |text: &&String| text.contains("{ip}") || text.contains("{ip:");
-    match plan.placement {
+    match plan.placement() {
         Placement::AttachedPods if !plan.fault_kinds().iter().all(works_in_pods) => Some(format!(
             "running pods support the faults {}: remove the others",
             names(&works_in_pods).join(", ")
@@ -260,9 +257,7 @@ fn obstacle_to_attaching(plan: &Model) -> Option<String> {
             "the faults {} need containers that the run has started: remove them, or do not attach",
             names(&needs_own_copy).join(" and ")
         )),
-        Placement::AttachedPods | Placement::AttachedContainers
-            if plan.released().deploy.templates().iter().any(has_address) =>
-        {
+        Placement::AttachedPods | Placement::AttachedContainers if plan.deploy.templates().iter().any(has_address) => {
             Some(
                 "a restart can change the address of an attached container: replace {ip} with 127.0.0.1 or a name"
                     .into(),

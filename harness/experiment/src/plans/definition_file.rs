@@ -3,7 +3,7 @@ use crate::error::Error;
 use crate::plans::plan_text::{scale_default_times, split_version, system_name};
 use crate::plans::{text_file, uploads};
 use splitbrain_core::Plan;
-use splitbrain_core::model::{Deploy, Model};
+use splitbrain_core::deploy::Deploy;
 use splitbrain_systems::System;
 use splitbrain_systems::defined::{self, DefinedSystem};
 use std::path::Path;
@@ -22,10 +22,10 @@ pub(crate) fn read(path: &str) -> Result<DefinedSystem, Error> {
             "failed to read the definition {path}: {why}; `splitbrain export definitions` writes examples"
         ))
     })?;
-    let system = defined::parse_tables(&text).and_then(|(definition, mut deploy)| {
+    let system = defined::parse(&text).and_then(|(definition, mut deploy)| {
         let file = std::path::absolute(path).map_err(|error| error.to_string())?;
         uploads::resolve_paths(&mut deploy, file.parent().unwrap_or(Path::new("/")));
-        DefinedSystem::new(&definition, &deploy.encode())
+        DefinedSystem::new(&definition, &deploy)
     });
     system.map_err(|why| {
         let hint = "`splitbrain man definitions` describes the keys";
@@ -53,15 +53,15 @@ pub(crate) fn system_of(plan: &Plan) -> Result<Option<DefinedSystem>, Error> {
 }
 
 /// Copies the definition that the plan selects into the plan.
-pub(crate) fn add_to_plan(plan: &mut Model) -> Result<(), Error> {
-    system_of(plan)?.map_or(Ok(()), |system| system.add_to_model(plan).map_err(Error::usage_error))
+pub(crate) fn add_to_plan(plan: &mut Plan) -> Result<(), Error> {
+    system_of(plan)?.map_or(Ok(()), |system| system.add_to_plan(plan).map_err(Error::usage_error))
 }
 
 /// Like [`scale_default_times`], with the failure timeout of the definition that the plan selects. An invalid plan
 /// stays unchanged. `deploy` is its table `[deploy]`.
 pub(crate) fn scale_times(plan: &mut Plan, deploy: &Deploy, is_given: impl Fn(&str) -> bool) {
     // No definition depends on the other two tables.
-    let mut complete = Model::new("", plan.environment).with(|empty| {
+    let mut complete = Plan::new("", plan.environment).with(|empty| {
         *empty = Plan {
             system: split_version(&plan.system).0.to_string(),
             deploy: empty.deploy.clone(),
@@ -72,23 +72,23 @@ pub(crate) fn scale_times(plan: &mut Plan, deploy: &Deploy, is_given: impl Fn(&s
     });
     complete.set_deploy(deploy.clone());
     if add_to_plan(&mut complete).is_ok() && complete.definition.is_some() {
-        let mut complete = complete.into_released();
+        let mut complete = complete;
         scale_default_times(&mut complete, is_given);
         (plan.faults, plan.time_limit) = (complete.faults, complete.time_limit);
     }
 }
 
 /// Returns the plan without its definition if the name of a shipped system gives the same plan.
-pub(crate) fn with_name_only(plan: &Model) -> Option<Model> {
+pub(crate) fn with_name_only(plan: &Plan) -> Option<Plan> {
     let mut short = plan.clone();
-    short.edit(|plan| plan.definition.take())?;
+    short.definition.take()?;
     short.set_deploy(Deploy::default());
-    let gives_plan = |short: &Model| {
+    let gives_plan = |short: &Plan| {
         let mut complete = short.clone();
-        add_to_plan(&mut complete).is_ok() && complete.released() == plan.released()
+        add_to_plan(&mut complete).is_ok() && complete == *plan
     };
     if !gives_plan(&short) {
-        short.edit_deploy(|deploy| deploy.server_system.clone_from(&plan.deploy.server_system));
+        short.deploy.server_system.clone_from(&plan.deploy.server_system);
     }
     gives_plan(&short).then_some(short)
 }

@@ -1,7 +1,6 @@
 //! Some faults need extra inputs, for example the log pattern that triggers the fault. This module derives these inputs
 //! from the plan.
-use splitbrain_core::model::{Model, Placement, Subject, TypedHeader};
-use splitbrain_core::plan::Workload;
+use splitbrain_core::plan::{Placement, Subject, Workload};
 use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Environment, Guarantee, Header, Holds, HostRole, Plan, ProcessSpec};
@@ -10,14 +9,10 @@ use splitbrain_search::Strategy;
 use splitbrain_systems::{ParticipantKind, System};
 
 /// Returns the search strategy that schedules faults based on the events and the timers of `system`.
-pub fn guided_strategy(plan: &Model, system: &dyn System) -> Strategy {
+pub fn guided_strategy(plan: &Plan, system: &dyn System) -> Strategy {
     Strategy::Guided {
-        triggers: system
-            .triggers_for(plan)
-            .into_iter()
-            .map(|(trigger, _)| trigger)
-            .collect(),
-        server_timeout: system.server_timeout_for(plan),
+        triggers: system.triggers(plan).into_iter().map(|(trigger, _)| trigger).collect(),
+        server_timeout: system.server_timeout(plan),
     }
 }
 
@@ -26,7 +21,7 @@ pub fn guided_strategy(plan: &Model, system: &dyn System) -> Strategy {
 ///
 /// # Errors
 /// Returns an error if the servers of the system cannot be upgraded.
-pub fn plan_with_upgraded_servers(plan: &Model, system: &dyn System) -> Result<Option<Model>, String> {
+pub fn plan_with_upgraded_servers(plan: &Plan, system: &dyn System) -> Result<Option<Plan>, String> {
     let Some(path) = &plan.upgrade_to else { return Ok(None) };
     let manifest = system.manifest();
     let option = manifest
@@ -40,7 +35,7 @@ pub fn plan_with_upgraded_servers(plan: &Model, system: &dyn System) -> Result<O
         ));
     }
     let mut upgraded = plan.clone();
-    upgraded.edit(|plan| plan.options.insert(option.to_string(), path.clone()));
+    upgraded.options.insert(option.to_string(), path.clone());
     Ok(Some(upgraded))
 }
 
@@ -48,7 +43,7 @@ pub fn plan_with_upgraded_servers(plan: &Model, system: &dyn System) -> Result<O
 ///
 /// # Errors
 /// Returns an error if a pattern is invalid, or if a fault depends on an event that the system cannot report.
-pub fn fault_trigger_log_patterns(plan: &Model, system: &dyn System) -> Result<Vec<LogPattern>, String> {
+pub fn fault_trigger_log_patterns(plan: &Plan, system: &dyn System) -> Result<Vec<LogPattern>, String> {
     let mut patterns = Vec::new();
     for condition in plan.trigger_conditions() {
         let regex = match &condition {
@@ -64,10 +59,7 @@ pub fn fault_trigger_log_patterns(plan: &Model, system: &dyn System) -> Result<V
             Condition::Event(Trigger::Point) => Some(REACHED_LINE),
             Condition::Event(trigger) => {
                 check_trigger(*trigger, plan, system)?;
-                let line = system
-                    .trigger_lines_for(plan)
-                    .iter()
-                    .find(|(event, _)| event == trigger);
+                let line = system.trigger_lines(plan).iter().find(|(event, _)| event == trigger);
                 line.map(|(_, regex)| *regex)
             }
         };
@@ -112,14 +104,14 @@ pub fn obstacle_to_points(placement: Placement) -> Option<&'static str> {
 }
 
 /// Returns why a run cannot check that each candidate takes over, or `None` if it can.
-pub fn obstacle_to_standby_check(plan: &Model, system: &dyn System) -> Option<&'static str> {
-    let hosts = system.hosts_for(plan);
+pub fn obstacle_to_standby_check(plan: &Plan, system: &dyn System) -> Option<&'static str> {
+    let hosts = system.hosts(plan);
     let has_candidates = (hosts.iter()).any(|host| host.role == HostRole::Candidate && host.accepts_operations);
     if !has_candidates || hosts.iter().all(|host| host.role != HostRole::Server) {
         Some("it kills all candidates but one, so it needs candidates with separate servers")
-    } else if !plan.shape.is_single() {
+    } else if !plan.shape().is_single() {
         Some("it needs one leader for the whole cluster, and this plan has keys, holders or only jobs")
-    } else if plan.subject == Subject::Database {
+    } else if plan.subject() == Subject::Database {
         Some("only the clients show who leads, and they have stopped by then")
     } else if matches!(plan.workload, Workload::Lock | Workload::Register) {
         Some("the candidates of this workload do not campaign by themselves")
@@ -130,8 +122,8 @@ pub fn obstacle_to_standby_check(plan: &Model, system: &dyn System) -> Option<&'
     }
 }
 
-fn check_trigger(trigger: Trigger, plan: &Model, system: &dyn System) -> Result<(), String> {
-    let known = Vec::from_iter(system.triggers_for(plan).into_iter().map(|(trigger, _)| trigger.name()));
+fn check_trigger(trigger: Trigger, plan: &Plan, system: &dyn System) -> Result<(), String> {
+    let known = Vec::from_iter(system.triggers(plan).into_iter().map(|(trigger, _)| trigger.name()));
     let (event, system, list) = (trigger.name(), &plan.system, known.join(", "));
     match plan
         .fault_targets()
@@ -149,8 +141,7 @@ fn check_trigger(trigger: Trigger, plan: &Model, system: &dyn System) -> Result<
 
 /// Withdraws the promises that systems have made since release 0.2.0. A targeted schedule avoids the faults that void
 /// a promise, so a new promise would change the faults that a seed draws in `run --targeted`.
-pub(crate) fn without_later_promises(typed: TypedHeader) -> TypedHeader {
-    let mut header = Header::clone(&typed);
+pub(crate) fn without_later_promises(mut header: Header) -> Header {
     let system = header.plan.system.as_str();
     for promise in &mut header.promises {
         let is_later = match promise.guarantee {
@@ -162,5 +153,5 @@ pub(crate) fn without_later_promises(typed: TypedHeader) -> TypedHeader {
             promise.holds = Holds::Never;
         }
     }
-    TypedHeader::new(header, typed.plan)
+    header
 }

@@ -1,9 +1,9 @@
 //! Completes and checks a plan whose programs are systemd units that run already.
 use crate::error::Error;
-use splitbrain_core::added::machines::process_of_unit;
-use splitbrain_core::deploy::SYSTEM_NAME;
-use splitbrain_core::model::{Deploy, DeployedProgram, Model, Observe, has_key_group};
-use splitbrain_core::{Environment, FaultKind, HostRole, Nanos};
+use splitbrain_core::deploy::{Deploy, DeployedProgram, Observe, SYSTEM_NAME};
+use splitbrain_core::machines::process_of_unit;
+use splitbrain_core::shape::has_key_group;
+use splitbrain_core::{Environment, FaultKind, HostRole, Nanos, Plan};
 use splitbrain_nemesis::host_support;
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const JOURNAL_DELAY: Nanos = Nanos::secs(1);
 const VITAL_UNITS: [&str; 6] = ["ssh", "sshd", "dbus", "networking", "NetworkManager", "systemd-*"];
 
 /// Finds the machines, unless the plan has them already.
-pub fn resolve(plan: &mut Model) -> Result<(), Error> {
+pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     if !plan.deploy.has_units() || !plan.deploy.targets.is_empty() {
         return Ok(());
     }
@@ -54,14 +54,14 @@ fn observe_virtual_address(deploy: &mut Deploy) {
 }
 
 /// Returns an error for a key that needs `units`, or that does not fit to them.
-pub fn check(plan: &Model) -> Result<(), String> {
+pub fn check(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     if deploy
         .programs()
         .any(|it| it.units.is_empty() && !it.machines.is_empty())
     {
         return Err("the key machines needs the key units: name the systemd units that run there".into());
-    } else if deploy.restore.is_some() && !plan.placement.is_attached() && !deploy.has_units() {
+    } else if deploy.restore.is_some() && !plan.placement().is_attached() && !deploy.has_units() {
         return Err("restore in [deploy] needs an attached cluster: each other run starts a new one".into());
     } else if !deploy.has_units() {
         return match deploy.systemd_restarts {
@@ -84,7 +84,7 @@ pub fn check(plan: &Model) -> Result<(), String> {
 }
 
 /// Makes the checks that need no machine.
-fn check_keys(plan: &Model) -> Result<(), String> {
+fn check_keys(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     let mut logs = deploy.programs().flat_map(|it| it.observe.as_ref()?.log.as_ref());
     let can_cut_power = plan.environment == Environment::Vagrant || plan.ssh.reset_command.is_some();
@@ -144,7 +144,7 @@ fn check_unit(unit: &str) -> Result<(), String> {
 }
 
 /// Returns the names that the target `process:NAME` can have on the machines that `is_selected`.
-pub fn process_names(plan: &Model, is_selected: impl Fn(splitbrain_core::Name) -> bool) -> Vec<String> {
+pub fn process_names(plan: &Plan, is_selected: impl Fn(splitbrain_core::Name) -> bool) -> Vec<String> {
     let targets = plan.deploy.targets.iter().filter(|target| is_selected(target.host));
     let units = targets.flat_map(|target| &target.units);
     Vec::from_iter(units.map(|unit| process_of_unit(unit).to_string()))

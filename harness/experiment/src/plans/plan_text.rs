@@ -4,7 +4,7 @@
 //! spellings in the parsed document. Each value keeps its position, so an error still shows the user's line.
 use crate::plans::text_file::expand_home;
 use serde::Deserialize;
-use splitbrain_core::model::Written;
+use splitbrain_core::plan::Written;
 use splitbrain_core::{Environment, Plan};
 use splitbrain_protocols::registry::DEFAULT_PROTOCOL;
 use toml::Spanned;

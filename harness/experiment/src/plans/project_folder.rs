@@ -1,13 +1,13 @@
 //! The key `folder`, with which a program runs beside the other files of its project.
 use crate::error::Error;
-use splitbrain_core::model::Model;
+use splitbrain_core::Plan;
 use std::path::{Path, PathBuf};
 
 /// Makes the folders absolute, because a stored plan is read from another folder.
-pub fn resolve(plan: &mut Model) -> Result<(), Error> {
+pub fn resolve(plan: &mut Plan) -> Result<(), Error> {
     let mut deploy = plan.deploy.clone();
     for folder in deploy.programs_mut().flat_map(|program| &mut program.folder) {
-        if !plan.placement.shares_folders() {
+        if !plan.placement().shares_folders() {
             return Err(Error::usage_error(
                 "the key folder needs --env local or docker: elsewhere, list the files in the key files",
             ));
@@ -26,7 +26,7 @@ pub fn resolve(plan: &mut Model) -> Result<(), Error> {
 
 /// Returns the entries that the hosts can read. Hidden entries can hold keys, so only those of a program count.
 #[cfg_attr(not(feature = "hosts"), expect(dead_code))]
-pub fn entries(plan: &Model) -> Vec<PathBuf> {
+pub fn entries(plan: &Plan) -> Vec<PathBuf> {
     let is_wanted = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
         None | Some("store") => false,
         Some(name) if name.contains(':') => false,

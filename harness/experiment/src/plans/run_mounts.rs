@@ -1,6 +1,7 @@
 //! Mounts that each run creates for itself: the folders of the key `shared`, and the namespace of an operator.
+use splitbrain_core::Plan;
 use splitbrain_core::environment::Isolation;
-use splitbrain_core::model::{Model, Placement};
+use splitbrain_core::plan::Placement;
 use splitbrain_host::isolation::Mount;
 use splitbrain_runner::run_store::HOSTS_FOLDER;
 use std::fs::{self, Permissions};
@@ -15,17 +16,18 @@ const RESERVED: [&str; 10] = [
 /// Unless the program names one, controller-runtime reads the namespace of its Lease here, and fails without the file.
 const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
 
-fn has_mounts(plan: &Model) -> bool {
-    plan.placement.shares_folders() && (plan.placement != Placement::Sandbox || plan.hosts.isolation == Isolation::On)
+fn has_mounts(plan: &Plan) -> bool {
+    plan.placement().shares_folders()
+        && (plan.placement() != Placement::Sandbox || plan.hosts.isolation == Isolation::On)
 }
 
-fn is_in_declared_mount(plan: &Model, path: &str) -> bool {
+fn is_in_declared_mount(plan: &Plan, path: &str) -> bool {
     let mut declared = plan.hosts.mounts.iter().chain(&plan.docker.mounts);
     declared.any(|text| Mount::parse(text).is_ok_and(|mount| Path::new(path).starts_with(mount.target)))
 }
 
 /// Checks the key `shared`.
-pub fn check(plan: &Model) -> Result<(), String> {
+pub fn check(plan: &Plan) -> Result<(), String> {
     for text in &plan.deploy.shared {
         let path = Path::new(text);
         let problem = if !has_mounts(plan) {
@@ -47,7 +49,7 @@ pub fn check(plan: &Model) -> Result<(), String> {
 }
 
 /// Creates the sources of the mounts beside the disks of the hosts, with which they are removed.
-pub fn create(plan: &Model, run: &Path) -> io::Result<Vec<Mount>> {
+pub fn create(plan: &Plan, run: &Path) -> io::Result<Vec<Mount>> {
     let is_operator = plan.deploy.first_server("kubernetes").is_some() && plan.deploy.judged_signal().is_some();
     let needs_namespace = is_operator && has_mounts(plan) && !is_in_declared_mount(plan, NAMESPACE_FILE);
     if plan.deploy.shared.is_empty() && !needs_namespace {
@@ -59,7 +61,7 @@ pub fn create(plan: &Model, run: &Path) -> io::Result<Vec<Mount>> {
         let source = hosts.join(format!(".shared-{}", index + 1));
         fs::create_dir(&source)?;
         // A container can have any user. The parent keeps the other users of this machine out.
-        if plan.placement == Placement::Containers {
+        if plan.placement() == Placement::Containers {
             fs::set_permissions(&hosts, Permissions::from_mode(0o700))?;
             fs::set_permissions(&source, Permissions::from_mode(0o777))?;
         }

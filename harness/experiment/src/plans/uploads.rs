@@ -5,7 +5,7 @@
 use crate::error::Error;
 use crate::plans::manifests;
 use crate::plans::text_file::expand_home;
-use splitbrain_core::model::{Deploy, DeployedProgram};
+use splitbrain_core::deploy::{Deploy, DeployedProgram};
 use splitbrain_core::{HostRole, HostSpec};
 use splitbrain_host::backend::{HostBackend, HostFile};
 use splitbrain_runner::run_store::RunDir;
@@ -45,9 +45,9 @@ pub(crate) fn make_paths_absolute(deploy: &mut Deploy) -> Result<(), Error> {
 }
 
 impl Uploads {
-    /// Like [`Uploads::read`], for the decoded table.
-    #[doc(hidden)]
-    pub fn of_table(deploy: &mut Deploy) -> Result<Uploads, Error> {
+    /// Reads the files that the plan lists for upload. Also changes each path in the plan, so that it points to the
+    /// file's copy in the run's folder.
+    pub fn read(deploy: &mut Deploy) -> Result<Uploads, Error> {
         check_command(&deploy.candidate)?;
         let mut uploads = Uploads::default();
         let roles = [HostRole::Candidate, HostRole::Server];

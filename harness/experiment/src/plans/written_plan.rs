@@ -3,14 +3,14 @@ use crate::error::Error;
 use crate::plans::definition_file;
 use crate::plans::plan_text::{self, scale_default_times};
 use splitbrain_core::Plan;
-use splitbrain_core::model::{Deploy, Written, WrittenFaults};
+use splitbrain_core::deploy::Deploy;
+use splitbrain_core::plan::{Written, WrittenFaults};
 
 /// Error for settings of random faults that would have no effect.
 pub const MISSING_KINDS: &str = "the random faults have settings, but no kinds, so no such fault would be injected: \
                                  set for example kinds = [\"partition\", \"kill\"] in [faults], or use --faults";
 
 /// A plan, and the keys that the user has set.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct WrittenPlan {
     /// The values of the user, and the defaults of all other keys.

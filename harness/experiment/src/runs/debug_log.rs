@@ -26,7 +26,6 @@ const MAX_LINES: usize = 10_000;
 type OnWait<'a> = &'a (dyn Fn(&str, Duration) + Sync);
 
 /// Gives each line of all threads to `write`. Has no effect if the process has a subscriber already.
-#[doc(hidden)]
 pub fn write_debug_log(write: fn(&str)) {
     let _ = dispatcher::set_global_default(subscriber(Dispatch::none(), move |line| write(&line.text)));
 }

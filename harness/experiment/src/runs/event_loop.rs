@@ -1,35 +1,33 @@
 //! Connects a plan to the event loop of the runner: the header, the workload and the time limits.
-use splitbrain_core::history::{Header, SCHEMA_VERSION};
-use splitbrain_core::model::{Model, TypedHeader};
-use splitbrain_core::{Event, Generator, Guarantee, Nanos, World};
+use splitbrain_core::history::SCHEMA_VERSION;
+use splitbrain_core::{Event, Generator, Guarantee, Header, Nanos, Plan, World};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::event_loop::Watcher;
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run_of_plan};
 use splitbrain_systems::System;
-use splitbrain_systems::bounds::promises_of_model;
+use splitbrain_systems::bounds::promises_of_run;
 
 /// Time limit of the recovery phase if the system promises no recovery time.
 const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);
 
 /// Creates the header of the history of a run.
-pub fn create_history_header(plan: &Model, seed: u64, system: &dyn System) -> TypedHeader {
-    let masked = plan.masked();
-    let header = Header {
+pub fn create_history_header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
+    let masked = splitbrain_core::secrets::masked_plan(&plan);
+    Header {
         schema_version: SCHEMA_VERSION,
         harness: Some(crate::version::build()),
         seed,
-        plan: masked.released().clone(),
-        hosts: system.hosts_for(plan),
-        promises: promises_of_model(system, plan, &Default::default()),
-        belief_source: system.belief_source_for(&masked),
+        hosts: system.hosts(plan),
+        promises: promises_of_run(system, plan, &Default::default()),
+        belief_source: system.belief_source(&masked),
         versions: Default::default(),
-    };
-    TypedHeader::new(header, masked)
+        plan: masked,
+    }
 }
 
 /// Executes the event loop with the workload of the plan. `operations` are the operations that the system supports.
 pub fn run_event_loop(
-    header: &TypedHeader,
+    header: &Header,
     operations: &[&'static str],
     world: &mut dyn World,
     nemesis: &mut Nemesis,
@@ -47,7 +45,7 @@ pub(crate) fn set_timers(nemesis: &mut Nemesis, header: &Header) {
 
 /// Like [`run_event_loop`], with any generator of faults.
 pub(crate) fn run_with_faults_of(
-    header: &TypedHeader,
+    header: &Header,
     operations: &[&'static str],
     world: &mut dyn World,
     nemesis: &mut dyn Generator,
@@ -61,7 +59,7 @@ pub(crate) fn run_with_faults_of(
         belief_source: &header.belief_source,
         hosts: &header.hosts,
         nemesis,
-        workload: &mut splitbrain_workloads::Workload::of_model(&header.plan, header.seed, &header.hosts, operations)
+        workload: &mut splitbrain_workloads::Workload::new(&header.plan, header.seed, &header.hosts, operations)
             .with_promises(&header.promises)
             .with_recovery_time(limits.recovery_timeout),
         limits,

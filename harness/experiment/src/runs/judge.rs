@@ -15,13 +15,13 @@ use splitbrain_core::environment::Isolation;
 use splitbrain_core::escape::escape_json;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::history::{Build, History};
-use splitbrain_core::model::{DecodedHistory, Subject, TypedEvent, TypedHeader};
-use splitbrain_core::{Anomaly, Body, Environment, Event, HostRole, Name, Validity, Verdict, verdict};
+use splitbrain_core::plan::Subject;
+use splitbrain_core::{Anomaly, Body, Environment, Event, Header, HostRole, Name, Validity, Verdict, verdict};
 use splitbrain_host::isolation::is_real_root_user;
-use splitbrain_nemesis::{Platform, lost_faults};
-use splitbrain_report::causes::{self, Explanation};
+use splitbrain_nemesis::{Platform, faults_that_seed_lost};
+use splitbrain_report::causes::Explanation;
 use splitbrain_report::findings::{Finding, group_anomalies};
-use splitbrain_report::{Attachments, Logs, TerminalOptions, TypedRun, Vote, typed};
+use splitbrain_report::{Attachments, Logs, TerminalOptions, Vote, causes};
 use splitbrain_runner::{RunOutcome, run_store};
 use splitbrain_search::{CoverageGrid, Observer};
 use std::collections::BTreeMap;
@@ -54,7 +54,6 @@ pub struct Run {
     pub ending: Option<RunOutcome>,
     /// Errors that occurred when the files of the run were written.
     pub file_errors: Vec<String>,
-    decoded: DecodedHistory,
     marked_lines: &'static [&'static str],
     /// Votes that explain an anomaly, and that the history lacks.
     votes: Vec<Vote>,
@@ -124,21 +123,18 @@ impl Harness {
 
     /// Judges a history that was read from `path`.
     pub fn judge(&self, history: History, path: &Path) -> Run {
-        // A typed view of all events would need its memory at the same time as the checkers.
         let verdicts = self.registry.judge(&history.header, &history.events);
         self.judged_run(history, verdicts, path)
     }
 
     /// Combines a history that was read from `path` with its verdicts.
     pub fn judged_run(&self, history: History, verdicts: Vec<Verdict>, path: &Path) -> Run {
-        let decoded = DecodedHistory::of(&history);
         let plan = &history.header.plan;
         let absolute = || path.canonicalize().unwrap_or_else(|_| path.to_path_buf());
         Run {
             marked_lines: self.registry.marked_lines(plan),
             votes: resimulation::missing_votes(&self.registry, &history, &verdicts).unwrap_or_default(),
             history,
-            decoded,
             verdicts,
             dir: path.is_dir().then(absolute),
             ending: None,
@@ -148,19 +144,13 @@ impl Harness {
 }
 
 impl Run {
-    /// Passes the typed view of the history to `read`.
-    pub(crate) fn view<T>(&self, read: impl FnOnce(&TypedHeader, &[TypedEvent]) -> T) -> T {
-        self.decoded.view(&self.history, read)
-    }
-
     fn summary(&self) -> String {
-        self.view(|header, _| typed::run_summary(header, &self.verdicts))
+        splitbrain_report::run_summary(&self.history.header, &self.verdicts)
     }
 
     /// Says at which speed the run has passed, or why it had real speed although its plan asks for more.
-    #[doc(hidden)]
     pub fn speed_note(&self) -> Option<String> {
-        let speed = self.view(|_, events| SpeedLog::of(events));
+        let speed = SpeedLog::of(&self.history.events);
         let has_findings = self.verdicts.iter().any(|verdict| !verdict.anomalies.is_empty());
         let advice = if has_findings {
             ": repeat a finding with --speed 1 before you trust it"
@@ -212,16 +202,17 @@ impl Run {
     /// Returns the readings of an ambiguous schedule, if the run has failed because no job followed its first tick.
     fn misreading_of_schedule(&self) -> Option<String> {
         self.failure()?;
-        self.view(|header, events| {
-            let readings = schedule::ambiguity(&header.plan.deploy)?;
+        {
+            let readings = schedule::ambiguity(&self.history.header.plan.deploy)?;
             let mut log = TickLog::default();
-            events
+            self.history
+                .events
                 .iter()
-                .for_each(|event| log.apply_event(event, header.plan.shape));
+                .for_each(|event| log.apply_event(event, self.history.header.plan.shape()));
             let has_crash = (self.history.events.iter()).any(|it| matches!(it.body, Body::Exited { crash: true, .. }));
             let is_silent = log.ticks.first()?.due.is_some() && log.ticks.iter().all(|tick| tick.jobs.is_empty());
             (is_silent && !has_crash).then_some(readings)
-        })
+        }
     }
 
     pub(crate) fn failure(&self) -> Option<&str> {
@@ -236,15 +227,12 @@ impl Run {
     fn has_seen_no_signal(&self) -> bool {
         let History { header, events, .. } = &self.history;
         let is_ready = |host| events.iter().any(|event| event.body == Body::Ready { host });
-        let follows_writes = self.view(|header, _| header.plan.shape.follows_writes());
+        let follows_writes = self.history.header.plan.shape().follows_writes();
         let has_other_cause = |event: &Event| {
             let is_long_stall =
                 matches!(event.body, Body::Stalled { duration } if duration > header.plan.hosts.dead_man);
             is_long_stall
-                || (follows_writes
-                    && TypedEvent::of(event)
-                        .write()
-                        .is_some_and(|(_, write)| write.is_accepted()))
+                || (follows_writes && event.write().is_some_and(|(_, write)| write.is_accepted()))
                 || matches!(
                     event.body,
                     Body::Elected { .. }
@@ -261,17 +249,17 @@ impl Run {
 
     /// Returns `true` if the run has failed because a replica has succeeded in its start, and has then exited.
     pub(crate) fn has_finished_replica(&self) -> bool {
-        let has_replica = |header: &TypedHeader, name: Name| {
+        let has_replica = |header: &Header, name: Name| {
             let is_replica = header
                 .hosts
                 .iter()
                 .any(|it| it.name == name && it.role == HostRole::Candidate);
-            is_replica && header.plan.subject == Subject::ObservedProgram && !header.plan.placement.is_supervised()
+            is_replica && header.plan.subject() == Subject::ObservedProgram && !header.plan.placement().is_supervised()
         };
         let mut events = self.history.events.iter();
         let end = events.find(|it| matches!(it.body, Body::Exited { .. } | Body::Fault(_)));
         matches!(end.map(|it| &it.body), Some(Body::Exited { host, how, .. })
-            if self.failure().is_some() && how.contains("exit status 0") && self.view(|it, _| has_replica(it, *host)))
+            if self.failure().is_some() && how.contains("exit status 0") && has_replica(&self.history.header, *host))
     }
 
     fn explain_failure(&self, why: &str) -> Vec<String> {
@@ -332,7 +320,9 @@ impl Run {
     /// Returns an observer that has read all events.
     pub(crate) fn observer(&self) -> Observer<'_> {
         let mut observer = Observer::new(&self.history.header);
-        self.view(|header, events| with_reigns(&header.plan, events, |event| observer.process_event(event)));
+        with_reigns(&self.history.header.plan, &self.history.events, |event| {
+            observer.process_event(event)
+        });
         observer
     }
 
@@ -344,7 +334,7 @@ impl Run {
             validity: verdict::worst_validity(verdicts),
             summary: self.summary(),
             seed: history.header.seed,
-            replay_command: self.view(|header, _| self.replay_command(header)),
+            replay_command: self.replay_command(&self.history.header),
             versions: history.header.versions.clone(),
             harness: history.header.harness.clone(),
             events: history.events.len(),
@@ -359,7 +349,6 @@ impl Run {
     }
 
     /// Returns [`Run::outcome`], the causes, and in the key `clients` the figures of a run with clients.
-    #[doc(hidden)]
     pub fn outcome_with_clients(&self) -> impl Serialize {
         #[derive(Serialize)]
         struct WithClients<'a> {
@@ -370,7 +359,7 @@ impl Run {
             #[serde(flatten)]
             causes: Explanation,
         }
-        let clients = self.view(ClientFigures::of_run).map(|(_, figures)| figures);
+        let clients = ClientFigures::of_run(&self.history.header, &self.history.events).map(|(_, figures)| figures);
         WithClients {
             outcome: self.outcome(),
             clients,
@@ -408,18 +397,18 @@ impl Run {
                     attachments.next_steps.remove(0);
                 }
             }
-            typed::render_html_report(report, &attachments)
+            splitbrain_report::render_html_report(report, &attachments)
         })
     }
 
     /// Summarizes the run in Markdown.
     pub fn markdown_report(&self) -> String {
-        self.render(typed::format_run_as_markdown)
+        self.render(splitbrain_report::format_run_as_markdown)
     }
 
     /// Creates the JUnit report.
     pub fn junit_report(&self, fail_on: &FailOn) -> String {
-        self.render(|report| typed::render_junit_xml(report, fail_on.min_severity()))
+        self.render(|report| splitbrain_report::render_junit_xml(report, fail_on.min_severity()))
     }
 
     /// Formats the result for a terminal.
@@ -430,36 +419,30 @@ impl Run {
             .map(|file| file.display().to_string());
         let mut logs = Logs::default();
         logs.add_votes(self.votes.iter().copied());
-        self.render(|report| typed::format_run_briefly(report, &logs, file.as_deref(), options))
+        self.render(|report| splitbrain_report::format_run_briefly(report, &logs, file.as_deref(), options))
     }
 
-    pub(crate) fn render<T>(&self, render: impl FnOnce(&TypedRun<'_>) -> T) -> T {
-        self.view(|header, events| {
-            let released = splitbrain_report::Run {
-                header,
-                events: &self.history.events,
-                verdicts: &self.verdicts,
-                replay_command: &self.replay_command(header),
-                title: &format!("{}, seed {}", header.plan.name, header.seed),
-                partial_line_bytes: self.history.partial_line_bytes,
-            };
-            render(&TypedRun {
-                released,
-                header,
-                events,
-            })
+    pub(crate) fn render<T>(&self, render: impl FnOnce(&splitbrain_report::Run<'_>) -> T) -> T {
+        let header = &self.history.header;
+        render(&splitbrain_report::Run {
+            header,
+            events: &self.history.events,
+            verdicts: &self.verdicts,
+            replay_command: &self.replay_command(header),
+            title: &format!("{}, seed {}", header.plan.name, header.seed),
+            partial_line_bytes: self.history.partial_line_bytes,
         })
     }
 
-    fn replay_command(&self, header: &TypedHeader) -> String {
+    fn replay_command(&self, header: &Header) -> String {
         if let Some(dir) = self
             .dir
             .as_ref()
-            .filter(|_| lost_faults(&self.history, &header.plan).is_some())
+            .filter(|_| faults_that_seed_lost(&self.history).is_some())
         {
             return format!("splitbrain run {}", plan_file::shell_quote(&dir.to_string_lossy()));
         }
-        plan_file::command_of_run(&header.plan, header.seed, self.dir.as_deref())
+        plan_file::replay_command(&header.plan, header.seed, self.dir.as_deref())
     }
 }
 

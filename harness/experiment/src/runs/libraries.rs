@@ -3,8 +3,7 @@
 //! Caveat: images, archives, large programs and indirect dependencies are not read.
 use crate::plans::uploads::Uploads;
 use regex::bytes::{Regex, RegexBuilder};
-use splitbrain_core::HostRole;
-use splitbrain_core::model::Model;
+use splitbrain_core::{HostRole, Plan};
 use splitbrain_report::causes::library_patterns;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -42,7 +41,7 @@ static PATTERNS: LazyLock<Vec<(&str, Regex)>> = LazyLock::new(|| {
 /// Adds the libraries of the candidates to the versions of a run.
 pub(super) fn add_to(
     mut versions: BTreeMap<String, String>,
-    plan: &Model,
+    plan: &Plan,
     uploads: &Uploads,
 ) -> BTreeMap<String, String> {
     let files = uploads

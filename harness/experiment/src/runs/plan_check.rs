@@ -8,11 +8,10 @@ use crate::plans::fault_inputs::{
 use crate::plans::machine_plan;
 use crate::runs::event_loop::create_history_header;
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, Placement};
-use splitbrain_core::plan::{Storage, Workload};
+use splitbrain_core::plan::{Placement, Storage, Workload};
 use splitbrain_core::script::Condition;
 use splitbrain_core::system::Stdio;
-use splitbrain_core::{ClusterLayout, FaultKind, HostRole, Name};
+use splitbrain_core::{ClusterLayout, FaultKind, HostRole, Name, Plan};
 use splitbrain_live::LogPattern;
 use splitbrain_nemesis::{InjectionSupport, Platform, host_support};
 use splitbrain_protocols::registry::ProtocolKind;
@@ -20,23 +19,26 @@ use splitbrain_systems::System;
 use std::collections::BTreeSet;
 
 impl Registry {
-    /// Like [`Registry::system_for_plan`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn supporting_system(&self, plan: &Model) -> Result<Box<dyn System>, Error> {
+    /// Returns the system that a complete plan selects.
+    ///
+    /// # Errors
+    /// Returns an error if the system or the environment does not support the plan. The message explains how to correct
+    /// the plan.
+    pub fn system_for_plan(&self, plan: &Plan) -> Result<Box<dyn System>, Error> {
         let system = self.system_of(plan)?;
         check(self, plan, system.as_ref()).map_err(Error::usage_error)?;
         Ok(system)
     }
 }
 
-fn check(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), String> {
+fn check(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), String> {
     let name = &plan.system;
-    if plan.placement == Placement::Simulator && registry.protocol(name).is_none() {
+    if plan.placement() == Placement::Simulator && registry.protocol(name).is_none() {
         return Err(format!(
             "{name} cannot be simulated, because it is an installed program: use --env local"
         ));
     }
-    if plan.placement != Placement::Simulator && matches!(registry.protocol(name), Some(ProtocolKind::External(_))) {
+    if plan.placement() != Placement::Simulator && matches!(registry.protocol(name), Some(ProtocolKind::External(_))) {
         return Err(format!(
             "{name} runs only in the simulator, because the splitbrain binary does not contain it: use Environment::Sim"
         ));
@@ -64,12 +66,7 @@ fn check(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), S
             systems = able.join(", ")
         ));
     }
-    if plan.candidates > 0
-        && !system
-            .hosts_for(plan)
-            .iter()
-            .any(|host| host.role == HostRole::Candidate)
-    {
+    if plan.candidates > 0 && !system.hosts(plan).iter().any(|host| host.role == HostRole::Candidate) {
         return Err(format!(
             "{name} has no separate candidates: remove --candidates and use --nodes"
         ));
@@ -84,9 +81,9 @@ fn check(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), S
     machine_plan::check(plan)?;
     check_stonith(plan, system)?;
     check_faults(registry, plan, system)?;
-    system.check_model(plan)?;
+    system.check_plan(plan)?;
     if let Some(upgraded) = plan_with_upgraded_servers(plan, system)? {
-        let result = system.check_model(&upgraded);
+        let result = system.check_plan(&upgraded);
         result.map_err(|why| format!("invalid --upgrade-to: {why}"))?;
     }
     fault_trigger_log_patterns(plan, system)?;
@@ -100,7 +97,7 @@ fn check(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), S
 }
 
 /// Checks the keys `triggers` and `variations`, also if this run does not use them.
-fn check_declarations(plan: &Model, system: &dyn System) -> Result<(), String> {
+fn check_declarations(plan: &Plan, system: &dyn System) -> Result<(), String> {
     for (trigger, line) in &plan.deploy.triggers {
         LogPattern::new(Condition::Event(*trigger), line).map_err(|why| format!("[deploy.triggers]: {why}"))?;
     }
@@ -121,17 +118,17 @@ fn check_declarations(plan: &Model, system: &dyn System) -> Result<(), String> {
 }
 
 /// Returns the names of the processes or units that a fault can target on `host`, or else on the hosts that can lead.
-pub(crate) fn process_names(plan: &Model, system: &dyn System, host: Option<Name>) -> BTreeSet<String> {
-    let hosts = system.hosts_for(plan);
+pub(crate) fn process_names(plan: &Plan, system: &dyn System, host: Option<Name>) -> BTreeSet<String> {
+    let hosts = system.hosts(plan);
     let is_selected = |name| match host {
         Some(host) => host == name,
         None => hosts.iter().any(|spec| spec.name == name && spec.accepts_operations),
     };
-    if plan.placement == Placement::AttachedMachines {
+    if plan.placement() == Placement::AttachedMachines {
         return BTreeSet::from_iter(machine_plan::process_names(plan, is_selected));
     }
     let specs = system
-        .process_specs_for(plan, 0, &ClusterLayout::example(&hosts))
+        .process_specs(plan, 0, &ClusterLayout::example(&hosts))
         .into_iter();
     // Observers and candidates cannot be targets, because they must answer requests.
     let specs = specs.filter(|spec| spec.is_under_test && spec.stdio == Stdio::Log && is_selected(spec.host));
@@ -140,7 +137,7 @@ pub(crate) fn process_names(plan: &Model, system: &dyn System, host: Option<Name
 
 /// Checks fault targets such as `process:patroni@n1`. Returns an error if the host does not run the named process. The
 /// rest of the plan must already be validated.
-fn check_process_targets(plan: &Model, system: &dyn System) -> Result<(), String> {
+fn check_process_targets(plan: &Plan, system: &dyn System) -> Result<(), String> {
     for target in plan
         .fault_targets()
         .filter(|target| target.split_process_name().1.is_some())
@@ -148,12 +145,12 @@ fn check_process_targets(plan: &Model, system: &dyn System) -> Result<(), String
         let Target::Process(process, host) = target else {
             continue;
         };
-        if plan.placement == Placement::Simulator {
+        if plan.placement() == Placement::Simulator {
             return Err(format!(
                 "target {target}: a simulated host has only one process: use host:NAME or leader"
             ));
         }
-        let names = process_names(plan, system, host);
+        let names = process_names(plan, system, *host);
         if names.is_empty() {
             return Err(format!(
                 "target {target}: no such host with a server process: use host:NAME or leader"
@@ -171,11 +168,11 @@ fn check_process_targets(plan: &Model, system: &dyn System) -> Result<(), String
 /// Returns an error if the plan contains a fault that the environment cannot inject into the system.
 ///
 /// Whether remote machines support the faults is checked later, after connecting to them.
-fn check_faults(registry: &Registry, plan: &Model, system: &dyn System) -> Result<(), String> {
+fn check_faults(registry: &Registry, plan: &Plan, system: &dyn System) -> Result<(), String> {
     if plan.fault_kinds().contains(&FaultKind::Resign) && plan.workload == Workload::Lock {
         return Err("the workload lock releases the lock itself: remove the fault resign".to_string());
     }
-    if plan.placement.has_containers_of_user() {
+    if plan.placement().has_containers_of_user() {
         crate::plans::compose_plan::check(plan)?;
     }
     if let Some(why) = obstacle_to_standby_check(plan, system).filter(|_| plan.check_standbys == Some(true)) {
@@ -183,12 +180,12 @@ fn check_faults(registry: &Registry, plan: &Model, system: &dyn System) -> Resul
             "this run cannot check the standbys, because {why}: remove --check-standbys, and any promise standbys"
         ));
     }
-    if plan.placement == Placement::Simulator && plan.script.iter().any(|fault| fault.reject) {
+    if plan.placement() == Placement::Simulator && plan.script.iter().any(|fault| fault.reject) {
         return Err(
             "the environment sim cannot reject packets: remove the key `reject`, or use --env local".to_string(),
         );
     }
-    if let Some(why) = obstacle_to_points(plan.placement).filter(|_| !plan.hosts.record_calls.is_empty()) {
+    if let Some(why) = obstacle_to_points(plan.placement()).filter(|_| !plan.hosts.record_calls.is_empty()) {
         return Err(format!("this run cannot record system calls: {why}"));
     }
     for kind in plan.fault_kinds() {
@@ -224,11 +221,11 @@ fn check_faults(registry: &Registry, plan: &Model, system: &dyn System) -> Resul
     Ok(())
 }
 
-fn check_stonith(plan: &Model, system: &dyn System) -> Result<(), String> {
+fn check_stonith(plan: &Plan, system: &dyn System) -> Result<(), String> {
     if plan.stonith.is_none() {
         return Ok(());
     }
-    let has_storage = system.hosts_for(plan).iter().any(|host| host.role == HostRole::Storage);
+    let has_storage = system.hosts(plan).iter().any(|host| host.role == HostRole::Storage);
     let resets = plan.ssh.reset_command.is_some();
     let problem = if !has_storage || plan.storage == Storage::Guarded {
         "--stonith protects the storage server, which this run does not use: select a system such as raft or \

@@ -1,8 +1,7 @@
 //! Repeats a stored run whose seed no longer draws its faults.
 use crate::error::Error;
 use splitbrain_core::Plan;
-use splitbrain_core::model::DecodedHistory;
-use splitbrain_nemesis::lost_faults;
+use splitbrain_nemesis::faults_that_seed_lost;
 use splitbrain_runner::run_store;
 use std::path::Path;
 
@@ -33,7 +32,7 @@ pub fn restore_recorded_faults(plan: &mut Plan, plan_file: &Path) -> Result<bool
         return Ok(false);
     }
     let history = &run_store::read_history(&run)?;
-    let Some(script) = DecodedHistory::of(history).view(history, |header, _| lost_faults(history, &header.plan)) else {
+    let Some(script) = faults_that_seed_lost(history) else {
         return Ok(false);
     };
     (plan.script, plan.faults) = (script, Default::default());

@@ -9,8 +9,7 @@ use crate::runs::event_loop::run_event_loop;
 use crate::runs::resolved_plan::ResolvedPlan;
 use splitbrain_core::history::History;
 use splitbrain_core::host::LARGE_CLUSTER_THRESHOLD;
-use splitbrain_core::model::TypedHeader;
-use splitbrain_core::{Body, Environment, Epoch, Event, Guarantee, Nanos, Plan, Verdict};
+use splitbrain_core::{Body, Environment, Epoch, Event, Guarantee, Header, Nanos, Plan, Verdict};
 use splitbrain_protocols::registry::ProtocolKind;
 use splitbrain_report::Vote;
 use splitbrain_sim::TracedMessage;
@@ -43,11 +42,17 @@ pub fn traced_messages(
         system,
         mut nemesis,
         ..
-    } = registry.resolve(plan)?;
-    if header.hosts != system.hosts_for(&model) {
+    } = registry.resolve(plan.clone())?;
+    if header.hosts != system.hosts(&model) {
         return Err(changed());
     }
-    let header = &TypedHeader::new(header.clone(), model.with(|it| it.seed = header.plan.seed));
+    let header = &Header {
+        plan: Plan {
+            seed: header.plan.seed,
+            ..model
+        },
+        ..header.clone()
+    };
     let mut world = create_simulator(protocol, plan, header, None);
     world.trace_messages(from..=to, max);
     let (mut stored, differs, is_late) = (history.events.iter(), Cell::new(false), Cell::new(false));
@@ -70,7 +75,7 @@ pub fn traced_messages(
 pub fn missing_votes(registry: &Registry, history: &History, verdicts: &[Verdict]) -> Option<Vec<Vote>> {
     let header = &history.header;
     let mut anomalies = verdicts.iter().flat_map(|verdict| &verdict.anomalies);
-    let anomaly = anomalies.find(|anomaly| anomaly.guarantee == Guarantee::LeaderPerEpoch)?;
+    let anomaly = anomalies.find(|anomaly| anomaly.guarantee.family() == Guarantee::LeaderPerEpoch)?;
     let has_votes = history
         .events
         .iter()

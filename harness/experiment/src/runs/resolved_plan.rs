@@ -2,28 +2,22 @@
 use crate::error::Error;
 use crate::harness::registry::Registry;
 use crate::runs::event_loop::create_history_header;
-use splitbrain_core::Plan;
-use splitbrain_core::model::{Model, TypedHeader};
+use splitbrain_core::{Header, Plan};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_systems::System;
 
 pub(crate) struct ResolvedPlan {
     /// The plan with its secrets. The header has a masked copy.
-    pub plan: Model,
+    pub plan: Plan,
     pub system: Box<dyn System>,
-    pub header: TypedHeader,
+    pub header: Header,
     pub nemesis: Nemesis,
 }
 
 impl Registry {
-    /// Like [`Registry::resolve_model`], for a plan that a search, a scenario or the shrinker proposes.
-    pub(crate) fn resolve(&self, plan: &Plan) -> Result<ResolvedPlan, Error> {
-        self.resolve_model(Model::decode(plan).map_err(Error::usage_error)?)
-    }
-
     /// Checks that the system, the environment and the hosts support a complete plan. A missing seed counts as 0.
-    pub(crate) fn resolve_model(&self, plan: Model) -> Result<ResolvedPlan, Error> {
-        let system = self.supporting_system(&plan)?;
+    pub(crate) fn resolve(&self, plan: Plan) -> Result<ResolvedPlan, Error> {
+        let system = self.system_for_plan(&plan)?;
         let (header, nemesis) = header_and_nemesis(&plan, system.as_ref())?;
         Ok(ResolvedPlan {
             plan,
@@ -35,8 +29,8 @@ impl Registry {
 }
 
 /// Repeats the part of [`Registry::resolve`] that depends on the seed and the faults, for a variant of a valid plan.
-pub(crate) fn header_and_nemesis(plan: &Model, system: &dyn System) -> Result<(TypedHeader, Nemesis), Error> {
+pub(crate) fn header_and_nemesis(plan: &Plan, system: &dyn System) -> Result<(Header, Nemesis), Error> {
     let header = create_history_header(plan, plan.seed.unwrap_or(0), system);
-    let nemesis = Nemesis::of_model(plan, header.seed, &header.hosts).map_err(Error::usage_error)?;
+    let nemesis = Nemesis::new(plan, header.seed, &header.hosts).map_err(Error::usage_error)?;
     Ok((header, nemesis))
 }

@@ -17,19 +17,18 @@ use crate::runs::run_steps::RunSteps;
 use crate::runs::stalls::watch_start;
 use crate::runs::steering::{Orders, Steered};
 use splitbrain_core::escape::escape_lines;
-use splitbrain_core::event::{Body, Event, Kind};
-use splitbrain_core::history::Header;
-use splitbrain_core::model::{Model, Placement, TypedEvent, TypedHeader};
+use splitbrain_core::event::Kind;
+use splitbrain_core::plan::Placement;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::secrets::{PlanSecrets, Secrets};
-use splitbrain_core::{FaultBypass, Generator, Plan, World};
+use splitbrain_core::{Body, Event, FaultBypass, Generator, Header, Plan, World};
 use splitbrain_elections::Judge;
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::run_store::{self, RunDir};
 use splitbrain_runner::{Recorder, RunOutcome};
 use splitbrain_search::Search;
 use splitbrain_systems::System;
-use splitbrain_systems::bounds::promises_of_model;
+use splitbrain_systems::bounds::promises_of_run;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hasher};
 use std::path::{Path, PathBuf};
@@ -107,19 +106,19 @@ impl Harness {
     /// # Errors
     /// Returns an error if the plan is invalid, or if the system or the environment does not support it.
     pub fn prepare(&self, plan: &Plan, options: RunOptions) -> Result<Experiment<'_>, Error> {
-        let mut plan = plan_file::complete_model(plan)?;
-        let uploads = plan.edit_deploy(Uploads::of_table)?;
-        let seed = plan.edit(|plan| *plan.seed.get_or_insert_with(random_seed));
+        let mut plan = plan_file::complete(plan.clone())?;
+        let uploads = Uploads::read(&mut plan.deploy)?;
+        let seed = *plan.seed.get_or_insert_with(random_seed);
         if options.targeted {
-            let system = self.registry.supporting_system(&plan)?;
+            let system = self.registry.system_for_plan(&plan)?;
             plan = self.without_jobs(plan)?;
             let strategy = fault_inputs::guided_strategy(&plan, system.as_ref());
             let header = fault_inputs::without_later_promises(create_history_header(&plan, seed, system.as_ref()));
-            let search = Search::with_header(&plan, &header, strategy);
+            let search = Search::new(&plan, &header, strategy);
             let Plan { script, faults, .. } = search.map_err(Error::usage_error)?.propose_next_plan();
-            plan.edit(|plan| (plan.script, plan.faults) = (script, faults));
+            (plan.script, plan.faults) = (script, faults);
         }
-        let resolved = self.registry.resolve_model(plan)?;
+        let resolved = self.registry.resolve(plan)?;
         Ok(Experiment {
             harness: self,
             options,
@@ -134,7 +133,7 @@ impl Harness {
 
     /// Returns a complete plan without the hosts that are jobs. A series chooses the targets of its faults before a run
     /// starts, so it may have to start the compose project once to find the jobs.
-    pub(crate) fn without_jobs(&self, mut plan: Model) -> Result<Model, Error> {
+    pub(crate) fn without_jobs(&self, mut plan: Plan) -> Result<Plan, Error> {
         if !compose_plan::may_have_jobs(&plan) {
             return Ok(plan);
         }
@@ -143,7 +142,7 @@ impl Harness {
         let started = watch_start(plan.environment, || trial.start_project(&folder.dir));
         folder.remove_if_unused();
         started?;
-        plan.edit_compose(|compose| *compose = trial.resolved.plan.compose);
+        plan.compose = trial.resolved.plan.compose;
         Ok(plan)
     }
 
@@ -156,7 +155,10 @@ impl Harness {
             _ => None,
         });
         let mut results = write_reports(dir, &run, fail_on).to_vec();
-        results.extend(run.view(|header, _| [write_plan(dir, header, &header.plan), link_run(dir, &header.plan)]));
+        results.extend([
+            write_plan(dir, &run.history.header, &run.history.header.plan),
+            link_run(dir, &run.history.header.plan),
+        ]);
         Result::from_iter(results).map_err(Error::harness_error)
     }
 }
@@ -168,13 +170,11 @@ impl Experiment<'_> {
     }
 
     /// Returns the complete plan, with masked secrets.
-    #[doc(hidden)]
-    pub fn plan(&self) -> &Model {
+    pub fn plan(&self) -> &Plan {
         &self.resolved.header.plan
     }
 
     /// Returns the error with which a run would be refused before it starts or contacts a host.
-    #[doc(hidden)]
     pub fn check_start(&self) -> Result<(), Error> {
         MemoryLimit::of_this_process().check(&self.resolved.header)?;
         backends::check_start(&self.resolved.plan, &self.resolved.header).map_err(Error::at_startup)
@@ -196,20 +196,20 @@ impl Experiment<'_> {
         mut self,
         store: &Path,
         is_cancelled: fn(&Cancellation) -> bool,
-        is_finished: &dyn Fn(&TypedEvent) -> bool,
+        is_finished: &dyn Fn(&Event) -> bool,
     ) -> Result<Run, Error> {
         (self.reports_progress, self.is_cancelled) = (false, is_cancelled);
         self.run_in(store, is_finished)
     }
 
     /// Executes the plan, reports only its waits, and ends it when `is_finished` returns `true` for an event.
-    pub(crate) fn run_until(mut self, store: &Path, is_finished: &dyn Fn(&TypedEvent) -> bool) -> Result<Run, Error> {
+    pub(crate) fn run_until(mut self, store: &Path, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         (self.reports_progress, self.reports_waits) = (false, true);
         let folder = RunFolder::create(store, &self.resolved.plan.name)?;
         self.execute_until(&folder, is_finished)
     }
 
-    fn run_in(self, store: &Path, is_finished: &dyn Fn(&TypedEvent) -> bool) -> Result<Run, Error> {
+    fn run_in(self, store: &Path, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let (folder, options) = (
             RunFolder::create(store, &self.resolved.plan.name)?,
             self.options.clone(),
@@ -251,7 +251,7 @@ impl Experiment<'_> {
 
     /// Starts the compose project of the plan, if it has one. The services that turn out to be jobs are then no hosts.
     fn start_project(&mut self, dir: &RunDir) -> Result<Option<StartedProject>, Error> {
-        if self.resolved.plan.placement != Placement::ComposeProject {
+        if self.resolved.plan.placement() != Placement::ComposeProject {
             return Ok(None);
         }
         tracing::debug!(waits_for = "the containers, health checks and jobs of the compose project");
@@ -261,15 +261,15 @@ impl Experiment<'_> {
             let jobs = project.jobs.join(" and ");
             Error::usage_error(format!("{jobs} ended with 0, and is no host: {}", why.message()))
         };
-        self.resolved = self.harness.registry.resolve_model(plan).map_err(explain)?;
+        self.resolved = self.harness.registry.resolve(plan).map_err(explain)?;
         Ok(Some(project))
     }
 
-    fn execute_until(self, folder: &RunFolder, is_finished: &dyn Fn(&TypedEvent) -> bool) -> Result<Run, Error> {
+    fn execute_until(self, folder: &RunFolder, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let (harness, secrets) = (self.harness, Secrets::from_plan(&self.resolved.plan));
         let report = |what: &str, elapsed| harness.report(Progress::Waiting { what, elapsed });
         let reports_waits =
-            (self.reports_progress || self.reports_waits) && self.resolved.plan.placement != Placement::Simulator;
+            (self.reports_progress || self.reports_waits) && self.resolved.plan.placement() != Placement::Simulator;
         let on_wait = reports_waits.then_some(&report as _);
         let (run, log) = debug_log::capture(debug_log::LONG_WAIT, on_wait, || self.record(folder, is_finished));
         let run = run.map_err(|error| Error::new(error.kind(), secrets.mask(error.message())))?;
@@ -280,9 +280,9 @@ impl Experiment<'_> {
         Ok(run)
     }
 
-    fn record(mut self, folder: &RunFolder, is_finished: &dyn Fn(&TypedEvent) -> bool) -> Result<Run, Error> {
+    fn record(mut self, folder: &RunFolder, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let Header { plan, seed, .. } = self.header();
-        tracing::debug!(dir = %folder.dir.path.display(), "{} in {}, seed {seed}", plan.subject(), plan.environment);
+        tracing::debug!(dir = %folder.dir.path.display(), "{} in {}, seed {seed}", plan.system_name(), plan.environment);
         let (harness, dir, was_cancelled) = (self.harness, &folder.dir, self.is_cancelled);
         let _active = dir.mark_as_active();
         let is_cancelled = || was_cancelled(&harness.cancellation);
@@ -308,7 +308,7 @@ impl Experiment<'_> {
             header: &header,
             system: system.as_ref(),
             dir,
-            has_real_hosts: plan.placement != Placement::Simulator,
+            has_real_hosts: plan.placement() != Placement::Simulator,
             stop_on_violation: options.stop_on_violation,
             is_cancelled: &is_cancelled,
             is_finished,
@@ -341,11 +341,7 @@ impl Experiment<'_> {
 
 /// Stores the plan, starts the hosts and creates the history. If the function fails, no event has been recorded.
 /// `masked` is the plan in the header.
-fn start(
-    launch: &Launch,
-    masked: &Model,
-    project: Option<StartedProject>,
-) -> Result<(Box<dyn World>, Recorder), Error> {
+fn start(launch: &Launch, masked: &Plan, project: Option<StartedProject>) -> Result<(Box<dyn World>, Recorder), Error> {
     let RunStartInput { header, dir, .. } = launch.input;
     MemoryLimit::of_this_process().check(header)?;
     write_plan(dir, header, masked).map_err(Error::usage_error)?;
@@ -356,7 +352,7 @@ fn start(
         None => (backend_for_environment(header.plan.environment).start)(launch)?,
     };
     let header = Header {
-        promises: promises_of_model(launch.system, launch.plan, &started.versions),
+        promises: promises_of_run(launch.system, launch.plan, &started.versions),
         versions: super::libraries::add_to(started.versions, launch.plan, launch.uploads),
         ..header.clone()
     };
@@ -367,7 +363,7 @@ fn start(
 }
 
 /// Updates the link `latest`. A run that has the name of its compose project is also found under that of its system.
-fn link_run(dir: &RunDir, plan: &Model) -> Result<(), String> {
+fn link_run(dir: &RunDir, plan: &Plan) -> Result<(), String> {
     if plan.name != plan.system && plan.compose.project.as_ref() == Some(&plan.name) {
         dir.link_under(&plan.system)?;
     }
@@ -376,14 +372,14 @@ fn link_run(dir: &RunDir, plan: &Model) -> Result<(), String> {
 
 /// Settings for the event loop of a stored run.
 struct Recording<'a> {
-    plan: &'a Model,
-    header: &'a TypedHeader,
+    plan: &'a Plan,
+    header: &'a Header,
     system: &'a dyn System,
     dir: &'a RunDir,
     has_real_hosts: bool,
     stop_on_violation: bool,
     is_cancelled: &'a dyn Fn() -> bool,
-    is_finished: &'a dyn Fn(&TypedEvent) -> bool,
+    is_finished: &'a dyn Fn(&Event) -> bool,
     orders: Option<&'a Orders>,
     report: &'a dyn Fn(Progress<'_>),
 }
@@ -402,17 +398,15 @@ impl Recording<'_> {
         (self.report)(Progress::RunStarted { plan, seed, dir });
         let operations = system.manifest().operations;
         let mut steps = RunSteps::new(header);
-        let judge = RefCell::new(self.stop_on_violation.then(|| Judge::of(header.clone())));
+        let judge = RefCell::new(self.stop_on_violation.then(|| Judge::new(header.clone())));
         let reason = RefCell::new(None);
-        let watch = |event: &TypedEvent| {
-            if event
-                .added()
-                .is_some_and(|(_, it)| header.plan.shape.started_job(it).is_some())
-            {
+        let shape = header.plan.shape();
+        let watch = |event: &Event| {
+            if shape.started_job(&event.body).is_some() {
                 (self.report)(Progress::JobStarted);
             }
             if let Some(judge) = judge.borrow_mut().as_mut() {
-                judge.process_typed(event);
+                judge.process_event(event);
                 if let Some((checker, anomaly)) = judge.take_new_violations().first() {
                     reason.replace(Some(format_violation(checker, anomaly)));
                 }
@@ -471,8 +465,8 @@ impl Recording<'_> {
 
 /// Writes `plan.toml`. The file starts with a comment that shows how to repeat the run and which program versions were
 /// used.
-fn write_plan(dir: &RunDir, header: &Header, masked: &Model) -> Result<(), String> {
-    let mut text = plan_file::command_of_run(masked, header.seed, Some(&dir.path));
+fn write_plan(dir: &RunDir, header: &Header, masked: &Plan) -> Result<(), String> {
+    let mut text = plan_file::replay_command(masked, header.seed, Some(&dir.path));
     text.extend(header.harness.iter().map(|build| format!("\nsplitbrain {build}")));
     text.extend(
         header

@@ -1,7 +1,6 @@
 //! Writes the phases and the faults of a run to the debug log, with what the run waits for.
-use splitbrain_core::Name;
-use splitbrain_core::event::{Body, Event, RunPhase};
-use splitbrain_core::model::{Model, TypedHeader};
+use splitbrain_core::event::RunPhase;
+use splitbrain_core::{Body, Event, Header, Name};
 use tracing::debug;
 
 pub(crate) struct RunSteps {
@@ -13,9 +12,10 @@ pub(crate) struct RunSteps {
 }
 
 impl RunSteps {
-    pub(crate) fn new(header: &TypedHeader) -> RunSteps {
+    pub(crate) fn new(header: &Header) -> RunSteps {
         let hosts = header.hosts.iter().filter(|host| host.accepts_operations);
-        let Model { deploy, shape, .. } = &header.plan;
+        let deploy = &header.plan.deploy;
+        let shape = header.plan.shape();
         let mut programs = deploy.server.iter().chain([&deploy.candidate]);
         RunSteps {
             unready: hosts.map(|host| host.name).collect(),

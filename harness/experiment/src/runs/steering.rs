@@ -1,5 +1,4 @@
 //! Lets the code that watches a run choose its faults while it runs.
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Event, Generator, Nanos, NextCommand, RunView};
 use splitbrain_nemesis::Nemesis;
@@ -51,11 +50,7 @@ impl Generator for Steered<'_> {
     }
 
     fn notify(&mut self, event: &Event) {
-        self.notify_typed(&TypedEvent::of(event));
-    }
-
-    fn notify_typed(&mut self, event: &TypedEvent) {
-        self.nemesis.notify_typed(event);
+        self.nemesis.notify(event);
         for order in self.orders.take() {
             self.has_begun = true;
             match order {

@@ -3,7 +3,6 @@ use crate::error::Error;
 use crate::harness::Harness;
 use crate::plans::text_file;
 use crate::series::baseline::{Baseline, BaselineAddition, KnownAnomaly, KnownScenario, MAX_MEGABYTES};
-use splitbrain_core::model::DecodedHistory;
 use splitbrain_report::text::truncate_text;
 use splitbrain_runner::run_store;
 use std::collections::BTreeSet;
@@ -78,9 +77,7 @@ impl Harness {
         }
         let history = run_store::read_history_with_limit(path, MAX_HISTORY_MEMORY)?;
         let mut anomalies = Vec::new();
-        let verdicts = DecodedHistory::of(&history).view(&history, |header, events| {
-            self.registry.judge_typed(header, events, &history.events)
-        });
+        let verdicts = self.registry.judge(&history.header, &history.events);
         for verdict in verdicts {
             let entry = |severity| KnownAnomaly::new(&history.header.plan, &verdict, severity);
             anomalies.extend(

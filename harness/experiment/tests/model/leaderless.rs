@@ -8,8 +8,8 @@ use crate::oracle::{Harm, LAG, Oracle};
 use crate::program::{self, Unit};
 use crate::server::{Answer, Command};
 use crate::truth::Done;
-use splitbrain_core::added::{AddedEvent, TurnBegin};
-use splitbrain_core::{Anomaly, Guarantee, Nanos, WorldEvent};
+use splitbrain_core::turns::TurnBegin;
+use splitbrain_core::{Anomaly, Guarantee, Nanos, UnsolicitedEvent, WorldEvent};
 
 /// Time from the read of a turn to its write, and from one job of a start to the next.
 const TURN: Nanos = Nanos::millis(120);
@@ -75,7 +75,7 @@ impl Worker {
                 None
             }
             Input::Apply(_) => {
-                agenda.report(AddedEvent::StartCompleted { line: "serving".into() });
+                agenda.report(UnsolicitedEvent::StartCompleted { line: "serving".into() });
                 if let Some(when) = agenda.trigger.clone() {
                     let (host, line) = (crate::agenda::name(agenda.process.host), "serving".into());
                     agenda.events.push_back(WorldEvent::Logged { host, when, line });
@@ -98,7 +98,7 @@ impl Worker {
                     during,
                     ..TurnBegin::of_line(key, text)
                 };
-                agenda.report(AddedEvent::TurnBegan(begin));
+                agenda.report(UnsolicitedEvent::TurnBegan(Box::new(begin)));
                 after(agenda, TURN, Input::Write(now));
             }
         }

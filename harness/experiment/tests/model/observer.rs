@@ -2,7 +2,6 @@
 use crate::agenda::{Agenda, Step, name};
 use crate::case::{MAX_KEYS, Shape, Signal, Work};
 use crate::program::Program;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::{Answer, Epoch, Nanos, Outcome, Reign, Role, Status, UnsolicitedEvent, WorldEvent};
 
@@ -140,7 +139,7 @@ impl Observer {
                     after(agenda, IDLE, Input::Idle(key, self.lines[key]));
                 }
                 match is_keyed.then(|| key.to_string()) {
-                    Some(key) => agenda.report(AddedEvent::KeyWorked { key, line }),
+                    Some(key) => agenda.report(UnsolicitedEvent::KeyWorked { key, line }),
                     None => agenda.report(UnsolicitedEvent::Worked { line }),
                 }
                 if is_work_the_signal(agenda) {
@@ -149,7 +148,7 @@ impl Observer {
             }
             Line::Began(tick) => {
                 let (key, line) = (tick.to_string(), format!("began {tick}"));
-                agenda.report(AddedEvent::Job {
+                agenda.report(UnsolicitedEvent::Job {
                     key,
                     line: line.clone(),
                 });
@@ -162,7 +161,7 @@ impl Observer {
                 }
             }
             Line::Finished(tick) => {
-                agenda.report(AddedEvent::JobFinished { key: tick.to_string() });
+                agenda.report(UnsolicitedEvent::JobFinished { key: tick.to_string() });
                 after(agenda, BETWEEN_JOBS, Input::Idle(0, self.lines[0]));
             }
             Line::Elected(_) | Line::Deposed(_) => {}
@@ -194,8 +193,8 @@ impl Observer {
         if is_keyed {
             let (key, why) = (key.to_string(), why.into());
             agenda.report(match ended {
-                Some(reign) => AddedEvent::KeyDeposed { key, reign, why },
-                None => AddedEvent::KeyElected {
+                Some(reign) => UnsolicitedEvent::KeyDeposed { key, reign, why },
+                None => UnsolicitedEvent::KeyElected {
                     key,
                     epoch,
                     token,

@@ -2,12 +2,10 @@
 use crate::case::Case;
 use crate::truth::Truth;
 use crate::world::Cluster;
-use splitbrain_core::model::{Model, TypedEvent, TypedHeader};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::{Action, Body, Event, Header, Nanos, Validity, Verdict, verdict};
 use splitbrain_experiment::{Harness, Scenarios, create_history_header, event_loop, plan_file};
 use splitbrain_nemesis::Nemesis;
-use splitbrain_report::TypedRun;
 use splitbrain_report::causes::{self, Diagnosis, Explanation};
 use std::collections::BTreeMap;
 
@@ -54,7 +52,7 @@ impl Laboratory {
             let plan = self.harness.scenario_plan(&plan, &self.scenarios, case.scenario);
             let plan = plan.unwrap_or_else(|why| fail(why.to_string()));
             let system = self.harness.registry.system_of(&plan).unwrap();
-            let header = create_history_header(&Model::of(&plan), 0, system.as_ref());
+            let header = create_history_header(&plan, 0, system.as_ref());
             (Header::clone(&header), system.manifest().operations)
         });
         let mut header = header.clone();
@@ -71,7 +69,7 @@ impl Laboratory {
         }
         let mut cluster = Cluster::new(*case, script.iter().find_map(|fault| fault.when.clone()));
         cluster.stall = stall;
-        let mut nemesis = Nemesis::of_model(&Model::of(&header.plan), case.seed, &header.hosts).unwrap();
+        let mut nemesis = Nemesis::new(&header.plan, case.seed, &header.hosts).unwrap();
         let mut events = Vec::new();
         let record = &mut |event| {
             events.push(event);
@@ -85,11 +83,11 @@ impl Laboratory {
 
 impl Run {
     pub fn judge(&self) -> Judgement {
-        let (header, events) = (&TypedHeader::of(&self.header), &TypedEvent::of_all(&self.events));
-        let mut judge = splitbrain_elections::Judge::of(header.clone());
-        events.iter().for_each(|event| judge.process_typed(event));
+        let (header, events) = (&self.header, &self.events);
+        let mut judge = splitbrain_elections::Judge::new(header.clone());
+        events.iter().for_each(|event| judge.process_event(event));
         let verdicts = judge.finish();
-        let released = splitbrain_report::Run {
+        let run = splitbrain_report::Run {
             header,
             events: &self.events,
             verdicts: &verdicts,
@@ -97,11 +95,7 @@ impl Run {
             title: "",
             partial_line_bytes: 0,
         };
-        let Explanation { causes, doubts, .. } = causes::of_run(&TypedRun {
-            released,
-            header,
-            events,
-        });
+        let Explanation { causes, doubts, .. } = causes::of_run(&run);
         Judgement {
             verdicts,
             causes,

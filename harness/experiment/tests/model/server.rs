@@ -1,8 +1,8 @@
 //! A lock server that keeps its locks across a restart, and its witness.
 use crate::agenda::{Agenda, Process, Step, Task, name};
 use crate::case::{self, Mistake};
-use splitbrain_core::added::{AddedEvent, LockChange, LockEvent, LockServer, WitnessReport};
-use splitbrain_core::{self as core, Nanos, Outcome, WorldEvent};
+use splitbrain_core::witness::{LockChange, LockEvent, LockServer, WitnessReport};
+use splitbrain_core::{self as core, Nanos, Outcome, UnsolicitedEvent, WorldEvent};
 use std::collections::BTreeMap;
 
 const REPORT_INTERVAL: Nanos = Nanos::millis(250);
@@ -113,11 +113,11 @@ impl Server {
             }
             Input::Publish(mut event, happened) => {
                 event.age = agenda.now - happened + Nanos::millis(1);
-                agenda.report(AddedEvent::Lock(*event));
+                agenda.report(UnsolicitedEvent::Lock(Box::new(*event)));
             }
             Input::Heartbeat => {
                 if !self.locks.is_empty() || self.reported == Nanos::ZERO {
-                    agenda.report(AddedEvent::Witness(WitnessReport {
+                    agenda.report(UnsolicitedEvent::Witness(Box::new(WitnessReport {
                         default_reads: None,
                         server: match agenda.case.has(Mistake::SessionLock) {
                             true => LockServer::Postgres,
@@ -126,7 +126,7 @@ impl Server {
                         contact: true,
                         replicated: false,
                         note: String::new(),
-                    }));
+                    })));
                     self.reported = agenda.now;
                 }
                 agenda.after(REPORT_INTERVAL, Step::Server(Input::Heartbeat));

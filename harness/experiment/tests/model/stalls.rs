@@ -1,7 +1,6 @@
 //! Tests the findings that count at any speed, with programs that stall as on a slow machine.
 use crate::case::{Case, Mistake};
 use crate::run::Laboratory;
-use splitbrain_core::model::{TypedEvent, TypedHeader};
 use splitbrain_core::{Nanos, Validity};
 use splitbrain_elections::proven_at_any_speed;
 use std::collections::BTreeSet;
@@ -16,8 +15,8 @@ fn slowness_explains_no_finding_that_counts_at_any_speed() {
         let percents: &[u64] = if case.mistake.is_some() { &[5] } else { &[24, 120, 400] };
         for percent in percents {
             let run = laboratory.run_with_stalls(&case, Nanos(case.lease.0 / 100 * percent));
-            let (said, header) = (run.judge(), TypedHeader::of(&run.header));
-            let proven = proven_at_any_speed(&header, &TypedEvent::of_all(&run.events), &said.verdicts);
+            let (said, header) = (run.judge(), &run.header);
+            let proven = proven_at_any_speed(&header, &run.events, &said.verdicts);
             assert!(
                 case.mistake.is_some() || proven.is_empty(),
                 "{percent} %: {case:?}\n{proven:?}"

@@ -6,9 +6,9 @@ use crate::observer::{self, Observer};
 use crate::program::{self, Program, Unit};
 use crate::server::{self, Answer, Request, Server};
 use crate::truth::{Done, State, Truth};
-use splitbrain_core::added::{AddedEvent, WriteEvent};
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
 use splitbrain_core::script::Condition;
+use splitbrain_core::writes::WriteEvent;
 use splitbrain_core::{Action, LinkSet, Name, Nanos, Op, Outcome, Proof, UnsolicitedEvent, World, WorldEvent};
 
 /// Time for which the truth goes on after the run, to tell lasting harm from harm that would have ended.
@@ -241,7 +241,7 @@ impl Cluster {
             "token": case.has_tokens.then_some(token),
         }))
         .unwrap();
-        let (host, what) = (name(host), AddedEvent::Wrote(write).into());
+        let (host, what) = (name(host), UnsolicitedEvent::Wrote(Box::new(write)).into());
         let event = Box::new(WorldEvent::EventReported { host, what });
         // The tap reports in batches.
         self.agenda.add(

@@ -1,12 +1,12 @@
 //! Puts single events into plain sentences.
 use splitbrain_core::action::{ProcessSignal, Reconfiguration, UnsyncedWrites};
-use splitbrain_core::added::WriteFault;
-use splitbrain_core::added::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::event::{FaultStep, StonithStep};
 use splitbrain_core::impairment::{ConnectionMode, DnsFailure, FileDamage, Impairment};
+use splitbrain_core::machines::{ALL_UNITS, EACH_UNIT};
 use splitbrain_core::name::format_list;
 use splitbrain_core::point::REACHED_LINE;
 use splitbrain_core::time::format_exact;
+use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Action, Body, FaultKind, Link, Name, Proof};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,7 @@ pub fn healing(step: &FaultStep) -> Option<String> {
         }
         _ if step.ends_fault() => Some(format!(
             "The {} of {} ended.",
-            step.own_kind().display_name(),
+            step.kind.display_name(),
             names(&step.targets)
         )),
         _ => None,
@@ -83,7 +83,10 @@ fn process_on(process: Name, hosts: &str) -> String {
 fn is_momentary(impairment: &Impairment) -> bool {
     match impairment {
         Impairment::Connection(fault) => fault.mode == ConnectionMode::Reset && fault.failing_requests().is_none(),
-        other => matches!(other, Impairment::Corrupt(_)),
+        other => matches!(
+            other,
+            Impairment::Corrupt(_) | Impairment::Revoke | Impairment::Write(_) | Impairment::Step(_)
+        ),
     }
 }
 
@@ -129,6 +132,8 @@ fn action(action: &Action, targets: &[Name]) -> Option<String> {
 fn impaired(impairment: &Impairment, hosts: &[Name]) -> Option<String> {
     let (list, were) = (names(hosts), were(hosts));
     Some(match impairment {
+        // These faults have phrases of their own, which name the lock or the request.
+        Impairment::Revoke | Impairment::Write(_) | Impairment::Step(_) => return None,
         Impairment::Connection(fault) if fault.failing_requests().is_some() => {
             format!("On {list}, a proxy was started, at which {fault}.")
         }

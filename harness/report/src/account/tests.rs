@@ -17,10 +17,10 @@ fn told(made: &Synthetic, votes: &[Vote]) -> Vec<Step> {
         title: "",
         partial_line_bytes: 0,
     };
-    let (timeline, mut logs) = (Timeline::from_events(run.header, run.events), Logs::new(&run));
+    let (timeline, mut logs) = (Timeline::of(run.header, run.events), Logs::new(&run));
     logs.add_votes(votes.iter().copied());
     let findings = group_anomalies(&made.header.promises, &made.verdicts);
-    run.decoded(|run| Narrator::new(run, &timeline, &logs).account(&findings[0]).steps)
+    Narrator::new(&run, &timeline, &logs).account(&findings[0]).steps
 }
 
 #[test]

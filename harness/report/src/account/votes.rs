@@ -80,5 +80,5 @@ fn shared_epoch(run: &Run, anomaly: &Anomaly) -> Option<Epoch> {
         Body::Observe { answer, .. } => answer?.epoch,
         _ => None,
     });
-    epoch.filter(|_| anomaly.guarantee == Guarantee::LeaderPerEpoch)
+    epoch.filter(|_| anomaly.guarantee.family() == Guarantee::LeaderPerEpoch)
 }

@@ -3,7 +3,7 @@ use super::clue::Fact;
 use super::terms::Terms;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::WriteProtocol;
+use splitbrain_core::writes::WriteProtocol;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 

@@ -1,12 +1,12 @@
 //! Finds the clues in the writes that the faults `late-write` and `lost-answer` have caught.
 use super::clue::{Clue, Fact};
-use crate::TypedRun;
+use crate::Run;
 use crate::findings::NumberedAnomaly;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::WriteFault;
+use splitbrain_core::writes::WriteFault;
 
 /// Returns `None` for an anomaly of another checker. The evidence of these has two writes, and the second did the harm.
-pub(super) fn clue(run: &TypedRun, found: &NumberedAnomaly) -> Option<Clue> {
+pub(super) fn clue(run: &Run, found: &NumberedAnomaly) -> Option<Clue> {
     let fault: WriteFault = found.checker.parse().ok()?;
     let mut writes = found
         .anomaly

@@ -1,6 +1,6 @@
 //! The facts that one run can show about a cause. The rules of the catalogue name them.
 use serde::Deserialize;
-use splitbrain_core::added::WriteProtocol;
+use splitbrain_core::writes::WriteProtocol;
 use splitbrain_core::{Name, Nanos};
 
 /// A kind of fact. A *rival* is a host that was elected during the reign of another one.

@@ -1,17 +1,16 @@
 //! Reduces a history to what the clues need: who led, who worked, and how each fault affected each host.
-use crate::TypedRun;
+use crate::Run;
 use splitbrain_analysis::election_locks::{self, ElectionLock};
 use splitbrain_analysis::grants::GrantLog;
 use splitbrain_analysis::steps::CaughtSteps;
 use splitbrain_analysis::writers::with_reigns;
-use splitbrain_core::added::{AddedEvent, StepEvent};
 use splitbrain_core::belief::{Beliefs, ReignEndReason};
 use splitbrain_core::deploy::WriterRun;
 use splitbrain_core::event::FaultStep;
 use splitbrain_core::fault_periods::FaultPeriods;
 use splitbrain_core::impairment::{ConnectionMode, Impairment};
-use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{Action, Anomaly, Body, Guarantee, HostRole, Link, Name, Nanos, Skew, SkewedClocks};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::{Action, Anomaly, Body, Event, Guarantee, HostRole, Link, Name, Nanos, Plan, Skew, SkewedClocks};
 use std::collections::BTreeMap;
 
 /// Time by which an event can be late on a busy machine.
@@ -72,8 +71,8 @@ pub(super) struct Job {
 
 /// The course of a run, or of one of its keys.
 pub(super) struct Course<'a> {
-    pub run: &'a TypedRun<'a>,
-    pub plan: &'a Model,
+    pub run: &'a Run<'a>,
+    pub plan: &'a Plan,
     /// The failure timeout.
     pub lease: Nanos,
     pub end: Nanos,
@@ -100,7 +99,7 @@ impl Fault {
 }
 
 impl<'a> Course<'a> {
-    pub fn new(run: &'a TypedRun<'a>, grants: &'a GrantLog, events: &[TypedEvent]) -> Course<'a> {
+    pub fn new(run: &'a Run<'a>, grants: &'a GrantLog, events: &[Event]) -> Course<'a> {
         let (plan, hosts) = (&run.header.plan, &run.header.hosts);
         let mut servers = Vec::from_iter(hosts.iter().filter(|it| it.is_replica()).map(|it| it.name));
         if let Some(receiver) = plan.receiver(hosts) {
@@ -130,9 +129,9 @@ impl<'a> Course<'a> {
             caught_steps: CaughtSteps::default(),
         };
         for event in run.events {
-            course.caught_steps.apply_event(event, plan.shape);
-            if let Some((host, AddedEvent::Step(step))) = event.added() {
-                course.steps.entry(host).or_default().push(step.clone());
+            course.caught_steps.apply_event(event, plan.shape());
+            if let Body::Step(host, step) = &event.body {
+                course.steps.entry(*host).or_default().push(step.as_ref().clone());
             }
         }
         course.steps.values_mut().for_each(|own| own.sort_by_key(|it| it.sent));
@@ -142,20 +141,20 @@ impl<'a> Course<'a> {
             periods.apply_event(event);
             course.add(event, &periods);
         });
-        course.locks = election_locks::find(grants, beliefs.reigns(), plan.shape.is_single());
+        course.locks = election_locks::find(grants, beliefs.reigns(), plan.shape().is_single());
         if let Some(servers) = election_locks::lock_servers(plan, grants, beliefs.reigns()) {
             course.servers = servers;
         }
-        for reign in beliefs.reigns().iter().filter(|_| plan.shape.has_leaders()) {
+        for reign in beliefs.reigns().iter().filter(|_| plan.shape().has_leaders()) {
             let is_own = |(at, why): &&(splitbrain_core::event::Position, ReignEndReason)| {
                 let event = run.events.get(at.index as usize);
-                (*why != ReignEndReason::Died && !plan.shape.follows_writes())
+                (*why != ReignEndReason::Died && !plan.shape().follows_writes())
                     || event.is_some_and(|it| matches!(it.body, Body::Exited { .. }))
             };
             // A reign that only writes show lasts until its host has been idle, but ends with the last of them.
             let until = reign.definitely_led_until().time;
             let mut writes = course.work.get(&reign.host).into_iter().flatten().copied();
-            let last_write = writes.rfind(|at| plan.shape.follows_writes() && *at <= until);
+            let last_write = writes.rfind(|at| plan.shape().follows_writes() && *at <= until);
             course.reigns.push(Reign {
                 host: reign.host,
                 from: reign.first_evidence.time,
@@ -167,27 +166,28 @@ impl<'a> Course<'a> {
         course
     }
 
-    fn add(&mut self, event: &TypedEvent, periods: &FaultPeriods) {
+    fn add(&mut self, event: &Event, periods: &FaultPeriods) {
         match &event.body {
             Body::Observe { .. } => {}
             Body::Fault(step) | Body::Heal(step) => self.update_fault(step, periods),
             Body::Worked { host, .. } => self.work.entry(*host).or_default().push(event.time),
             Body::Started { host, .. } => self.starts.push((*host, event.time)),
             Body::Effects { runs, .. } => self.rows.extend(runs.iter().cloned()),
-            _ => match event.added() {
-                Some((host, AddedEvent::Wrote(write))) if write.is_work() => {
-                    let times = self.work.entry(host).or_default();
-                    times.insert(times.partition_point(|at| *at <= write.sent), write.sent);
+            Body::Wrote(host, write) if write.is_work() => {
+                let times = self.work.entry(*host).or_default();
+                times.insert(times.partition_point(|at| *at <= write.sent), write.sent);
+            }
+            Body::JobFinished { host, key } => self.finish(*host, key, event.time),
+            body => {
+                if let Some((key, host)) = self.plan.shape().started_job(body).zip(body.host()) {
+                    self.jobs.push(Job {
+                        key: key.to_string(),
+                        host,
+                        from: event.time,
+                        finished: None,
+                    });
                 }
-                Some((host, AddedEvent::JobFinished { key })) => self.finish(host, key, event.time),
-                Some((host, added)) => self.jobs.extend(self.plan.shape.started_job(added).map(|key| Job {
-                    key: key.to_string(),
-                    host,
-                    from: event.time,
-                    finished: None,
-                })),
-                None => {}
-            },
+            }
         }
     }
 

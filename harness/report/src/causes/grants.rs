@@ -6,9 +6,8 @@ use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Job, Reign, SLACK};
 use splitbrain_analysis::election_locks::{Hold, NEAR, began};
 use splitbrain_analysis::grants::Grant;
-use splitbrain_core::added::{AddedEvent, LockChange, LockEvent, LockServer};
-use splitbrain_core::model::OwnGuarantee;
-use splitbrain_core::{Anomaly, Name, Nanos};
+use splitbrain_core::witness::{LockChange, LockEvent, LockServer};
+use splitbrain_core::{Anomaly, Body, Guarantee, Name, Nanos};
 
 fn holds<'a>(course: &'a Course) -> impl DoubleEndedIterator<Item = &'a Hold<'a>> + Clone {
     course.locks.iter().flat_map(|lock| &lock.holds)
@@ -61,17 +60,17 @@ pub(super) fn renewal_period(course: &Course) -> Option<Nanos> {
 }
 
 /// Returns the clue of an anomaly of `lock-owner`, `lock-expiry` or `bounded-expiry`.
-pub(super) fn of_request(course: &Course, guarantee: OwnGuarantee, anomaly: &Anomaly) -> Option<Clue> {
-    let event = |index: &u64| match course.run.events.get(*index as usize)?.added()? {
-        (_, AddedEvent::Lock(event)) => Some((*index, event)),
+pub(super) fn of_request(course: &Course, guarantee: Guarantee, anomaly: &Anomaly) -> Option<Clue> {
+    let event = |index: &u64| match &course.run.events.get(*index as usize)?.body {
+        Body::Lock(_, event) => Some((*index, event)),
         _ => None,
     };
     let events = Vec::from_iter(anomaly.evidence.iter().filter_map(event));
     let ((_, first), (index, last), host) = (events.first()?, events.last()?, *anomaly.hosts.first()?);
     let clue = match guarantee {
-        OwnGuarantee::LockOwner => foreign_request(course, anomaly, *index, last)?,
-        OwnGuarantee::LockExpiry if last.permanent => Clue::new(Fact::GrantedWithoutExpiry, host),
-        OwnGuarantee::LockExpiry => Clue::new(Fact::ExpirySetLater, host),
+        Guarantee::LockOwner => foreign_request(course, anomaly, *index, last)?,
+        Guarantee::LockExpiry if last.permanent => Clue::new(Fact::GrantedWithoutExpiry, host),
+        Guarantee::LockExpiry => Clue::new(Fact::ExpirySetLater, host),
         _ => Clue {
             late: last.ttl?,
             ..Clue::new(Fact::ExpiryGrew, host).lasting(first.ttl?)

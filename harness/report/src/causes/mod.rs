@@ -40,13 +40,12 @@ pub use matching::{Diagnosis, Explanation, diagnose};
 pub use sequence::Sequence;
 pub use sketch::Sketch;
 
-use crate::TypedRun;
+use crate::Run;
 use crate::findings::{NumberedAnomaly, group_anomalies};
 use crate::keys::{history_of_key, key_of};
 use clue::{Clue, Fact};
 use course::Course;
 use splitbrain_analysis::grants::GrantLog;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Anomaly, Environment, Guarantee, Severity, Validity};
 use terms::Terms;
 
@@ -70,7 +69,7 @@ pub struct Reading {
 
 impl Reading {
     /// Reads the clues of a run.
-    pub fn of(run: &TypedRun) -> Reading {
+    pub fn of(run: &Run) -> Reading {
         let plan = &run.header.plan;
         if plan.environment == Environment::Sim {
             return Reading::default();
@@ -78,13 +77,18 @@ impl Reading {
         let findings = group_anomalies(&run.header.promises, run.verdicts);
         let (of_locks, mut others): (Vec<&NumberedAnomaly>, Vec<_>) = (findings.iter().flat_map(|it| it.anomalies()))
             .partition(|it| {
-                use OwnGuarantee::{BoundedExpiry, LockExpiry, LockOwner};
+                use Guarantee::{BoundedExpiry, LockExpiry, LockOwner};
                 matches!(it.guarantee(), LockOwner | LockExpiry | BoundedExpiry)
             });
         // A pattern that misses the step-down makes each old leader seem to go on.
         let doubts_claims = (run.verdicts.iter()).any(|it| it.checker == SIGNALS && it.validity == Validity::Unknown);
-        others
-            .retain(|it| !doubts_claims || !matches!(it.anomaly.guarantee, Guarantee::Exclusion | Guarantee::StepDown));
+        others.retain(|it| {
+            !doubts_claims
+                || !matches!(
+                    it.anomaly.guarantee.family(),
+                    Guarantee::Exclusion | Guarantee::StepDown
+                )
+        });
         let of_caught_writes = Vec::from_iter(others.iter().filter_map(|it| caught_writes::clue(run, it)));
         others.retain(|it| caught_writes::clue(run, it).is_none());
         let mut anomalies = Vec::from_iter(others.into_iter().map(|it: &NumberedAnomaly| it.anomaly));
@@ -93,7 +97,7 @@ impl Reading {
         anomalies.retain(|it| it.severity == Severity::Violation || !it.is_brief_overlap() || has_writes);
         let key = anomalies.iter().find_map(|anomaly| key_of(run, anomaly));
         anomalies.retain(|anomaly| key_of(run, anomaly).is_none_or(|own| Some(own) == key));
-        let of_key = plan.shape.is_keyed().then(|| history_of_key(run, key));
+        let of_key = plan.shape().is_keyed().then(|| history_of_key(run, key));
         let mut log = GrantLog::default();
         run.events.iter().for_each(|event| log.apply_event(event));
         let course = Course::new(run, &log, of_key.as_deref().unwrap_or(run.events));
@@ -145,16 +149,16 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
     if let Some(clues) = ticks::clues(course, anomaly) {
         return clues;
     }
-    let mut clues = match anomaly.guarantee {
-        ExclusiveWork if course.plan.shape.is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
-        ExactlyOnce if course.plan.deploy.period.is_some() && !course.plan.shape.has_jobs() => {
+    let mut clues = match anomaly.guarantee.family() {
+        ExclusiveWork if course.plan.shape().is_turns() => Vec::from_iter(turns::clue(course, anomaly)),
+        ExactlyOnce if course.plan.deploy.period.is_some() && !course.plan.shape().has_jobs() => {
             Vec::from_iter(turns::of_early_turn(course, anomaly))
         }
         // A broken invariant has the cause of the overlap that explains it.
         NoDamage if !course.plan.deploy.invariants.is_empty() => return Vec::new(),
-        Recovery if course.plan.shape.is_once() => Vec::new(),
-        ExclusiveWork if course.plan.shape.has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
-        Exclusion | StepDown | ExclusiveWork if course.plan.shape.has_leaders() => overlaps::clues(course, anomaly),
+        Recovery if course.plan.shape().is_once() => Vec::new(),
+        ExclusiveWork if course.plan.shape().has_only_writers() => Vec::from_iter(requests::of_rivals(course, anomaly)),
+        Exclusion | StepDown | ExclusiveWork if course.plan.shape().has_leaders() => overlaps::clues(course, anomaly),
         ExactlyOnce | ExclusiveWork => repetitions::clues(course, anomaly),
         Recovery | Progress | Standbys => Vec::from_iter(vacancies::clue(course, anomaly)),
         OrderedEffects => match requests::of_order(course, anomaly) {
@@ -168,7 +172,7 @@ fn clues_of(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         clues.retain(|clue| matches!(clue.fact, Fact::BrieflyAfterPause | Fact::BrieflyAfterLostLock));
     }
     // Rows have no times. The overlap that has interleaved them is an anomaly of its own.
-    if clues.is_empty() && anomaly.severity == Severity::Violation && anomaly.guarantee != OrderedEffects {
+    if clues.is_empty() && anomaly.severity == Severity::Violation && anomaly.guarantee.family() != OrderedEffects {
         clues.extend(unexplained(course));
     }
     clues
@@ -179,7 +183,7 @@ fn unexplained(course: &Course) -> Option<Clue> {
 }
 
 /// Returns the causes of the anomalies of one run.
-pub fn of_run(run: &TypedRun) -> Explanation {
+pub fn of_run(run: &Run) -> Explanation {
     if run.verdicts.iter().all(|verdict| verdict.anomalies.is_empty()) {
         return Explanation::default();
     }

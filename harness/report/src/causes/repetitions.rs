@@ -6,8 +6,8 @@ use super::course::{Course, Effect, Fault, Job, SLACK};
 use super::grants;
 use super::sequence::has_race_before;
 use super::serial_numbers;
-use splitbrain_core::added::{AddedEvent, StepEvent};
-use splitbrain_core::{Action, Anomaly, FaultKind, Nanos};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::{Action, Anomaly, Body, FaultKind, Nanos};
 use std::collections::BTreeMap;
 
 /// Number of runs of one job that are read.
@@ -17,9 +17,9 @@ const RESULTS: &str = "finished completed done succeeded built sent wrote paid i
 /// Returns one clue for each repetition of the job whose line or rows are the evidence of an anomaly. If the program
 /// has a leader, the reigns tell more than the jobs.
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
-    let key_of = |index: &u64| match course.run.events.get(*index as usize)?.added()? {
-        (_, AddedEvent::Job { key, .. } | AddedEvent::KeyEffects { key, .. }) => Some(key),
-        (_, AddedEvent::Wrote(write)) => write.job.as_ref(),
+    let key_of = |index: &u64| match &course.run.events.get(*index as usize)?.body {
+        Body::Job { key, .. } | Body::KeyEffects { key, .. } => Some(key),
+        Body::Wrote(_, write) => write.job.as_ref(),
         _ => None,
     };
     // The evidence of an early turn has no job, or two.
@@ -29,8 +29,8 @@ pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Vec<Clue> {
         .clone()
         .next()
         .filter(is_own)
-        .filter(|_| course.plan.shape.has_jobs());
-    let Some(key) = key.filter(|_| !course.plan.shape.has_leaders() && course.has_lock()) else {
+        .filter(|_| course.plan.shape().has_jobs());
+    let Some(key) = key.filter(|_| !course.plan.shape().has_leaders() && course.has_lock()) else {
         return Vec::new();
     };
     let runs = Vec::from_iter(course.jobs.iter().filter(|job| job.key == *key).take(MAX_RUNS));
@@ -84,7 +84,8 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
         return Some(clue);
     }
     for (job, other) in [(first, second), (second, first)] {
-        if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape.starting_write().is_some()) {
+        if let Some(time) = stall_before(course, job, other).filter(|_| course.plan.shape().starting_write().is_some())
+        {
             let clue = Clue::new(Fact::JobWrittenAfterStall, job.host).beside(other.host, Nanos::ZERO);
             return Some(clue.lasting(time).about(&job.key));
         }
@@ -96,7 +97,7 @@ fn clue(course: &Course, first: &Job, second: &Job) -> Option<Clue> {
     let fact = (of_clocks(course, first, second, &hits)).or_else(|| match hits.is_empty() {
         true => undisturbed(course, first, second),
         // A write does not show when its job began or ended.
-        false if course.plan.shape.starting_write().is_some() => Some(Fact::JobWrittenTwice),
+        false if course.plan.shape().starting_write().is_some() => Some(Fact::JobWrittenTwice),
         false if outlasts(first, second) => while_running(course, first, second, &hits),
         false => after_fault(course, first, second, &hits),
     });
@@ -156,7 +157,7 @@ fn of_clocks(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fault
 
 /// Explains the repetition of a job whose worker no fault has hit.
 fn undisturbed(course: &Course, first: &Job, second: &Job) -> Option<Fact> {
-    if course.plan.shape.is_once() {
+    if course.plan.shape().is_once() {
         return (first.host != second.host).then_some(Fact::JobRanAtEachStart);
     } else if is_race(course, first, second) {
         return Some(Fact::JobTakenAtOnce);
@@ -272,7 +273,7 @@ fn after_fault(course: &Course, first: &Job, second: &Job, hits: &[(Effect, &Fau
         let is_in_job = |fault: &Fault| first.finished.is_none_or(|end| fault.from <= end + SLACK);
         hits.iter().any(|(effect, fault)| wanted(*effect) && is_in_job(fault))
     };
-    let has_ends = course.plan.shape.has_job_ends();
+    let has_ends = course.plan.shape().has_job_ends();
     let is_broken_off = has_ends && first.finished.is_none();
     let has_restarted = course.start_of(first.host, second.from + course.lease) > first.from;
     let began_cut_off = |job: &Job| {

@@ -4,7 +4,7 @@
 use super::clue::{Clue, Fact};
 use super::course::{Course, Effect, Reign, SLACK};
 use super::grants;
-use splitbrain_core::added::WriteEvent;
+use splitbrain_core::writes::WriteEvent;
 use splitbrain_core::{Anomaly, Name, Nanos, Severity};
 
 /// Returns a clue if `host` has acted shortly after a pause or after the loss of its lock, and then stopped.
@@ -37,7 +37,7 @@ pub(super) fn of_order(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         (own, it.token, &it.key) == (host, write.token, &write.key) && (started..before.sent).contains(&it.sent)
     });
     let is_new = |reign: &Reign| reign.host == host && (before.sent..write.sent + SLACK).contains(&reign.from);
-    let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.plan.shape.follows_writes());
+    let was_elected = course.reigns.iter().any(is_new) && !(is_old && course.plan.shape().follows_writes());
     let fact = match () {
         () if host == other || token > high => return None,
         () if token == high => Fact::TokenRepeated,

@@ -4,9 +4,10 @@ use super::steps::predecessor;
 use crate::text::truncate_text;
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::{AddedEvent, Disturbance, StepEvent, WriteOutcome};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, Guarantee, Name, Nanos};
+use splitbrain_core::Body;
+use splitbrain_core::steps::{Disturbance, StepEvent};
+use splitbrain_core::writes::WriteOutcome;
+use splitbrain_core::{Anomaly, Event, Guarantee, Name, Nanos};
 
 const MAX_MESSAGES: usize = 12;
 const MAX_REPLICAS: usize = 3;
@@ -108,7 +109,8 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
             continue;
         };
         // A vacancy counts only from the healing of the last fault.
-        let is_past = anomaly.guarantee != Guarantee::Recovery && released.time + course.notice() * 2 < anomaly.from;
+        let is_past =
+            anomaly.guarantee.family() != Guarantee::Recovery && released.time + course.notice() * 2 < anomaly.from;
         if anomaly.to < caught.time || is_past {
             continue;
         }
@@ -141,15 +143,15 @@ fn disturbances(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
 /// Returns the begins and the ends of turns among the evidence of `anomaly`.
 fn turns(course: &Course, anomaly: &Anomaly) -> Vec<Message> {
     let events = (anomaly.evidence.iter()).filter_map(|index| course.run.events.get(*index as usize));
-    let message = |event: &TypedEvent| {
-        let (host, added) = event.added()?;
-        let (time, text, answer) = match added {
-            AddedEvent::TurnBegan(begin) => match begin.during {
+    let message = |event: &Event| {
+        let host = event.body.host()?;
+        let (time, text, answer) = match &event.body {
+            Body::TurnBegan(_, begin) => match begin.during {
                 Some((_, answered)) => (answered, begin.text.as_str(), "answered"),
                 None => (event.time, "begins its turn", ""),
             },
-            AddedEvent::Wrote(write) => (write.ended, write.kind.as_str(), "accepted"),
-            AddedEvent::Job { .. } => (event.time, "works", ""),
+            Body::Wrote(_, write) => (write.ended, write.kind.as_str(), "accepted"),
+            Body::Job { .. } => (event.time, "works", ""),
             _ => return None,
         };
         Some(Message {
@@ -169,7 +171,7 @@ impl Sequence {
             let since = first.unwrap_or(anomaly.from - course.notice());
             (since..=anomaly.from + SLACK).contains(&time) && (first.is_some() || anomaly.hosts.contains(&host))
         };
-        if course.plan.shape.is_turns() && anomaly.guarantee == Guarantee::ExclusiveWork {
+        if course.plan.shape().is_turns() && anomaly.guarantee.family() == Guarantee::ExclusiveWork {
             messages.extend(turns(course, anomaly));
         }
         let mut wins = Vec::new();
@@ -186,14 +188,14 @@ impl Sequence {
         let jobs = course
             .jobs
             .iter()
-            .filter(|_| anomaly.guarantee == Guarantee::ExactlyOnce);
+            .filter(|_| anomaly.guarantee.family() == Guarantee::ExactlyOnce);
         let jobs = jobs.filter(|job| times.contains(&job.from));
         wins.extend(jobs.map(|job| match job.key.as_str() {
             "" => (job.host, job.from, "takes its turn".into()),
             key => (job.host, job.from, format!("runs the job {key}")),
         }));
         // A queue can lie between the race and its jobs.
-        let is_calm_repetition = first.is_none() && anomaly.guarantee == Guarantee::ExactlyOnce;
+        let is_calm_repetition = first.is_none() && anomaly.guarantee.family() == Guarantee::ExactlyOnce;
         let race = match is_calm_repetition {
             true => race_before(course, anomaly.from),
             false => Vec::new(),

@@ -56,7 +56,7 @@ fn merged(spans: impl Iterator<Item = (Nanos, Nanos)>, gap: Nanos) -> Vec<Span> 
 fn start(course: &Course, anomaly: &Anomaly) -> Nanos {
     let resumed = |host: &Name| course.work.get(host)?.iter().copied().find(|at| *at >= anomaly.from);
     let last = anomaly.hosts.iter().filter_map(resumed).max();
-    last.filter(|at| anomaly.guarantee == Guarantee::ExclusiveWork && *at < anomaly.to)
+    last.filter(|at| anomaly.guarantee.family() == Guarantee::ExclusiveWork && *at < anomaly.to)
         .unwrap_or(anomaly.from)
 }
 

@@ -2,7 +2,7 @@
 use super::clue::Clue;
 use super::course::Course;
 use super::grants;
-use crate::TypedRun;
+use crate::Run;
 use crate::text::truncate_text;
 use splitbrain_core::Nanos;
 
@@ -24,7 +24,7 @@ pub(crate) struct Terms {
 }
 
 /// Returns the words of a plan that can name its libraries and its servers, in lower case.
-pub(super) fn stack(run: &TypedRun) -> String {
+pub(super) fn stack(run: &Run) -> String {
     let plan = &run.header.plan;
     let mut words = vec![plan.system.clone(), plan.title()];
     words.extend(plan.deploy.server_system.clone());

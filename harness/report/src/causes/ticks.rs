@@ -1,32 +1,31 @@
 //! Finds the clues in a tick that was missed, or that a change of the time has repeated.
 use super::clue::{Clue, Fact};
 use super::course::Course;
-use splitbrain_core::added::{AddedEvent, TickEvent, TickStep, TimeChange};
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Anomaly, FaultKind, Guarantee};
+use splitbrain_core::calendar::{TickEvent, TickStep, TimeChange};
+use splitbrain_core::{Anomaly, Body, Event, FaultKind, Guarantee};
 
-fn tick<'a>(event: &'a TypedEvent) -> Option<&'a TickEvent> {
-    match event.added()? {
-        (_, AddedEvent::Tick(tick)) => Some(tick),
+fn tick<'a>(event: &'a Event) -> Option<&'a TickEvent> {
+    match &event.body {
+        Body::Tick(_, tick) => Some(tick),
         _ => None,
     }
 }
 
 /// Returns `None` if the anomaly is not about the calendar.
 pub(super) fn clues(course: &Course, anomaly: &Anomaly) -> Option<Vec<Clue>> {
-    let evidence = course.plan.shape.has_schedule().then_some(&anomaly.evidence)?;
+    let evidence = course.plan.shape().has_schedule().then_some(&anomaly.evidence)?;
     let events = course
         .run
         .events
         .get(*evidence.first()? as usize..=*evidence.last()? as usize)?;
-    let host = events.first()?.added()?.0;
-    if anomaly.guarantee == Guarantee::ExactlyOnce && course.faults.is_empty() {
+    let host = events.first()?.body.reporter()?;
+    if anomaly.guarantee.family() == Guarantee::ExactlyOnce && course.faults.is_empty() {
         let is_repeated = |it: &&TickEvent| it.change == Some(TimeChange::Back) && it.step == TickStep::Alternative;
         let repeated = events.iter().filter_map(tick).find(is_repeated)?;
         return Some(vec![Clue::new(Fact::JobInRepeatedHour, host).about(&repeated.tick)]);
     }
-    if let (Guarantee::Recovery, Some((_, AddedEvent::Job { key, .. })), Some(_)) =
-        (anomaly.guarantee, events[0].added(), tick(events.last()?))
+    if let (Guarantee::Recovery, Body::Job { key, .. }, Some(_)) =
+        (anomaly.guarantee.family(), &events[0].body, tick(events.last()?))
     {
         return Some(vec![Clue::new(Fact::JobNotFinished, host).about(key)]);
     }

@@ -16,8 +16,8 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
         (grants::idle_holder(course, time).or_else(|| grants::silent_session(course, time)))
             .or_else(|| free_lock(course, anomaly, time, removal.is_some()))
     };
-    let is_idle = anomaly.guarantee == Guarantee::Progress && grants::is_between_runs(course, time);
-    if !course.has_lock() || course.plan.shape.holders() > 1 || is_idle {
+    let is_idle = anomaly.guarantee.family() == Guarantee::Progress && grants::is_between_runs(course, time);
+    if !course.has_lock() || course.plan.shape().holders() > 1 || is_idle {
         return None;
     } else if let Some(clue) = of_witness() {
         return Some(clue);
@@ -31,15 +31,15 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
                 .lasting(time - fault.from)
                 .about(&fault.description),
         );
-    } else if anomaly.guarantee == Guarantee::Standbys && course.shows_elections() {
+    } else if anomaly.guarantee.family() == Guarantee::Standbys && course.shows_elections() {
         return Some(stays_out(course, host, time).unwrap_or(Clue::new(Fact::Vacant, host)));
     }
     let middle = anomaly.from + Nanos((time - anomaly.from).0 / 2);
     let hits = course.hits(host, middle, middle);
-    if let (Guarantee::Progress, [(Effect::LosesServer, fault)]) = (anomaly.guarantee, &hits[..]) {
+    if let (Guarantee::Progress, [(Effect::LosesServer, fault)]) = (anomaly.guarantee.family(), &hits[..]) {
         let clue = Clue::new(Fact::StalledByOneServer, host).lasting(time.min(fault.to) - anomaly.from);
         return Some(clue.about(&fault.description));
-    } else if !course.plan.shape.has_leaders() {
+    } else if !course.plan.shape().has_leaders() {
         return without_jobs(course, anomaly);
     } else if !course.shows_elections() {
         return Some(Clue::new(Fact::Vacant, host));
@@ -52,7 +52,9 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
     };
     let is_of_leader = |fault: &Fault| course.candidates().any(|other| course.effect(fault, other).is_none());
     match hits.first().copied() {
-        _ if last.ended >= time && anomaly.guarantee == Guarantee::Recovery => without_work(course, last.host, anomaly),
+        _ if last.ended >= time && anomaly.guarantee.family() == Guarantee::Recovery => {
+            without_work(course, last.host, anomaly)
+        }
         Some((Effect::Killed, fault)) if has_new_process(course, fault, time) && !grants::all_expire(course) => {
             clue(Fact::LockOutlivedHolder, fault)
         }
@@ -72,13 +74,13 @@ pub(super) fn clue(course: &Course, anomaly: &Anomaly) -> Option<Clue> {
 /// Returns the fault that has removed the leader, if the anomaly says that nobody took over while it lasted. The other
 /// anomalies of the recovery end long after the last fault.
 fn removal<'a>(course: &'a Course, anomaly: &Anomaly) -> Option<(Effect, &'a Fault)> {
-    let (Guarantee::Recovery, &[host]) = (anomaly.guarantee, &anomaly.hosts[..]) else {
+    let (Guarantee::Recovery, &[host]) = (anomaly.guarantee.family(), &anomaly.hosts[..]) else {
         return None;
     };
     let hits = course.hits(host, anomaly.to - course.notice(), anomaly.to);
     let overlap = |fault: &Fault| fault.to.min(anomaly.to) - fault.from.max(anomaly.from);
     let longest = hits.into_iter().max_by_key(|(_, fault)| overlap(fault));
-    longest.filter(|(_, fault)| course.plan.shape.has_leaders() && overlap(fault) * 2 > anomaly.to - anomaly.from)
+    longest.filter(|(_, fault)| course.plan.shape().has_leaders() && overlap(fault) * 2 > anomaly.to - anomaly.from)
 }
 
 /// Returns `true` unless the lock was free, or an idle standby may have taken it unseen.
@@ -102,7 +104,8 @@ fn free_lock(course: &Course, anomaly: &Anomaly, time: Nanos, is_during_fault: b
     if is_during_fault && course.reigns.iter().any(is_slow) {
         return None;
     }
-    let is_named = |host: &Name| anomaly.guarantee != Guarantee::Standbys || anomaly.hosts.first() == Some(host);
+    let is_named =
+        |host: &Name| anomaly.guarantee.family() != Guarantee::Standbys || anomaly.hosts.first() == Some(host);
     let host = course
         .candidates()
         .filter(is_named)
@@ -110,7 +113,7 @@ fn free_lock(course: &Course, anomaly: &Anomaly, time: Nanos, is_during_fault: b
     // After an outage of the servers, the replicas may ask in vain.
     let mut hits = course.hits(host, Nanos::ZERO, time).into_iter();
     let had_outage = hits.any(|(_, fault)| course.candidates().all(|it| course.effect(fault, it).is_some()));
-    let is_left = !had_outage && grants::was_free(course, time) && course.plan.shape.has_leaders();
+    let is_left = !had_outage && grants::was_free(course, time) && course.plan.shape().has_leaders();
     let key = course.locks.first().filter(|_| is_left)?.key;
     Some(Clue::new(Fact::LeftLockFree, host).lasting(course.notice()).about(key))
 }

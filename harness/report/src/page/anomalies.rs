@@ -7,16 +7,15 @@ use crate::findings::{Finding, NumberedAnomaly};
 use crate::related_faults::{describe_faults, related_faults};
 use crate::text::{format_count, format_time, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{Attachments, TypedRun, verdict_text};
+use crate::{Attachments, Run, verdict_text};
 use maud::{Markup, html};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Anomaly, Event, Kind, Name, Process, Severity};
 
 const MAX_FAULTS: usize = 4;
 
 /// The findings of a page, with all that is needed to show them.
 pub struct Findings<'a> {
-    pub run: &'a TypedRun<'a>,
+    pub run: &'a Run<'a>,
     pub timeline: &'a Timeline,
     pub attachments: &'a Attachments,
     pub partitions: &'a Partitions<'a>,
@@ -96,7 +95,7 @@ impl<'a> Findings<'a> {
                         summary.quiet { "Folded: " (finding.describe_folded()) }
                         @for n in &finding.folded {
                             details id=(format!("a{}", n.anomaly_number)) {
-                                summary { (truncate_text(&verdict_text::headline(n), 300)) }
+                                summary { (truncate_text(&verdict_text::headline(n.anomaly), 300)) }
                                 (self.evidence(n, &n.anomaly.hosts))
                             }
                         }
@@ -152,7 +151,7 @@ fn next_steps(steps: &[(&str, String)]) -> Markup {
 
 /// Formats one sentence of an explanation. Event numbers in the sentence, for example `#123`, become links to the table
 /// of events.
-fn linked(line: &str, n: &NumberedAnomaly, evidence: &[&TypedEvent]) -> Markup {
+fn linked(line: &str, n: &NumberedAnomaly, evidence: &[&Event]) -> Markup {
     let mut parts = Vec::new();
     let mut rest = line;
     while let Some(at) = rest.find('#') {
@@ -175,7 +174,7 @@ fn linked(line: &str, n: &NumberedAnomaly, evidence: &[&TypedEvent]) -> Markup {
     }
 }
 
-fn table(number: usize, evidence: &[&TypedEvent]) -> Markup {
+fn table(number: usize, evidence: &[&Event]) -> Markup {
     html! {
         div.scroll tabindex="0" role="group" aria-label="Events that prove the anomaly" {
             table.evidence.stack {

@@ -1,26 +1,25 @@
 //! Creates the section about availability and latency, with SVG charts.
 use super::svg::{coord, fitted, tick_label, time_axis_ticks};
-use crate::TypedRun;
 use crate::failovers::FailoverTable;
 use crate::text::{format_count, format_duration, format_time, plural, show_hidden_chars};
 use crate::timeline::service_metrics::{OperationBins, operations_to_chart, percentile, possible_leaders};
 use crate::timeline::{Completion, OperationSpan, Timeline};
-use crate::verdict_text;
+use crate::{Run, verdict_text};
 use maud::{Markup, html};
 use splitbrain_core::Nanos;
 use splitbrain_core::availability::leaderless_intervals;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::LeaderShape;
+use splitbrain_core::shape::LeaderShape;
 
 const WIDTH: f64 = 960.0;
 pub(super) const LEFT: f64 = 64.0;
 pub(super) const RIGHT: f64 = 948.0;
 
 /// Creates the section about availability and latency. `with_failovers` adds the table of failover times.
-pub fn charts_section(run: &TypedRun, timeline: &Timeline, with_failovers: bool) -> Markup {
+pub fn charts_section(run: &Run, timeline: &Timeline, with_failovers: bool) -> Markup {
     let (ops, what) = operations_to_chart(timeline);
     let bins = OperationBins::from_operations(timeline, &ops);
-    let shape = run.header.plan.shape;
+    let shape = run.header.plan.shape();
     html! {
         section #availability aria-labelledby="availability-h" {
             h2 #availability-h { "Availability and latency during faults" }
@@ -95,7 +94,7 @@ fn leadership(timeline: &Timeline, shape: LeaderShape) -> Markup {
 }
 
 /// Creates the table of failover times by kind of fault. The result is empty if there was no failover.
-pub fn failover_table(run: &TypedRun, timeline: &Timeline) -> Markup {
+pub fn failover_table(run: &Run, timeline: &Timeline) -> Markup {
     let table = FailoverTable::new(run, timeline);
     html! {
         @if !table.rows.is_empty() {

@@ -4,7 +4,7 @@ use super::svg::coord;
 use crate::keys::{KeyLane, Keys};
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
-use crate::{TypedRun, jobs};
+use crate::{Run, jobs};
 use maud::{Markup, html};
 use splitbrain_core::belief::ReignInterval;
 use splitbrain_core::{Name, Nanos};
@@ -102,9 +102,9 @@ pub fn keys_section(keys: &Keys, timeline: &Timeline) -> Markup {
 }
 
 /// Creates the section with the starts of all jobs, and the gaps between them. It is empty for a run without jobs.
-pub fn jobs_section(run: &TypedRun, timeline: &Timeline) -> Markup {
+pub fn jobs_section(run: &Run, timeline: &Timeline) -> Markup {
     let (mut seen, mut columns) = (BTreeSet::new(), BTreeMap::<_, [BTreeSet<u32>; 2]>::new());
-    for (time, host, key) in jobs::starts(run.events, run.header.plan.shape) {
+    for (time, host, key) in jobs::starts(run.events, run.header.plan.shape()) {
         let is_repetition = !seen.insert(key);
         columns.entry(host).or_default()[usize::from(is_repetition)].insert(x(timeline, time) as u32);
     }

@@ -2,12 +2,12 @@
 use super::charts::{LEFT, frame, x};
 use super::lanes::{AXIS, LABEL, MAX_BARS, ROW, TOP, host_bar};
 use super::svg::coord;
-use crate::TypedRun;
+use crate::Run;
 use crate::text::{format_time, plural, show_hidden_chars, truncate_text};
 use crate::timeline::Timeline;
 use maud::{Markup, html};
 use splitbrain_analysis::grants::{Grant, GrantLog};
-use splitbrain_core::added::{LockChange, is_lock_name};
+use splitbrain_core::witness::{LockChange, is_lock_name};
 use splitbrain_core::{Body, Name, Nanos};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +76,7 @@ fn lane(server: Name, grants: &[&Grant], log: &GrantLog, y: f64, timeline: &Time
 }
 
 /// Creates the section. It is empty if the run has no witness.
-pub fn section(run: &TypedRun, timeline: &Timeline) -> Markup {
+pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     let (mut log, mut work) = (GrantLog::default(), BTreeMap::<Name, Vec<Nanos>>::new());
     for event in run.events {
         log.apply_event(event);

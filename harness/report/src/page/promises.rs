@@ -4,7 +4,6 @@ use crate::text::{format_count, format_duration, format_measurement, show_hidden
 use crate::{Run, verdict_text};
 use maud::{Markup, html};
 use splitbrain_core::deploy::SYSTEM_NAME;
-use splitbrain_core::model::OwnGuarantee;
 use splitbrain_core::{Guarantee, Holds, Promise, Severity, Validity, Verdict};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +24,7 @@ enum Found {
 fn found(verdicts: &[Verdict], guarantee: Guarantee, promised: bool) -> Found {
     let seen = |severity| {
         let breaches = |v: &Verdict| {
-            let own = (v.anomalies.iter()).filter(|a| OwnGuarantee::of(&v.checker, a) == guarantee.into());
+            let own = (v.anomalies.iter()).filter(|a| a.guarantee == guarantee.into());
             own.filter(|a| a.severity == severity).count() as u64
         };
         let n = verdicts.iter().map(breaches).sum();
@@ -72,7 +71,7 @@ struct Row<'a> {
 fn rows<'a>(run: &Run<'a>) -> Vec<Row<'a>> {
     let (promises, verdicts) = (&run.header.promises, run.verdicts);
     let mut rows = Vec::new();
-    for guarantee in Guarantee::ALL {
+    for guarantee in Guarantee::families() {
         let promise = promises.iter().find(|promise| promise.guarantee == guarantee);
         let verdict = verdicts.iter().find(|verdict| verdict.checker == guarantee.name());
         let is_promised = promise.is_some_and(|promise| *promise.binding_conditions() != Holds::Never);
@@ -88,7 +87,7 @@ fn rows<'a>(run: &Run<'a>) -> Vec<Row<'a>> {
     }
     for verdict in verdicts
         .iter()
-        .filter(|v| Guarantee::ALL.iter().all(|g| g.name() != v.checker))
+        .filter(|v| Guarantee::families().all(|g| g.name() != v.checker))
     {
         let found = match verdict.validity {
             _ if verdict.does_not_apply => Found::DoesNotApply,

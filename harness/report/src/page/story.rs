@@ -5,7 +5,7 @@ use crate::account::{Account, Importance, Source, Step};
 use crate::findings::Finding;
 use crate::logs::NEAR;
 use crate::text::{format_time, truncate_text};
-use crate::{TypedRun, jobs, verdict_text};
+use crate::{Run, jobs, verdict_text};
 use maud::{Markup, html};
 use splitbrain_core::{Body, Nanos, Severity};
 
@@ -26,7 +26,7 @@ pub fn title_html(finding: &Finding) -> Markup {
 }
 
 /// Creates the drawing and the account of a finding.
-pub fn story_html(run: &TypedRun, partitions: &Partitions, finding: &Finding, account: &Account) -> Markup {
+pub fn story_html(run: &Run, partitions: &Partitions, finding: &Finding, account: &Account) -> Markup {
     let anomaly = finding.first.anomaly;
     let promise = run
         .header
@@ -90,7 +90,7 @@ pub fn explorer_link(from: Nanos, to: Nanos, selection: &str) -> String {
     format!("#t={}-{}{selection}", format_time(from - NEAR), format_time(to + NEAR))
 }
 
-fn drawing<'a>(run: &TypedRun, finding: &Finding, account: &Account<'a>) -> SvgTimeline<'a> {
+fn drawing<'a>(run: &Run, finding: &Finding, account: &Account<'a>) -> SvgTimeline<'a> {
     let Account { timeline, events, .. } = *account;
     let mark = |step: &Step| AnomalyMark {
         time: step.time,
@@ -107,7 +107,7 @@ fn drawing<'a>(run: &TypedRun, finding: &Finding, account: &Account<'a>) -> SvgT
             .filter(|(_, it)| it.is_work())
             .map(|(host, _)| (host, event.time)),
     });
-    let work = work.chain(jobs::starts(shown, run.header.plan.shape).map(|(time, host, _)| (host, time)));
+    let work = work.chain(jobs::starts(shown, run.header.plan.shape()).map(|(time, host, _)| (host, time)));
     SvgTimeline {
         timeline,
         from,

@@ -80,7 +80,7 @@ fn the_legend_has_only_what_occurs() {
 
 #[test]
 fn each_kind_of_fault_has_its_own_colour() {
-    assert!(FaultKind::ALL.len() <= FAULT_COLORS);
+    assert!(FaultKind::families().count() <= FAULT_COLORS);
     for color in 0..FAULT_COLORS {
         assert_eq!(
             STYLE.matches(&format!("--f{color}: #")).count(),

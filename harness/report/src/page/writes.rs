@@ -2,12 +2,13 @@
 use super::charts::{LEFT, RIGHT, frame, x};
 use super::lanes::{AXIS, LABEL, ROW, TOP};
 use super::svg::coord;
-use crate::TypedRun;
+use crate::Run;
 use crate::text::{format_count, plural, truncate_text};
 use crate::timeline::Timeline;
 use maud::{Markup, html};
+use splitbrain_core::Body;
 use splitbrain_core::Name;
-use splitbrain_core::added::{AddedEvent, WriteOutcome};
+use splitbrain_core::writes::WriteOutcome;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,13 +53,13 @@ impl OfKind {
 }
 
 /// Creates the section. It is empty if the plan has no key `writes`.
-pub fn section(run: &TypedRun, timeline: &Timeline) -> Markup {
+pub fn section(run: &Run, timeline: &Timeline) -> Markup {
     if run.header.plan.deploy.write_patterns().is_empty() {
         return html! {};
     }
     let (mut kinds, mut notes) = (BTreeMap::<&str, OfKind>::new(), BTreeSet::new());
-    for (host, event) in run.events.iter().filter_map(|event| event.added()) {
-        if let AddedEvent::Wrote(write) = event {
+    for event in run.events {
+        if let Body::Wrote(host, ref write) = event.body {
             let own = kinds.entry(&write.kind).or_default();
             let count = own.counts.entry(write.outcome).or_default();
             *count = count.saturating_add(write.count());
@@ -66,7 +67,7 @@ pub fn section(run: &TypedRun, timeline: &Timeline) -> Markup {
             let columns = own.columns.entry((host, write.outcome)).or_default();
             let first = columns.entry(ended).or_insert(sent);
             *first = sent.min(*first);
-        } else if let AddedEvent::Unread(traffic) = event {
+        } else if let Body::Unread(host, ref traffic) = event.body {
             notes.insert(traffic.describe(host));
         }
     }

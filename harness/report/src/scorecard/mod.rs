@@ -3,10 +3,8 @@ mod comparison;
 mod page;
 mod steps;
 
-#[doc(hidden)]
 pub use comparison::{Comparison, compare};
 pub use page::{render_html, table_html};
-#[doc(hidden)]
 pub use steps::{StepGrid, StepTrial};
 
 use crate::causes::{CauseKind, Diagnosis, Doubt, Explanation, Reading, Sketch, diagnose};
@@ -30,25 +28,20 @@ pub struct Scorecard {
     #[serde(default)]
     pub title: String,
     /// A sentence that says what no row could check.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked: Option<String>,
     /// Why rows have failed. The worst cause is first.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Diagnosis>,
     /// The evidence that fits several causes.
-    #[doc(hidden)]
     #[serde(default, rename = "possible_causes", skip_serializing_if = "Vec::is_empty")]
     pub doubts: Vec<Doubt>,
     /// One row for each scenario, and for each role or process to which it applies.
     pub rows: Vec<Row>,
     /// The trials of the steps. Only those with a finding or without a verdict also have a row.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<StepGrid>,
     /// Why rows have not run, unless the time was over.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_early: Option<String>,
     /// Seconds from the start of the search to the end of the last run of a scenario.
@@ -63,7 +56,6 @@ pub struct Scorecard {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_failures: Vec<String>,
     /// The unconfirmed findings that no row shows.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_unconfirmed: Vec<String>,
 }
@@ -137,7 +129,6 @@ pub struct Row {
     #[serde(rename = "pending")]
     pub is_pending: bool,
     /// Whether the plan lacks what the scenario needs. The totals leave such a row out.
-    #[doc(hidden)]
     #[serde(rename = "inapplicable", skip_serializing_if = "std::ops::Not::not")]
     pub is_inapplicable: bool,
     /// Relation to the baseline.
@@ -158,7 +149,6 @@ pub struct Row {
     /// Largest number of acknowledged writes that a run has lost.
     pub lost_writes: Option<u64>,
     /// Shortest time from the last work of an old leader to the end of its lease, in seconds.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub margin: Option<f64>,
     /// Mean speed of the last run, if the scorecard has let time run faster.
@@ -171,7 +161,6 @@ pub struct Row {
     /// Folder of this run, unless the system has survived it.
     pub run: Option<PathBuf>,
     /// Drawing of this run.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sketch: Option<Sketch>,
 }
@@ -216,7 +205,6 @@ impl Row {
     }
 
     /// Returns the result that the row would have if its unconfirmed finding counted.
-    #[doc(hidden)]
     pub fn seen(&self) -> RowResult {
         self.unconfirmed.unwrap_or(self.result)
     }
@@ -231,7 +219,6 @@ impl Row {
     }
 
     /// Returns the headings and the texts of [`COLUMNS`], and of the later columns.
-    #[doc(hidden)]
     pub fn named_cells(&self) -> Vec<(&'static str, String)> {
         let margin = self.margin.map_or(String::new(), |margin| format!("{margin:.1} s"));
         Vec::from_iter(COLUMNS.into_iter().zip(self.cells()).chain([("margin", margin)]))
@@ -272,7 +259,6 @@ impl Scorecard {
     }
 
     /// Sets the causes. `readings` has one element for each row.
-    #[doc(hidden)]
     pub fn diagnose(&mut self, readings: Vec<Reading>) {
         let charged = |(row, reading): (&Row, Reading)| match row.seen() > RowResult::Survived {
             true => reading,
@@ -294,19 +280,16 @@ impl Scorecard {
     }
 
     /// Returns the rows of a cause. The first one has its evidence.
-    #[doc(hidden)]
     pub fn rows_of<'a>(&'a self, cause: &'a Diagnosis) -> impl Iterator<Item = &'a Row> {
         (cause.rows.iter()).filter_map(|name| self.rows.iter().find(|row| row.scenario == *name))
     }
 
     /// Returns the mistakes and the limits that explain a row.
-    #[doc(hidden)]
     pub fn causes_of<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = &'a Diagnosis> {
         (self.causes.iter()).filter(|cause| cause.kind != CauseKind::Advice && cause.rows.contains(&row.scenario))
     }
 
     /// Returns the rows with a finding that no cause explains. The worst one is first.
-    #[doc(hidden)]
     pub fn unexplained(&self) -> Vec<&Row> {
         let mut rows = Vec::from_iter(
             self.rows
@@ -349,7 +332,6 @@ impl Scorecard {
     }
 
     /// Returns the indices and the headings of the [`Row::named_cells`] that have content.
-    #[doc(hidden)]
     pub fn shown_columns(&self) -> Vec<(usize, &'static str)> {
         let cells = Vec::from_iter(self.rows.iter().map(Row::named_cells));
         let all = Row::default()

@@ -100,7 +100,7 @@ pub(super) fn aim(faults: &mut Vec<FaultSpan>, time: Nanos, number: u32, aimed: 
 
 pub(super) fn step(faults: &mut Vec<FaultSpan>, event: &Event, step: &FaultStep) {
     let fault = entry(faults, step.fault, || FaultSpan {
-        kind: Some(step.kind),
+        kind: Some(step.kind.family()),
         description: step.description.clone(),
         targets: step.targets.clone(),
         ..FaultSpan::new(step.fault, event.time)

@@ -103,7 +103,7 @@ impl Lines {
             belief_source: String::new(),
             versions: Default::default(),
         };
-        Timeline::from_events(&header, &self.0)
+        Timeline::of(&header, &self.0)
     }
 
     /// Asserts that the timeline of a host contains the expected reigns and states. The string `5 10-20-40` means a
@@ -216,7 +216,7 @@ fn exit_during_a_disk_fault_is_not_a_problem() {
             .push(20, Process::Host(host(1)), Kind::Info, exited.clone())
             .started(35, 2)
             .check(&["exited 20-35"]);
-        Timeline::from_events(&synthetic::header(), &lines.0).problem_count
+        Timeline::of(&synthetic::header(), &lines.0).problem_count
     };
     let sync_fail_ppm = 50_000;
     assert_eq!(
@@ -276,7 +276,7 @@ fn without_epochs_reigns_are_ranked_by_time() {
 #[test]
 fn synthetic_run_has_the_expected_timeline() {
     let made = synthetic::run(ms(60));
-    let p = Timeline::from_events(&made.header, &made.events);
+    let p = Timeline::of(&made.header, &made.events);
     assert_eq!(
         (p.election_count(), p.epochs.len(), p.complete, p.end),
         (8, 8, true, ms(47_000))
@@ -313,7 +313,7 @@ fn synthetic_run_has_the_expected_timeline() {
 #[test]
 fn leaderless_time_and_failovers_are_measured() {
     let made = synthetic::run(ms(60));
-    let p = Timeline::from_events(&made.header, &made.events);
+    let p = Timeline::of(&made.header, &made.events);
     let led = possible_leaders(&p, ms(5_000), ms(7_000));
     let counts: Vec<(u64, usize)> = led.iter().map(|b| (b.to.0 / 1_000_000, b.count)).collect();
     assert_eq!(counts, [(6_100, 1), (6_900, 2), (7_000, 1)]);
@@ -470,7 +470,7 @@ fn only_servers_without_events_are_idle() {
     let low = |host: HostSpec, lines: &Lines| {
         let mut header = synthetic::run(ms(60)).header;
         header.hosts = vec![host];
-        Timeline::from_events(&header, &lines.0).host_timelines[0].idle
+        Timeline::of(&header, &lines.0).host_timelines[0].idle
     };
     let mut started = Lines::default();
     started.started(1, 1);
@@ -493,7 +493,7 @@ fn only_servers_without_events_are_idle() {
 fn history_without_an_end_is_incomplete() {
     let made = synthetic::run(ms(60));
     let cut = &made.events[..made.events.len() / 2];
-    let p = Timeline::from_events(&made.header, cut);
+    let p = Timeline::of(&made.header, cut);
     assert!(!p.complete);
     assert_eq!(p.end, cut.last().unwrap().time);
     assert_eq!(p.phases.last().unwrap().to, p.end);

@@ -399,7 +399,7 @@ pub fn header() -> Header {
     plan.nodes = 5;
     plan.storage = Storage::Unfenced;
     plan.time_limit = Nanos::secs(40);
-    plan.faults.kinds = FaultKind::ALL.to_vec();
+    plan.faults.kinds = FaultKind::families().collect();
     plan.options.insert("election-timeout".into(), "1s".into());
     let member = |n| HostSpec {
         name: host(n),

@@ -3,10 +3,9 @@
 //! The world selects the speed below the limit that this module sets. An automatic speed must first pass a *calm
 //! period*: one failure timeout at speed in which no leader steps down. Otherwise, the limit is halved.
 use super::Loop;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{Model, Pacing};
-use splitbrain_core::{Body, Event, Kind, Nanos, Process};
+use splitbrain_core::speed::Pacing;
+use splitbrain_core::{Body, Event, Kind, Nanos, Plan, Process, UnsolicitedEvent};
 
 /// Time after which the wait for the first leader may be faster.
 const REAL_START: Nanos = Nanos::secs(10);
@@ -31,9 +30,9 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub fn new(pacing: Pacing, plan: &Model) -> Pace {
+    pub fn new(pacing: Pacing, plan: &Plan) -> Pace {
         // Keys and jobs change their hosts without any fault.
-        let has_one_leader = plan.shape.is_cluster();
+        let has_one_leader = plan.shape().is_cluster();
         Pace {
             pacing,
             after: plan.speed_after,
@@ -109,7 +108,7 @@ impl Loop<'_> {
                     time,
                     Process::Control,
                     Kind::Info,
-                    AddedEvent::Speed(report).into_body(host),
+                    UnsolicitedEvent::Speed(Box::new(report)).into_body(host),
                     None,
                 );
             }
@@ -137,7 +136,7 @@ impl Loop<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use splitbrain_core::model::Speed;
+    use splitbrain_core::speed::Speed;
     use splitbrain_core::{Environment, Plan, Reign};
 
     fn event(seconds: u64, body: Body) -> Event {
@@ -152,7 +151,7 @@ mod tests {
     }
 
     fn pace(after: Option<Nanos>) -> Pace {
-        let mut plan = Model::of(&Plan::new("raft", Environment::Local));
+        let mut plan = Plan::new("raft", Environment::Local);
         plan.speed_after = after;
         Pace::new(Speed::Auto.pacing(Nanos::secs(30)).unwrap(), &plan)
     }

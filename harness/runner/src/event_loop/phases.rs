@@ -2,8 +2,8 @@
 use super::Loop;
 use super::pace::Pace;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::machines::UNREACHABLE;
 use splitbrain_core::event::RunPhase;
+use splitbrain_core::machines::UNREACHABLE;
 use splitbrain_core::replicas::REVISION_CONVERGENCE_TIMEOUT;
 use splitbrain_core::world::START_PATIENCE;
 
@@ -123,7 +123,7 @@ impl Loop<'_> {
             return false;
         }
         if self.state.holders.has_too_many_keys() && !is_ending {
-            self.fail(splitbrain_core::model::too_many_keys());
+            self.fail(splitbrain_core::shape::too_many_keys());
             return true;
         }
         if !is_ending && self.calendar.as_ref().is_some_and(|it| it.is_under_way()) {

@@ -4,10 +4,8 @@
 //! return, but not these requests.
 
 use super::Loop;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{Model, TypedEvent};
-use splitbrain_core::{HostSpec, Name, Nanos, Op};
+use splitbrain_core::{Body, Event, HostSpec, Name, Nanos, Op, Plan};
 use std::collections::BTreeSet;
 
 /// Shortest time between two rounds of the load. A long failure timeout has [`ROUNDS`] of them.
@@ -34,8 +32,8 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn of(plan: &Model, hosts: &[HostSpec]) -> Requests {
-        let (deploy, is_once) = (&plan.deploy, plan.shape.is_once());
+    pub fn of(plan: &Plan, hosts: &[HostSpec]) -> Requests {
+        let (deploy, is_once) = (&plan.deploy, plan.shape().is_once());
         let replicas = hosts.iter().filter(|host| host.accepts_operations);
         // The failure timeout of a survey is only its patience.
         let is_survey = deploy.judged_signal().is_some_and(|signal| signal.survey);
@@ -53,8 +51,8 @@ impl Requests {
         }
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent) {
-        if let (Some(_), Some((host, AddedEvent::Load { error }))) = (&self.load_failure, event.added()) {
+    pub fn apply_event(&mut self, event: &Event) {
+        if let (Some(_), Body::Load { host, error }) = (&self.load_failure, &event.body) {
             self.load_failure = error.as_ref().map(|why| format!("for {host}, {why}"));
         }
     }

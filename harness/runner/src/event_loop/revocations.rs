@@ -5,8 +5,7 @@
 //! server has shown the end. The history has the fault and the events of the locks, but not this request.
 use super::Loop;
 use splitbrain_analysis::revocable::{LockEvidence, Servers};
-use splitbrain_core::model::{Model, OwnKind, TypedEvent};
-use splitbrain_core::{Name, Nanos, Op, Outcome, Proof, RunView, SmallMap};
+use splitbrain_core::{Event, FaultKind, Name, Nanos, Op, Outcome, Plan, Proof, RunView, SmallMap};
 use std::collections::VecDeque;
 
 /// Time for which a fault waits for a lock that it may end. The notice time of the leader runs meanwhile.
@@ -18,7 +17,7 @@ const INTERVAL: Nanos = Nanos::millis(100);
 pub(super) struct Revocations {
     evidence: LockEvidence,
     /// The key that each entry of the script names.
-    keys: Vec<Option<&'static str>>,
+    keys: Vec<Option<String>>,
     /// Time from which the setup phase has waited for the evidence.
     waits_since: Option<Nanos>,
     is_ready: bool,
@@ -33,7 +32,7 @@ struct Step {
     action: u64,
     start: Nanos,
     leader: Name,
-    key: Option<&'static str>,
+    key: Option<String>,
     /// Name of the lock that the witnesses were asked to end.
     lock: Option<String>,
     /// Number of these witnesses.
@@ -47,12 +46,12 @@ struct Step {
 
 impl Revocations {
     /// Returns `None` unless the plan has the fault. `timeout` applies if the plan has no failure timeout.
-    pub fn of(plan: &Model, timeout: Nanos) -> Option<Revocations> {
-        let entries = plan.script.iter().filter(|entry| entry.own_kind() == OwnKind::Revoke);
-        let keys = Vec::from_iter(entries.map(|entry| entry.target?.key()));
+    pub fn of(plan: &Plan, timeout: Nanos) -> Option<Revocations> {
+        let entries = plan.script.iter().filter(|entry| entry.fault == FaultKind::Revoke);
+        let keys = Vec::from_iter(entries.map(|entry| entry.target.as_ref()?.key().map(String::from)));
         let timeout = plan.deploy.failure_timeout.unwrap_or(timeout);
         (!keys.is_empty()).then(|| Revocations {
-            evidence: LockEvidence::new(plan.shape, Servers::of(plan), timeout),
+            evidence: LockEvidence::new(plan.shape(), Servers::of(plan), timeout),
             keys,
             waits_since: None,
             is_ready: false,
@@ -62,7 +61,7 @@ impl Revocations {
         })
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         self.evidence.apply_event(event);
     }
 
@@ -70,7 +69,8 @@ impl Revocations {
     pub fn prolongs_setup(&mut self, now: Nanos, view: &RunView) -> bool {
         if !self.is_ready && now >= self.next_attempt {
             let end = self.evidence.settled_at(*self.waits_since.get_or_insert(now));
-            let is_known = |key: &Option<&str>| {
+            let is_known = |key: &Option<String>| {
+                let key = &key.as_deref();
                 let mut leaders = view.beliefs.leaders().iter();
                 let has_lock = |host: &Name| self.evidence.identify(*host, *key, now).is_ok();
                 match key {
@@ -83,7 +83,8 @@ impl Revocations {
         !self.is_ready
     }
 
-    pub fn add(&mut self, action: u64, (leader, key): (Name, Option<&'static str>), is_injection: bool, now: Nanos) {
+    pub fn add(&mut self, action: u64, (leader, key): (Name, Option<&str>), is_injection: bool, now: Nanos) {
+        let key = key.map(String::from);
         self.next_attempt = now;
         self.steps.push_back(Step {
             action,
@@ -125,7 +126,7 @@ impl Loop<'_> {
             step.may_ask &= step.error.is_none() || (now < step.start + PATIENCE && !is_ending);
             if step.may_ask && step.requests.is_empty() && now >= all.next_attempt {
                 all.next_attempt = now + INTERVAL;
-                match all.evidence.identify(step.leader, step.key, now) {
+                match all.evidence.identify(step.leader, step.key.as_deref(), now) {
                     Ok(lock) => {
                         (step.lock, step.asked) = (Some(lock.name), lock.grants.len());
                         for (server, grant) in lock.grants {

@@ -8,10 +8,8 @@
 //!
 //! Each turn takes a failure timeout. A scenario therefore kills its [`Bystanders`] together with the first leader.
 use super::{Loop, MAX_WAIT};
-use splitbrain_core::added::AddedEvent;
-use splitbrain_core::model::Model;
 use splitbrain_core::{
-    Action, Body, Event, FaultKind, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Process, UnsolicitedEvent,
+    Action, Body, Event, FaultKind, Guarantee, HostRole, HostSpec, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent,
     UnsyncedWrites, WorldEvent,
 };
 use std::collections::BTreeSet;
@@ -21,11 +19,9 @@ use std::collections::BTreeSet;
 pub(super) struct Bystanders(BTreeSet<Name>);
 
 impl Bystanders {
-    pub fn of(plan: Option<&Model>, hosts: &[HostSpec]) -> Bystanders {
+    pub fn of(plan: Option<&Plan>, hosts: &[HostSpec]) -> Bystanders {
         let is_scenario = plan.is_some_and(|plan| {
-            plan.awaits_takeover
-                && plan.has_episodes()
-                && !plan.deploy.promises.contains_key(&Guarantee::Standbys.into())
+            plan.awaits_takeover() && plan.has_episodes() && !plan.deploy.promises.contains_key(&Guarantee::Standbys)
         });
         Bystanders(hosts.iter().filter(|_| is_scenario).map(|host| host.name).collect())
     }
@@ -102,7 +98,7 @@ impl Loop<'_> {
                     what: UnsolicitedEvent::Elected { .. },
                 }) => leaders.push(host),
                 Some(WorldEvent::EventReported { host, what }) if self.follows_writes() => {
-                    let works = matches!(what.added(), Some(AddedEvent::Wrote(write)) if write.is_work());
+                    let works = matches!(what, UnsolicitedEvent::Wrote(write) if write.is_work());
                     leaders.extend(works.then_some(host));
                 }
                 Some(WorldEvent::Exited { host, .. }) if waiting.remove(&host) || bystanders.contains(&host) => {}

@@ -36,7 +36,6 @@ impl Observation {
     }
 
     /// Counts the faults with these ids in each episode that has begun.
-    #[doc(hidden)]
     pub fn count_by_episode(&self, faults: &BTreeSet<u32>) -> BTreeMap<u32, usize> {
         let mut counts = BTreeMap::from_iter(self.episode_starts.keys().map(|number| (*number, 0)));
         let injections = self.script.iter().flat_map(|fault| &fault.injected);
@@ -48,13 +47,11 @@ impl Observation {
     }
 
     /// Returns the time of the faults phase at which an episode has begun.
-    #[doc(hidden)]
     pub fn episode_start(&self, number: u32) -> Nanos {
         self.episode_starts.get(&number).copied().unwrap_or_default()
     }
 
     /// Returns the duration of the faults phase.
-    #[doc(hidden)]
     pub fn faults_phase(&self) -> Nanos {
         self.faults_end
     }

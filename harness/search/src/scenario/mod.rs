@@ -6,14 +6,13 @@ mod stage;
 #[cfg(test)]
 mod tests;
 mod times;
-#[doc(hidden)]
 pub mod trials;
 
 pub use stage::{Case, ServerRole, Stage};
 
 use serde::Deserialize;
 use splitbrain_core::FaultKind;
-use splitbrain_core::added::TimeChange;
+use splitbrain_core::calendar::TimeChange;
 use std::collections::BTreeMap;
 use times::Range;
 
@@ -112,18 +111,14 @@ pub struct Scenario {
     /// Kind of fault that can excuse two leaders in this scenario, whatever the plan promises.
     pub excuse: Option<FaultKind>,
     /// Whether only a search that goes on after its scorecard has the time for the scenario, unless it is named.
-    #[doc(hidden)]
     #[serde(default)]
     pub deep: bool,
     /// Scenarios with a lower rank run earlier, and those without one last.
-    #[doc(hidden)]
     pub rank: Option<u32>,
     /// Whether the faults end after a clean takeover.
-    #[doc(hidden)]
     #[serde(default)]
     pub ends_early: bool,
     /// Replaces the script by trials of the steps of the program. A scorecard with all scenarios has this many.
-    #[doc(hidden)]
     pub trials: Option<usize>,
     #[serde(default)]
     needs_servers: bool,
@@ -134,7 +129,6 @@ pub struct Scenario {
     /// With a schedule: time from the first fault to the tick.
     tick: Option<String>,
     /// With a schedule: the change of the time at which the run takes place.
-    #[doc(hidden)]
     pub time_change: Option<TimeChange>,
     /// Duration of a scenario without a script.
     lasting: Option<String>,

@@ -3,12 +3,14 @@ use super::times::Times;
 use super::{Scenario, ScenarioError, Shape};
 use crate::timers::scale;
 use rand::RngExt;
-use splitbrain_core::added::{DONE_LINE, LockServer, WriteFault};
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::{Model, Placement, Subject, TypedHeader};
+use splitbrain_core::plan::{Placement, Subject};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{FaultKind, Guarantee, HostRole, HostSpec, Name, Nanos};
+use splitbrain_core::turns::DONE_LINE;
+use splitbrain_core::witness::LockServer;
+use splitbrain_core::writes::WriteFault;
+use splitbrain_core::{FaultKind, Guarantee, Header, HostRole, HostSpec, Name, Nanos};
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use toml::{Table, Value};
@@ -57,7 +59,6 @@ pub struct Stage {
     /// Processes or units of a candidate that a fault can target.
     pub processes: Vec<String>,
     /// Whether the runs skip the time in which they wait.
-    #[doc(hidden)]
     pub skips_waits: bool,
     /// The time P between two turns.
     period: Option<Nanos>,
@@ -93,7 +94,7 @@ impl Stage {
     }
 
     /// Describes the cluster of a run. `role_of` names the role of a server.
-    pub fn new(header: &TypedHeader, role_of: impl Fn(Name) -> String) -> Stage {
+    pub fn new(header: &Header, role_of: impl Fn(Name) -> String) -> Stage {
         let has_clients = header.hosts.iter().any(|host| host.role == HostRole::Candidate);
         let (mut candidates, mut roles) = (Vec::new(), Vec::<ServerRole>::new());
         for host in header.hosts.iter().filter(|host| host.role != HostRole::Storage) {
@@ -110,7 +111,9 @@ impl Stage {
             header.failure_timeout(),
             header.guarantee_time_bound(Guarantee::StepDown),
         );
-        let plan @ Model { deploy, shape, .. } = &header.plan;
+        let plan = &header.plan;
+        let deploy = &plan.deploy;
+        let shape = &plan.shape();
         // The recipes of ZooKeeper do not watch their own nodes.
         let server = deploy.witness.as_ref().and_then(|keys| keys.server);
         let can_revoke = server.is_some_and(|it| it != LockServer::ZooKeeper) && plan.obstacle_to_revoking().is_none();
@@ -140,8 +143,8 @@ impl Stage {
                 .filter_map(|it| Some((it, plan.obstacle_to(it)?)))
                 .collect(),
             step_obstacle: plan.obstacle_to_steps(),
-            is_observed: plan.subject == Subject::ObservedProgram,
-            grace: (plan.placement != Placement::Simulator).then(|| deploy.grace_period()),
+            is_observed: plan.subject() == Subject::ObservedProgram,
+            grace: (plan.placement() != Placement::Simulator).then(|| deploy.grace_period()),
             receiver: plan.receiver(&header.hosts),
             timeout,
             notice: (timeout + Nanos::secs(1)).max(step_down.unwrap_or_default().min(MAX_NOTICE)),
@@ -229,7 +232,6 @@ pub struct Case {
     /// The scenario.
     pub scenario: Scenario,
     /// Whether the case would not get its tick or its fresh data in a run with other cases.
-    #[doc(hidden)]
     pub needs_own_run: bool,
     servers: Option<String>,
     other_servers: Option<String>,
@@ -268,13 +270,11 @@ impl Scenario {
     }
 
     /// Returns `true` if the script has this fault.
-    #[doc(hidden)]
     pub fn injects(&self, fault: WriteFault) -> bool {
         (self.script.iter()).any(|entry| entry.get("fault").and_then(Value::as_str) == Some(fault.name()))
     }
 
     /// Returns `true` if the scenario is only for another kind of system.
-    #[doc(hidden)]
     pub fn is_foreign(&self, stage: &Stage) -> bool {
         let acts_in_start = self.only_for == Some(Shape::Starts) || self.is_calm() || self.has_steps();
         self.only_for.is_some_and(|shape| !stage.shapes.contains(&shape))
@@ -283,13 +283,11 @@ impl Scenario {
     }
 
     /// Returns `true` if the scenario injects a fault.
-    #[doc(hidden)]
     pub fn has_faults(&self) -> bool {
         !self.script.is_empty()
     }
 
     /// Returns `true` if nothing unusual happens in the scenario.
-    #[doc(hidden)]
     pub fn is_calm(&self) -> bool {
         !self.has_faults() && self.time_change.is_none() && self.trials.is_none()
     }
@@ -385,14 +383,12 @@ impl Scenario {
 
 impl Case {
     /// Returns the receiver of the work, if this case takes it for a lock server.
-    #[doc(hidden)]
     pub fn mistaken_receiver(&self, stage: &Stage) -> Option<Name> {
         let servers = self.hosts(SERVERS, stage).ok()??;
         (stage.receiver).filter(|host| self.scenario.of_lock_server && servers == [*host])
     }
 
     /// Returns `true` if this case forges the HTTP answers of a lock server that has another protocol.
-    #[doc(hidden)]
     pub fn lacks_http(&self, stage: &Stage) -> bool {
         let status = |entry: &Table| entry.get("connection")?.get("answer")?.as_str()?.parse::<u16>().ok();
         self.scenario.of_lock_server
@@ -411,7 +407,6 @@ impl Case {
     }
 
     /// Returns the duration of a scenario without a script.
-    #[doc(hidden)]
     pub fn time_without_faults(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
         let times = Times::new(stage.units(), &self.scenario.times, None)?;
         self.scenario
@@ -422,7 +417,6 @@ impl Case {
     }
 
     /// Returns the time from the first fault to the tick, if the scenario states it.
-    #[doc(hidden)]
     pub fn time_to_tick(&self, stage: &Stage) -> Result<Option<Nanos>, ScenarioError> {
         let times = Times::new(stage.units(), &self.scenario.times, None)?;
         self.scenario.tick.as_ref().map(|time| times.evaluate(time)).transpose()

@@ -4,7 +4,7 @@
 use super::Scenario;
 use splitbrain_analysis::steps::{Learned, Seen, Situation};
 use splitbrain_core::FaultKind;
-use splitbrain_core::added::{Disturbance, StepFault};
+use splitbrain_core::steps::{Disturbance, StepFault};
 use toml::{Table, Value, toml};
 
 /// Name of the scenario that stands for all trials.
@@ -299,7 +299,7 @@ mod tests {
             let script = trial.scenario().cases(&stage).unwrap()[0]
                 .usual_script(&stage, &mut rng)
                 .unwrap();
-            assert_eq!(script[0].step_fault(), Some(&trial.fault));
+            assert_eq!(script[0].step_fault().as_ref(), Some(&trial.fault));
         }
         for name in [
             "steps",

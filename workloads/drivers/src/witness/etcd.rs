@@ -10,7 +10,7 @@ use super::{CHANGED, Scope, refused, require_no_others};
 use crate::connection::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
-use splitbrain_core::added::is_lock_name;
+use splitbrain_core::witness::is_lock_name;
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -22,10 +22,8 @@ mod zookeeper;
 
 use crate::connection::{Failure, Pending};
 use crate::url::Url;
-use splitbrain_core::Name;
-use splitbrain_core::added::{
-    self, AddedEvent, DefaultReads, LockChange, LockDemand, LockEvent, LockServer, WitnessReport,
-};
+use splitbrain_core::witness::{DefaultReads, LockChange, LockDemand, LockEvent, LockServer, WitnessReport};
+use splitbrain_core::{Name, UnsolicitedEvent};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -55,7 +53,7 @@ pub type HostFinder = Rc<dyn Fn(&str) -> Option<Name>>;
 /// What all kinds of witness need.
 #[derive(Clone)]
 struct Scope {
-    keys: added::Witness,
+    keys: splitbrain_core::witness::Witness,
     host_of: HostFinder,
 }
 
@@ -70,7 +68,7 @@ impl Scope {
 
     /// Returns `true` if the name alone suggests that `key` is a lock. Data can share the prefix of a lock.
     fn names_lock(&self, key: &str) -> bool {
-        self.is_whole_name(key) || (key.starts_with(self.prefix()) && added::is_lock_name(key))
+        self.is_whole_name(key) || (key.starts_with(self.prefix()) && splitbrain_core::witness::is_lock_name(key))
     }
 }
 
@@ -143,7 +141,7 @@ pub struct Witness {
     /// Addresses with accounts, of which the first one that works is used.
     urls: Vec<String>,
     scope: Scope,
-    send: Box<dyn Fn(AddedEvent)>,
+    send: Box<dyn Fn(UnsolicitedEvent)>,
     #[cfg(feature = "databases")]
     redis: redis::SharedMemory,
     /// The id of the grant of each lock, and the demands that were reported for this grant.
@@ -167,9 +165,9 @@ impl Witness {
     /// Creates a witness that passes its events to `send`.
     pub fn new(
         (server, urls): (LockServer, Vec<String>),
-        keys: added::Witness,
+        keys: splitbrain_core::witness::Witness,
         host_of: HostFinder,
-        send: impl Fn(AddedEvent) + 'static,
+        send: impl Fn(UnsolicitedEvent) + 'static,
     ) -> Witness {
         Witness {
             server,
@@ -358,7 +356,7 @@ impl Witness {
                 event.grant = Some(self.last_id);
                 self.held.insert(event.key.clone(), (self.last_id, BTreeSet::new()));
             }
-            (self.send)(AddedEvent::Lock(event));
+            (self.send)(UnsolicitedEvent::Lock(Box::new(event)));
         }
     }
 
@@ -367,7 +365,7 @@ impl Witness {
             if let Some((_, reported)) = self.held.get_mut(&demand.key)
                 && reported.insert(demand.clone())
             {
-                (self.send)(AddedEvent::LockWanted(demand));
+                (self.send)(UnsolicitedEvent::LockWanted(demand));
             }
         }
     }
@@ -387,7 +385,7 @@ impl Witness {
             |(at, last): &(Instant, WitnessReport)| *last != report || (!self.held.is_empty() && at.elapsed() >= gap);
         if self.last_report.as_ref().is_none_or(is_due) {
             self.last_report = Some((Instant::now(), report.clone()));
-            (self.send)(AddedEvent::Witness(report));
+            (self.send)(UnsolicitedEvent::Witness(Box::new(report)));
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::mongodb::{MongoDb, Session};
 use crate::url::Url;
 use bson::{Bson, DateTime, Document, doc};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::is_lock_name;
+use splitbrain_core::witness::is_lock_name;
 
 const SYSTEM_DATABASES: [&str; 3] = ["admin", "config", "local"];
 const MAX_MILLIS_LEFT: u64 = 1_000_000_000_000;

@@ -4,7 +4,7 @@
 use super::watch::{Notices, Watch};
 use super::{CHANGED, Source, refused, wait_until};
 use crate::connection::{Failure, Pending};
-use splitbrain_core::added::{DefaultReads, Demand, LockChange, LockDemand, LockEvent, is_lock_name};
+use splitbrain_core::witness::{DefaultReads, Demand, LockChange, LockDemand, LockEvent, is_lock_name};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

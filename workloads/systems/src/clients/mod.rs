@@ -20,12 +20,9 @@ use crate::custom::{CustomSystem, Deployment};
 use crate::declared::{self, Settings};
 use crate::services::Selection;
 use definition::{Builder, Definition};
-use splitbrain_core::model::Model;
-use splitbrain_core::script::Trigger;
 use splitbrain_core::system::{Requirements, Stdio};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
-use splitbrain_frame::manifest::default_triggers;
 use splitbrain_frame::programs::JAVA_FOR_DOWNLOADED_PROGRAMS;
 use splitbrain_frame::promises::{promise, restart_promise, storage_promises};
 use splitbrain_frame::service::CoordinationService;
@@ -177,7 +174,7 @@ impl Library {
 impl ClientSystem {
     /// Returns a copy of `plan` that selects the servers for this library, as `--servers` does. The version and the
     /// number of servers come from `client.toml`, unless the user has set them.
-    fn with_servers(&self, plan: &Model) -> Model {
+    fn with_servers(&self, plan: &Plan) -> Plan {
         let default = Selection::parse(&self.library.definition.servers).expect("the manifest was checked");
         let mut selection = match &plan.deploy.server_system {
             Some(text) => match Selection::parse(text) {
@@ -197,20 +194,18 @@ impl ClientSystem {
             selection.count = selection.count.or(default.count);
         }
         let mut complete = plan.clone();
-        complete.edit_deploy(|deploy| deploy.server_system = Some(selection.to_string()));
+        complete.deploy.server_system = Some(selection.to_string());
         complete
     }
 }
 
 impl System for ClientSystem {
-    released_methods!(hosts, check_plan, requirements, process_specs);
-
     fn manifest(&self) -> Manifest {
         self.library.manifest
     }
 
-    fn hosts_for(&self, plan: &Model) -> Vec<HostSpec> {
-        CustomSystem.hosts_for(&self.with_servers(plan))
+    fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
+        CustomSystem.hosts(&self.with_servers(plan))
     }
 
     fn promises(&self, plan: &Plan) -> Vec<Promise> {
@@ -232,7 +227,7 @@ impl System for ClientSystem {
         promises
     }
 
-    fn check_model(&self, plan: &Model) -> Result<(), String> {
+    fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         options::validate_third_party_plan(plan, &self.library.manifest)?;
         let complete = self.with_servers(plan);
         let selection = Selection::parse(complete.deploy.server_system.as_deref().unwrap_or_default())?;
@@ -247,9 +242,9 @@ impl System for ClientSystem {
         selection.check(plan)
     }
 
-    fn requirements_for(&self, plan: &Model) -> Requirements {
-        let mut all = CustomSystem.requirements_for(&self.with_servers(plan));
-        for host in client_system::host_names_with_role(&self.hosts_for(plan), HostRole::Candidate) {
+    fn requirements(&self, plan: &Plan) -> Requirements {
+        let mut all = CustomSystem.requirements(&self.with_servers(plan));
+        for host in client_system::host_names_with_role(&self.hosts(plan), HostRole::Candidate) {
             let programs = self
                 .library
                 .manifest
@@ -261,11 +256,11 @@ impl System for ClientSystem {
         all
     }
 
-    fn process_specs_for(&self, plan: &Model, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
+    fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let mut plan = self.with_servers(plan);
         let variables = self.library.settings(&plan).variables();
-        plan.edit_deploy(|it| it.candidate.env = variables.expect("the plan was checked before the deployment"));
-        let deployment = Deployment::of_model(plan, site);
+        plan.deploy.candidate.env = variables.expect("the plan was checked before the deployment");
+        let deployment = Deployment::new(plan, site);
         let mut processes = deployment.server_processes();
         // The candidates do not wait for the servers, because the libraries repeat their requests.
         let candidate = |&host| {
@@ -278,10 +273,6 @@ impl System for ClientSystem {
         };
         processes.extend(deployment.candidates.iter().map(candidate));
         processes
-    }
-
-    fn triggers_for(&self, plan: &Model) -> Vec<(Trigger, String)> {
-        default_triggers(self, plan)
     }
 }
 

@@ -1,10 +1,9 @@
 //! Checks the table `[deploy.client]`, decides where its clients run, and derives its promises.
 use crate::definitions::hosts::Addresses;
 use crate::definitions::observer::ClientCommands;
-use splitbrain_core::added::Client;
-use splitbrain_core::model::{DeployedProgram, Model, Placement, Subject};
-use splitbrain_core::plan::Workload;
-use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Promise};
+use splitbrain_core::deploy::{Client, DeployedProgram};
+use splitbrain_core::plan::{Placement, Subject, Workload};
+use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Name, Nanos, Plan, Promise};
 use splitbrain_drivers::{Address, ClientSettings, take_password};
 use splitbrain_frame::processes::numbered_hosts;
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
@@ -15,8 +14,7 @@ const MAX_HOSTS: u16 = 20;
 
 /// Completes a plan with clients. Without a signal, an empty table `observe` selects the hosts of the database. The
 /// password moves from the URL to a secret variable, so that no stored file and no command line contains it.
-#[doc(hidden)]
-pub fn complete_clients(plan: &mut Model) {
+pub fn complete_clients(plan: &mut Plan) {
     let mut deploy = plan.deploy.clone();
     if !deploy.has_clients() {
         return;
@@ -40,14 +38,14 @@ pub fn complete_clients(plan: &mut Model) {
 }
 
 /// Returns the variable with the password, if the plan has one.
-pub(super) fn password(plan: &Model) -> Option<(String, String)> {
+pub(super) fn password(plan: &Plan) -> Option<(String, String)> {
     let mut programs = plan.deploy.server.iter().chain([&plan.deploy.candidate]);
     let value = programs.find_map(|program: &DeployedProgram| program.env.get(Client::PASSWORD_VARIABLE))?;
     Some((Client::PASSWORD_VARIABLE.to_string(), value.clone()))
 }
 
 /// Returns the hosts that run only clients.
-pub(super) fn own_hosts(plan: &Model) -> Vec<HostSpec> {
+pub(super) fn own_hosts(plan: &Plan) -> Vec<HostSpec> {
     let count = plan.deploy.client.as_ref().and_then(|client| client.hosts);
     numbered_hosts(
         "client",
@@ -58,7 +56,7 @@ pub(super) fn own_hosts(plan: &Model) -> Vec<HostSpec> {
 }
 
 /// Returns the hosts with clients. `hosts` are all hosts of the plan.
-fn client_hosts(plan: &Model, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
+fn client_hosts(plan: &Plan, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
     let client = plan.deploy.client.as_ref();
     let is_direct = client.is_none_or(Client::is_direct);
     let mut selected = own_hosts(plan);
@@ -93,7 +91,7 @@ fn client_hosts(plan: &Model, hosts: &[HostSpec]) -> Result<Vec<Name>, String> {
         .collect())
 }
 
-pub(super) fn check_plan(plan: &Model, hosts: &[HostSpec]) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Plan, hosts: &[HostSpec]) -> Result<(), String> {
     let (client, commands) = (plan.deploy.client.as_ref(), plan.deploy.workload.as_ref());
     let is_register = plan.workload == Workload::Register;
     if let Some(commands) = commands {
@@ -120,7 +118,7 @@ pub(super) fn check_plan(plan: &Model, hosts: &[HostSpec]) -> Result<(), String>
     check_client(plan, client, hosts).map_err(|why| format!("[deploy.client]: {why}"))
 }
 
-fn check_client(plan: &Model, client: &Client, hosts: &[HostSpec]) -> Result<(), String> {
+fn check_client(plan: &Plan, client: &Client, hosts: &[HostSpec]) -> Result<(), String> {
     let first = hosts
         .first()
         .ok_or("the plan has no hosts: add [deploy.server] with the command of the database")?;
@@ -130,13 +128,13 @@ fn check_client(plan: &Model, client: &Client, hosts: &[HostSpec]) -> Result<(),
     splitbrain_drivers::check(client, &url, plan.workload == Workload::Register).map_err(|error| error.to_string())?;
     let problem = if take_password(&mut client.url.clone()).is_some() || plan.deploy.judged_signal().is_none() {
         "the plan is not complete: read it from a file, or complete it with the library"
-    } else if client.hosts.is_some() && plan.placement.has_containers_of_user() {
+    } else if client.hosts.is_some() && plan.placement().has_containers_of_user() {
         "the containers are the only hosts: replace hosts with on = \"SERVICE\""
-    } else if client.hosts.is_some() && plan.placement == Placement::AttachedMachines {
+    } else if client.hosts.is_some() && plan.placement() == Placement::AttachedMachines {
         "the machines are the only hosts: replace hosts with on = \"MACHINE\""
     } else if client.hosts.is_some_and(|count| count.get() > MAX_HOSTS) {
         "hosts must be from 1 to 20"
-    } else if client.is_direct() && client.on.is_some() && plan.placement.has_attached_containers() {
+    } else if client.is_direct() && client.on.is_some() && plan.placement().has_attached_containers() {
         "with {name}, each client of an attached system talks to its own server: remove on"
     } else if client.await_servers == Some(true) && !client.is_direct() {
         "await-servers needs {name} or {ip} in the url"
@@ -156,7 +154,7 @@ pub(super) fn data_name() -> String {
 
 /// Returns the settings of the clients on `host`, or `None` if it has none. `words` stand for the hosts.
 pub(super) fn settings(
-    plan: &Model,
+    plan: &Plan,
     hosts: &[HostSpec],
     addresses: &Addresses,
     mut words: Vec<(String, Name)>,
@@ -178,7 +176,7 @@ pub(super) fn settings(
             server: None,
             ..of_server(&host)
         }],
-        Some(true) if !plan.placement.has_attached_containers() => servers.iter().map(of_server).collect(),
+        Some(true) if !plan.placement().has_attached_containers() => servers.iter().map(of_server).collect(),
         // Commands run beside their server, and a restart can change the address of an attached server.
         _ => vec![Address {
             server: Some((host, Ipv4Addr::LOCALHOST.into())),
@@ -200,7 +198,7 @@ pub(super) fn settings(
 }
 
 /// Returns the commands that replace a driver on `host`, if the plan has them.
-pub(super) fn commands(plan: &Model, addresses: &Addresses, host: Name) -> Option<ClientCommands> {
+pub(super) fn commands(plan: &Plan, addresses: &Addresses, host: Name) -> Option<ClientCommands> {
     let commands = plan.deploy.workload.as_ref()?;
     Some(ClientCommands {
         write: addresses.expand(&commands.write, host),
@@ -212,12 +210,12 @@ pub(super) fn commands(plan: &Model, addresses: &Addresses, host: Name) -> Optio
 }
 
 /// Adds the promises about what clients see. Without a signal, removes those about what servers believe.
-pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     use Guarantee::*;
     if !plan.deploy.has_clients() {
         return;
     }
-    let has_signal = plan.subject != Subject::Database;
+    let has_signal = plan.subject() != Subject::Database;
     // The estimate of the failover time carries the failure timeout.
     promises.retain(|it| match it.guarantee {
         DurableWrites => false,

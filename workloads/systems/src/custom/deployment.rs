@@ -3,11 +3,12 @@ use super::{clients, operators, shell, wait_for_servers};
 use crate::definitions::hosts::Addresses;
 use crate::definitions::observer::{self, AllSettings, KeySettings, ObserverSettings, SurveyScope};
 use crate::server_groups::{self, ServerGroup};
-use splitbrain_core::added::machines::{ALL_UNITS, FollowedUnits};
 use splitbrain_core::compose::{COPY_OUTPUT, SIDECAR_VARIABLE, words};
-use splitbrain_core::model::{DeployedProgram, Model, Placement};
+use splitbrain_core::deploy::DeployedProgram;
+use splitbrain_core::machines::{ALL_UNITS, FollowedUnits};
+use splitbrain_core::plan::Placement;
 use splitbrain_core::system::Stdio;
-use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, ProcessSpec};
+use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Name, Nanos, Plan, ProcessSpec};
 use splitbrain_drivers::ClientSettings;
 use splitbrain_frame::client_system::{self, candidate_hosts};
 use splitbrain_frame::processes::{
@@ -21,7 +22,7 @@ const SERVERS: usize = 3;
 
 /// Creates the processes of a run from a valid plan.
 pub struct Deployment<'a> {
-    pub(crate) plan: Model,
+    pub(crate) plan: Plan,
     pub(super) site: &'a ClusterLayout,
     pub(super) hosts: Vec<HostSpec>,
     /// Servers to which the candidates connect.
@@ -33,8 +34,7 @@ pub struct Deployment<'a> {
 
 impl<'a> Deployment<'a> {
     /// Like [`Deployment::new`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn of_model(model: Model, site: &'a ClusterLayout) -> Deployment<'a> {
+    pub fn new(model: Plan, site: &'a ClusterLayout) -> Deployment<'a> {
         let plan = &model;
         let hosts = hosts(plan);
         let mut servers = client_system::host_names_with_role(&hosts, HostRole::Server);
@@ -61,7 +61,7 @@ impl<'a> Deployment<'a> {
         }
         processes.extend(operators::applying_process(&self.plan, self.site));
         for &host in &self.servers {
-            let of_container = self.plan.placement.is_supervised().then(DeployedProgram::default);
+            let of_container = self.plan.placement().is_supervised().then(DeployedProgram::default);
             if let Some(part) = deploy.server.as_ref().or(of_container.as_ref()) {
                 processes.extend(self.processes(part, host, "server", Stdio::Log, &[]));
             }
@@ -111,8 +111,8 @@ impl<'a> Deployment<'a> {
             load: self.plan.deploy.load.clone().filter(|_| settings.is_judged),
             invariants: self.invariants_of(host),
             survey: SurveyScope {
-                has_older_ports: self.plan.placement.is_supervised(),
-                has_fixed_address: !self.plan.placement.has_attached_containers(),
+                has_older_ports: self.plan.placement().is_supervised(),
+                has_fixed_address: !self.plan.placement().has_attached_containers(),
                 units: (self.plan.deploy.targets.iter())
                     .filter(|machine| machine.host == settings.host)
                     .flat_map(|machine| machine.units.clone())
@@ -157,7 +157,7 @@ impl<'a> Deployment<'a> {
     }
 
     pub(super) fn uses_containers(&self) -> bool {
-        self.plan.placement.has_containers_of_user()
+        self.plan.placement().has_containers_of_user()
     }
 
     /// Returns the process that stands for the units of `host`, if it is an attached machine.
@@ -169,7 +169,7 @@ impl<'a> Deployment<'a> {
             .map(|it| [&it.elected, &it.deposed]);
         let signals = Vec::from_iter(signals.into_iter().flatten().flatten().cloned());
         let has_log_file = observe.is_some_and(|observe| observe.log.is_some());
-        let has_keys = observe == deploy.judged_signal() && self.plan.shape.is_keyed();
+        let has_keys = observe == deploy.judged_signal() && self.plan.shape().is_keyed();
         let settings = FollowedUnits {
             units: deploy.targets.iter().find(|target| target.host == host)?.units.clone(),
             pipe: observe.map(|_| observer::PIPE.to_string()),
@@ -291,7 +291,7 @@ impl<'a> Deployment<'a> {
             &part.command
         };
         let (mut script, mut arguments, mut name) = (shell::script(command), Vec::new(), name);
-        if self.plan.shape.is_once() && self.candidates.contains(&host) {
+        if self.plan.shape().is_once() && self.candidates.contains(&host) {
             script = observer::staying_after(&script);
         }
         if part.observe.is_some() {
@@ -336,20 +336,20 @@ pub(super) fn log_name(log: &str) -> String {
     format!("log-{}", base.chars().map(plain).collect::<String>())
 }
 
-pub(super) fn hosts(plan: &Model) -> Vec<HostSpec> {
+pub(super) fn hosts(plan: &Plan) -> Vec<HostSpec> {
     let host = |name, role| HostSpec {
         name,
         role,
         accepts_operations: role == HostRole::Candidate || !plan.deploy.has_candidates(),
     };
-    if plan.placement.has_containers_of_user() {
+    if plan.placement().has_containers_of_user() {
         return plan
             .compose
             .containers
             .iter()
             .map(|it| host(it.host, it.role))
             .collect();
-    } else if plan.placement == Placement::AttachedMachines {
+    } else if plan.placement() == Placement::AttachedMachines {
         return plan.deploy.targets.iter().map(|it| host(it.host, it.role)).collect();
     }
     let mut hosts = match plan.deploy.server {

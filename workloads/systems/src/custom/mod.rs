@@ -31,26 +31,23 @@ mod turns;
 mod wait_for_servers;
 mod witnesses;
 
-#[doc(hidden)]
 pub use clients::complete_clients;
 pub use deployment::Deployment;
 pub(crate) use observation::belief_source;
-#[doc(hidden)]
 pub use operators::MANIFESTS_FILE;
 
 use crate::definitions::observer;
 use crate::{server_groups, services};
 use deployment::log_name;
 use shell::{assignment, is_variable_name, split_assignments};
-use splitbrain_core::added::Client;
-use splitbrain_core::deploy::Observe;
-use splitbrain_core::model::{DeployedProgram, Model, OwnGuarantee, Subject};
+use splitbrain_core::deploy::{Client, DeployedProgram, Observe};
+use splitbrain_core::plan::Subject;
 use splitbrain_core::script::Trigger;
 use splitbrain_core::secrets::is_secret_name;
 use splitbrain_core::system::{ProgramRequirement, Requirements};
 use splitbrain_core::{ClusterLayout, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
-use splitbrain_frame::manifest::{TriggerLogPatterns, cluster_requirements, default_triggers};
+use splitbrain_frame::manifest::{TriggerLogPatterns, cluster_requirements};
 use splitbrain_frame::options;
 use splitbrain_frame::promises::{add_or_replace_promise, promise, recovery_promise, storage_promises};
 use splitbrain_frame::{Manifest, System};
@@ -81,15 +78,9 @@ static OPTIONS: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
 pub struct CustomSystem;
 
 impl System for CustomSystem {
-    released_methods!(
-        hosts,
-        promises,
-        check_plan,
-        requirements,
-        belief_source,
-        trigger_lines,
-        process_specs
-    );
+    fn promises(&self, plan: &Plan) -> Vec<Promise> {
+        self.promises_of_versions(plan, &BTreeMap::new())
+    }
 
     fn manifest(&self) -> Manifest {
         Manifest {
@@ -105,15 +96,15 @@ impl System for CustomSystem {
         }
     }
 
-    fn hosts_for(&self, plan: &Model) -> Vec<HostSpec> {
+    fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
         deployment::hosts(plan)
     }
 
-    fn promises_for(&self, plan: &Model, _versions: &BTreeMap<String, String>) -> Vec<Promise> {
+    fn promises_of_versions(&self, plan: &Plan, _versions: &BTreeMap<String, String>) -> Vec<Promise> {
         promises(plan, Vec::new())
     }
 
-    fn check_model(&self, plan: &Model) -> Result<(), String> {
+    fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         options::validate_third_party_plan(plan, &self.manifest())?;
         client_system::parse_work_duration(plan)?;
         time_bounds::check_plan(plan)?;
@@ -124,7 +115,7 @@ impl System for CustomSystem {
         witnesses::check_plan(plan)?;
         operators::check_plan(plan)?;
         clients::check_plan(plan, &deployment::hosts(plan))?;
-        if plan.placement.is_supervised() {
+        if plan.placement().is_supervised() {
             return observation::check_plan(plan);
         }
         let deploy = &plan.deploy;
@@ -146,7 +137,7 @@ impl System for CustomSystem {
         observation::check_plan(plan)
     }
 
-    fn belief_source_for(&self, plan: &Model) -> String {
+    fn belief_source(&self, plan: &Plan) -> String {
         belief_source(&plan.deploy).unwrap_or_else(|| self.manifest().belief_source.to_string())
     }
 
@@ -154,7 +145,7 @@ impl System for CustomSystem {
         server_groups::services(plan).find_map(|service| (service.election_timeout)(plan))
     }
 
-    fn trigger_lines_for(&self, plan: &Model) -> TriggerLogPatterns {
+    fn trigger_lines(&self, plan: &Plan) -> TriggerLogPatterns {
         let server = plan.deploy.server.as_ref().filter(|_| plan.deploy.has_candidates());
         if server.is_some_and(|server| server.observe.is_some()) {
             return trigger_lines::with_declared(
@@ -173,7 +164,7 @@ impl System for CustomSystem {
         lines.find(|lines| !lines.is_empty()).unwrap_or_default()
     }
 
-    fn requirements_for(&self, plan: &Model) -> Requirements {
+    fn requirements(&self, plan: &Plan) -> Requirements {
         let (hosts, server) = (deployment::hosts(plan), plan.deploy.server.as_ref());
         let mut all = cluster_requirements(plan, &hosts, &[], &[], server.map_or(&[], |server| &server.ports));
         for group in server_groups::all(plan) {
@@ -197,18 +188,14 @@ impl System for CustomSystem {
         all
     }
 
-    fn process_specs_for(&self, plan: &Model, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
-        let deployment = Deployment::of_model(plan.clone(), site);
+    fn process_specs(&self, plan: &Plan, _seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
+        let deployment = Deployment::new(plan.clone(), site);
         [
             deployment.server_processes(),
             deployment.candidate_processes(),
             deployment.client_processes(),
         ]
         .concat()
-    }
-
-    fn triggers_for(&self, plan: &Model) -> Vec<(Trigger, String)> {
-        default_triggers(self, plan)
     }
 }
 
@@ -283,7 +270,7 @@ fn check_part(name: &str, part: &DeployedProgram) -> Result<(), String> {
 }
 
 /// Returns the default promises, replaced by those that a definition has `declared`, and then by those of the plan.
-pub(crate) fn promises(plan: &Model, declared: Vec<Promise>) -> Vec<Promise> {
+pub(crate) fn promises(plan: &Plan, declared: Vec<Promise>) -> Vec<Promise> {
     use Guarantee::*;
     use Holds::{Always, Never};
     const DEFAULT: &str = "assumed for every election; [deploy.promises] in the plan can change it";
@@ -311,7 +298,7 @@ pub(crate) fn promises(plan: &Model, declared: Vec<Promise>) -> Vec<Promise> {
         Promise::for_stability(),
     ];
     promises.extend(time_bounds::step_down_and_progress(plan).unwrap_or_default());
-    if plan.subject == Subject::Candidates && plan.shape.is_single() {
+    if plan.subject() == Subject::Candidates && plan.shape().is_single() {
         promises.extend(storage_promises(plan, plan.deploy.uses_fencing_tokens));
     }
     observation::adapt_promises(plan, &mut promises);
@@ -329,10 +316,10 @@ pub(crate) fn promises(plan: &Model, declared: Vec<Promise>) -> Vec<Promise> {
         add_or_replace_promise(&mut promises, promise);
     }
     for (guarantee, holds) in &plan.deploy.promises {
-        // The checker of an added guarantee reads the plan itself.
-        let OwnGuarantee::Released(guarantee) = guarantee else {
+        // The checker of such a guarantee reads the plan itself.
+        if guarantee.family() != *guarantee {
             continue;
-        };
+        }
         let known = promises.iter().find(|known| known.guarantee == *guarantee);
         let planned = Promise {
             time_bound: known.and_then(|known| known.time_bound),

@@ -2,24 +2,23 @@
 use super::deployment::hosts;
 use crate::definitions::signal;
 use crate::kubernetes;
-use splitbrain_core::added::Column;
-use splitbrain_core::deploy;
-use splitbrain_core::model::{Deploy, LeaderShape, Model, Observe, Placement, Subject};
-use splitbrain_core::plan::Workload;
+use splitbrain_core::deploy::{Column, Deploy, Observe};
+use splitbrain_core::plan::{Placement, Subject, Workload};
+use splitbrain_core::shape::LeaderShape;
 use splitbrain_core::system::ProgramRequirement;
-use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, HostRole, HostSpec, Nanos, Plan, Promise, deploy};
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
 
 pub(super) const CHANGEABLE: &str = "[deploy.promises] in the plan can change it";
 
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let deploy = &plan.deploy;
     let server = deploy.server.as_ref().and_then(|server| server.observe.as_ref());
     for (role, observe) in [("candidate", deploy.candidate.observe.as_ref()), ("server", server)] {
-        let observe = observe.filter(|it| plan.subject != Subject::Database || Some(*it) != deploy.judged_signal());
+        let observe = observe.filter(|it| plan.subject() != Subject::Database || Some(*it) != deploy.judged_signal());
         let checked = observe.map_or(Ok(()), |observe| {
-            let needs_no_signal = plan.shape.has_job_rows() || deploy.shape.is_some();
-            signal::check_with_keys(&observe.released(), &observe.further_keys(), needs_no_signal)
+            let needs_no_signal = plan.shape().has_job_rows() || deploy.shape.is_some();
+            signal::check(&observe, needs_no_signal)
         });
         checked.map_err(|why| format!("[deploy.{role}.observe]: {why}"))?;
     }
@@ -71,8 +70,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
         let name = kind.name();
         return Err(format!("the fault {name} needs the candidate protocol: remove it"));
     }
-    let promises_exclusion =
-        (deploy.promises.get(&Guarantee::Exclusion.into())).is_some_and(|holds| holds.0 != Holds::Never);
+    let promises_exclusion = (deploy.promises.get(&Guarantee::Exclusion)).is_some_and(|holds| holds.0 != Holds::Never);
     if promises_exclusion && !observe.is_sampled() && observe.line_delay() > deploy::Observe::MAX_HOLD {
         return Err(
             "log lines with a delay above 300ms cannot prove exclusion: remove the promise, or use work".into(),
@@ -81,7 +79,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
     Ok(())
 }
 
-fn check_effects(plan: &Model) -> Result<(), String> {
+fn check_effects(plan: &Plan) -> Result<(), String> {
     let Some(effects) = &plan.deploy.effects else {
         return Ok(());
     };
@@ -101,7 +99,7 @@ fn check_effects(plan: &Model) -> Result<(), String> {
 }
 
 /// Adapts the default promises of a candidate to an observed program, and adds those about work and effects.
-pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     use Guarantee::*;
     let deploy = &plan.deploy;
     let new = |guarantee, holds, reason: &str| promise(guarantee, holds, &format!("{reason}; {CHANGEABLE}"));
@@ -117,7 +115,7 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
     // Kubernetes replaces a killed container or a deleted pod at once, and it can lead before the run observes it.
     // So can the units of a machine that boots after a power cut.
     let progress = promises.iter_mut().find(|promise| promise.guarantee == Progress);
-    let replacing = match plan.placement {
+    let replacing = match plan.placement() {
         Placement::AttachedPods => &[FaultKind::Kill, FaultKind::Terminate][..],
         Placement::AttachedMachines => &[FaultKind::Disk],
         _ => &[],
@@ -168,9 +166,9 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
 }
 
 /// Returns the program that the observer starts to read the signal, if it needs one.
-pub(super) fn required_tool(plan: &Model, observe: &Observe) -> Option<ProgramRequirement> {
+pub(super) fn required_tool(plan: &Plan, observe: &Observe) -> Option<ProgramRequirement> {
     let has_api = plan.deploy.first_server(kubernetes::SERVICE.name).is_some();
-    (observe.lease.is_some() && !has_api && plan.placement != Placement::AttachedPods).then(|| ProgramRequirement {
+    (observe.lease.is_some() && !has_api && plan.placement() != Placement::AttachedPods).then(|| ProgramRequirement {
         path: "kubectl".into(),
         remedy: "install kubectl, with which the observer reads the signal".into(),
         ..ProgramRequirement::default()

@@ -4,8 +4,8 @@ use super::{operators, time_bounds};
 use crate::definitions::hosts::Addresses;
 use crate::definitions::observer::{GATE_PORT, KubernetesApi, ObserverSettings, Step};
 use crate::{kubernetes, server_groups};
-use splitbrain_core::added::InvariantKeys;
-use splitbrain_core::model::DeployedProgram;
+use splitbrain_core::deploy::DeployedProgram;
+use splitbrain_core::turns::InvariantKeys;
 use splitbrain_core::{Name, Nanos};
 use std::net::SocketAddr;
 
@@ -78,7 +78,7 @@ impl Deployment<'_> {
         let effects = deploy.effects.as_ref();
         let effects = effects.filter(|effects| effects.host(&self.hosts) == Some(host));
         let api = server_groups::named(&self.plan, kubernetes::SERVICE.name);
-        let mut observe = part.and_then(|part| Some(part.observe.as_ref()?.released()));
+        let mut observe = part.and_then(|part| part.observe.clone());
         for source in observe
             .iter_mut()
             .flat_map(|it| it.url.iter_mut().chain(&mut it.command))
@@ -96,7 +96,7 @@ impl Deployment<'_> {
                 servers: api.addresses(self.site),
                 token: kubernetes::TOKEN.to_string(),
             }),
-            workload: deploy.workload.as_ref().filter(|_| is_judged).map(|it| it.released()),
+            workload: deploy.workload.clone().filter(|_| is_judged),
             effects: effects.map(|effects| effects.command.clone()),
             writers: self.uses_containers().then(|| self.container_words()),
         }
@@ -113,8 +113,8 @@ impl Deployment<'_> {
             .any(|part| part.setup.is_some());
         let is_setup = |step: &Step| matches!(step, Step::Repeat { key, .. } if key == "setup");
         let reads_values = settings.workload.is_some() && (!has_setup || settings.steps.iter().any(is_setup));
-        if self.plan.placement.is_supervised() {
-            let must_succeed = self.plan.placement.is_attached();
+        if self.plan.placement().is_supervised() {
+            let must_succeed = self.plan.placement().is_attached();
             let effects = settings.effects.as_ref().map(|_| Step::SkipEffects { must_succeed });
             settings
                 .steps
@@ -134,7 +134,8 @@ impl Deployment<'_> {
                 .filter(|other| other.hostname == *hostname)
                 .count()
                 == 1;
-            let address = (!self.plan.placement.is_attached()).then(|| self.site.host_locations[&host].ip.to_string());
+            let address =
+                (!self.plan.placement().is_attached()).then(|| self.site.host_locations[&host].ip.to_string());
             let own = [
                 Some(host.to_string()),
                 container.container.clone(),

@@ -1,9 +1,8 @@
 //! What an operator needs from the built-in Kubernetes servers: a kubeconfig, and the objects of its manifests.
 use crate::kubernetes::{SERVICE, TOKEN};
 use crate::server_groups;
-use splitbrain_core::model::Model;
 use splitbrain_core::system::ProgramRequirement;
-use splitbrain_core::{ClusterLayout, Name, ProcessSpec};
+use splitbrain_core::{ClusterLayout, Name, Plan, ProcessSpec};
 use splitbrain_frame::processes::{installed_program_spec, path_to_string};
 
 /// Name of the file with all manifests on the hosts of the servers.
@@ -29,7 +28,7 @@ const APPLY: &str = r#"[ -e manifests.applied ] || {
 }
 exec sleep 2147483647"#;
 
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     match plan.deploy.manifests.is_empty() || applying_host(plan).is_some() {
         true => Ok(()),
         false => Err("manifests need the built-in API servers: add kubernetes to the servers".into()),
@@ -37,13 +36,13 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
 }
 
 /// Returns the host that applies the manifests, if the plan has any.
-pub(super) fn applying_host(plan: &Model) -> Option<Name> {
+pub(super) fn applying_host(plan: &Plan) -> Option<Name> {
     plan.deploy
         .first_server(SERVICE.name)
         .filter(|_| !plan.deploy.manifests.is_empty())
 }
 
-pub(super) fn required_tool(plan: &Model) -> Option<(Name, ProgramRequirement)> {
+pub(super) fn required_tool(plan: &Plan) -> Option<(Name, ProgramRequirement)> {
     let kubectl = ProgramRequirement {
         path: "kubectl".into(),
         remedy: "install kubectl, which applies the manifests".into(),
@@ -53,7 +52,7 @@ pub(super) fn required_tool(plan: &Model) -> Option<(Name, ProgramRequirement)> 
 }
 
 /// Returns the variable `KUBECONFIG` of a host, if the run has API servers.
-pub(super) fn variable(plan: &Model, site: &ClusterLayout, host: Name) -> Option<(String, String)> {
+pub(super) fn variable(plan: &Plan, site: &ClusterLayout, host: Name) -> Option<(String, String)> {
     plan.deploy.first_server(SERVICE.name)?;
     Some((
         "KUBECONFIG".into(),
@@ -62,7 +61,7 @@ pub(super) fn variable(plan: &Model, site: &ClusterLayout, host: Name) -> Option
 }
 
 /// Returns shell code that writes the kubeconfig of a host. It can name only one server, so hosts take them in turn.
-pub(super) fn config_script(plan: &Model, site: &ClusterLayout, host: Name) -> Option<String> {
+pub(super) fn config_script(plan: &Plan, site: &ClusterLayout, host: Name) -> Option<String> {
     let servers = server_groups::named(plan, SERVICE.name)?.addresses(site);
     let server = servers[host.number().saturating_sub(1) % servers.len()];
     Some(format!(
@@ -77,7 +76,7 @@ current-context: run' >{CONFIG}; }}
 }
 
 /// Returns the process that applies the manifests.
-pub(super) fn applying_process(plan: &Model, site: &ClusterLayout) -> Option<ProcessSpec> {
+pub(super) fn applying_process(plan: &Plan, site: &ClusterLayout) -> Option<ProcessSpec> {
     let host = applying_host(plan)?;
     let script = config_script(plan, site, host)? + APPLY;
     let mut argv = ["/bin/sh", "-c", &script, MANIFESTS_FILE].map(str::to_string).to_vec();

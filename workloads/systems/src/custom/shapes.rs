@@ -1,14 +1,14 @@
 //! Checks the keys of a plan for leaders of keys, for several holders and for jobs, and derives their promises.
 use super::observation::CHANGEABLE;
-use splitbrain_core::added::{Column, ObserveKeys};
-use splitbrain_core::model::{LeaderShape, MAX_KEYS, Model, has_group, has_key_group, too_many_keys};
+use splitbrain_core::deploy::{Column, Observe, has_group};
 use splitbrain_core::plan::Workload;
-use splitbrain_core::{FaultKind, Guarantee, Holds, Promise};
+use splitbrain_core::shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Plan, Promise};
 use splitbrain_frame::promises::{add_or_replace_promise, promise};
 use std::collections::BTreeSet;
 
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
-    let (deploy, shape) = (&plan.deploy, plan.shape);
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
+    let (deploy, shape) = (&plan.deploy, plan.shape());
     let signal = deploy.judged_signal();
     if deploy
         .keys
@@ -42,7 +42,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
         |it: &String| has_group(it, "token") && (shape.holders() > 1 || (has_group(it, "job") && !shape.is_single()));
     let problems = [
         (
-            deploy.has_candidates() && server.is_some_and(|it| it.further_keys() != ObserveKeys::default()),
+            deploy.has_candidates() && server.is_some_and(has_keys_of_judged_signal),
             "the run judges the candidates: remove job, finished, key, guessed, address, port, outlives and writes \
              from [deploy.server.observe]",
         ),
@@ -68,7 +68,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
              from writes",
         ),
         (
-            has_key_lines && plan.placement.has_attached_containers(),
+            has_key_lines && plan.placement().has_attached_containers(),
             "the log of a running container does not show which keys it leads: use url, command or lease, or let the \
              run start the project",
         ),
@@ -124,9 +124,9 @@ fn check_columns(columns: Option<&[Column]>, shape: LeaderShape) -> Result<(), S
 }
 
 /// Adds the promises about jobs, and removes those that the shape makes meaningless.
-pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
+pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
     use Guarantee::*;
-    let shape = plan.shape;
+    let shape = plan.shape();
     promises.retain(|promise| match promise.guarantee {
         OrderedEffects => !shape.has_job_rows() || plan.orders_writes(),
         Exclusion | FinalAgreement | Stability if shape.follows_writes() => false,
@@ -146,4 +146,18 @@ pub(super) fn adapt_promises(plan: &Model, promises: &mut Vec<Promise>) {
         let reason = format!("a lease protects a {} while processes and clocks run", shape.unit());
         add_or_replace_promise(promises, new(ExclusiveWork, holds, &reason));
     }
+}
+
+/// Returns `true` if the table has a key that only the judged election can use.
+fn has_keys_of_judged_signal(table: &Observe) -> bool {
+    let texts = [
+        &table.job,
+        &table.finished,
+        &table.probes,
+        &table.begins,
+        &table.started,
+    ];
+    let has_machine_state = table.address.is_some() || table.port.is_some() || table.outlives.is_some();
+    let has_work = table.key.is_some() || table.writes.is_some();
+    texts.iter().any(|text| text.is_some()) || table.guessed || has_machine_state || has_work
 }

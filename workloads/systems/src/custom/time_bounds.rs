@@ -13,8 +13,7 @@
 //! to recover. An option overrides each bound.
 use crate::server_groups;
 use crate::zookeeper::server as zookeeper;
-use splitbrain_core::model::Model;
-use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Promise};
+use splitbrain_core::{FaultKind, Guarantee, Holds, Nanos, Plan, Promise};
 use splitbrain_frame::options;
 
 const RECOVERY: &str = "recovery";
@@ -51,7 +50,7 @@ const OTHER_SERVERS_RECOVERY: Nanos = Nanos::secs(5);
 const REACTION: Nanos = Nanos::secs(1);
 
 /// Returns an error if the failure timeout or a bound is invalid.
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     let valid = Nanos::millis(10)..=Nanos::secs(3600);
     if let Some(timeout) = plan.deploy.failure_timeout.filter(|timeout| !valid.contains(timeout)) {
         return Err(format!(
@@ -63,9 +62,9 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
 }
 
 /// Returns the time within which a leader must be elected while no fault is active.
-pub(super) fn recovery(plan: &Model) -> Result<Nanos, String> {
+pub(super) fn recovery(plan: &Plan) -> Result<Nanos, String> {
     let needed = failover(plan).or(server_recovery(plan)).unwrap_or_default();
-    let needed = match plan.shape.is_once() {
+    let needed = match plan.shape().is_once() {
         true => needed.max(START_RECOVERY),
         false => needed + plan.deploy.period.unwrap_or_default() * 3,
     };
@@ -75,7 +74,7 @@ pub(super) fn recovery(plan: &Model) -> Result<Nanos, String> {
 }
 
 /// Returns the promises `step-down` and `progress`, each only if it has a bound.
-pub(super) fn step_down_and_progress(plan: &Model) -> Result<Vec<Promise>, String> {
+pub(super) fn step_down_and_progress(plan: &Plan) -> Result<Vec<Promise>, String> {
     let step_down = with_option(plan, Guarantee::StepDown, STEP_DOWN, default_step_down(plan)?)?;
     let estimate = failover(plan).map(|bound| {
         let source = "twice the failure-timeout, plus the recovery time of the servers";
@@ -92,7 +91,7 @@ pub(super) fn step_down_and_progress(plan: &Model) -> Result<Vec<Promise>, Strin
 }
 
 /// Returns whether an option of the plan sets the bound of the guarantee.
-pub(super) fn is_set_by_option(plan: &Model, guarantee: Guarantee) -> bool {
+pub(super) fn is_set_by_option(plan: &Plan, guarantee: Guarantee) -> bool {
     let option = match guarantee {
         Guarantee::Recovery => RECOVERY,
         Guarantee::StepDown => STEP_DOWN,
@@ -102,17 +101,17 @@ pub(super) fn is_set_by_option(plan: &Model, guarantee: Guarantee) -> bool {
     plan.options.contains_key(option)
 }
 
-fn server_recovery(plan: &Model) -> Option<Nanos> {
+fn server_recovery(plan: &Plan) -> Option<Nanos> {
     server_groups::services(plan)
         .map(|service| (service.recovery_time)(plan))
         .max()
 }
 
-fn failover(plan: &Model) -> Option<Nanos> {
+fn failover(plan: &Plan) -> Option<Nanos> {
     Some(plan.deploy.failure_timeout? * 2 + server_recovery(plan).unwrap_or(OTHER_SERVERS_RECOVERY))
 }
 
-fn default_step_down(plan: &Model) -> Result<Option<Promise>, String> {
+fn default_step_down(plan: &Plan) -> Result<Option<Promise>, String> {
     let timeout = plan.deploy.failure_timeout;
     if plan.deploy.first_server(zookeeper::SERVICE.name).is_some() {
         let (session, source) = match timeout {
@@ -138,7 +137,7 @@ fn default_step_down(plan: &Model) -> Result<Option<Promise>, String> {
 
 /// Returns the promise with the bound that `option` sets, or `default` if the plan does not set the option.
 fn with_option(
-    plan: &Model,
+    plan: &Plan,
     guarantee: Guarantee,
     option: &str,
     default: Option<Promise>,
@@ -222,7 +221,7 @@ mod tests {
             r#"{"failure-timeout":"2h"}"#,
             r#"{"promises":{"step-down":"always"}}"#,
         ] {
-            let error = check_plan(&Model::of(&plan(deploy))).unwrap_err();
+            let error = check_plan(&plan(deploy)).unwrap_err();
             assert!(error.contains("failure-timeout"), "{error}");
         }
     }

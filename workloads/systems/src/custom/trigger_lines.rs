@@ -1,5 +1,5 @@
 //! Combines the table `[deploy.triggers]` with the log lines that the servers of a deployment have anyway.
-use splitbrain_core::model::Deploy;
+use splitbrain_core::deploy::Deploy;
 use splitbrain_core::script::Trigger;
 use splitbrain_frame::manifest::TriggerLogPatterns;
 use std::sync::{Mutex, PoisonError};

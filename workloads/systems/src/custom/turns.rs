@@ -1,14 +1,17 @@
 //! Checks the keys of a plan for locks without a leader: `shape`, `period`, `load` and `invariants`.
 
 use super::deployment::hosts;
-use splitbrain_core::Nanos;
-use splitbrain_core::added::{Invariant, LockServer};
-use splitbrain_core::model::{LeaderShape, Model, Observe, Subject, TurnSource, has_key_group};
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::plan::Subject;
+use splitbrain_core::shape::{LeaderShape, TurnSource, has_key_group};
+use splitbrain_core::turns::Invariant;
+use splitbrain_core::witness::LockServer;
+use splitbrain_core::{Nanos, Plan};
 
 const PERIODS: std::ops::RangeInclusive<Nanos> = Nanos::millis(100)..=Nanos::secs(3600);
 
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
-    let (deploy, shape) = (&plan.deploy, plan.shape);
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
+    let (deploy, shape) = (&plan.deploy, plan.shape());
     let signal = deploy.judged_signal().cloned().unwrap_or_default();
     let (has_shape, has_invariants) = (deploy.shape.is_some(), !deploy.invariants.is_empty());
     let shows_turns = matches!(shape, LeaderShape::Turns(TurnSource::Line | TurnSource::Write(_), _));
@@ -59,7 +62,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
              invariants to [deploy]",
         ),
         (
-            shape.is_once() && plan.placement.is_supervised(),
+            shape.is_once() && plan.placement().is_supervised(),
             "shape = \"once\" needs replicas that the run starts itself: use the environment local or docker",
         ),
         (
@@ -67,7 +70,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
             "shape = \"once\" has no ready and no load: remove them, and name the line after the start in started",
         ),
         (
-            deploy.load.is_some() && (plan.subject != Subject::ObservedProgram || !deploy.has_candidates()),
+            deploy.load.is_some() && (plan.subject() != Subject::ObservedProgram || !deploy.has_candidates()),
             "load needs observed replicas: add shape = \"turns\" or [deploy.candidate.observe]",
         ),
         (
@@ -78,7 +81,7 @@ pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
             "load must name its replica: use {name} or {ip}, as in \"curl -fsS http://{ip}:8000/\"",
         ),
         (
-            has_invariants && plan.subject == Subject::Candidates,
+            has_invariants && plan.subject() == Subject::Candidates,
             "invariants need an observed program: add shape = \"turns\" or [deploy.candidate.observe]",
         ),
     ];
@@ -102,7 +105,7 @@ fn is_one_query(query: &str) -> bool {
     splitbrain_wire::is_one_query(query.trim().trim_end_matches(';'))
 }
 
-fn problem_of(invariant: &Invariant, plan: &Model) -> Option<&'static str> {
+fn problem_of(invariant: &Invariant, plan: &Plan) -> Option<&'static str> {
     let (keys, servers) = (invariant.keys(), plan.deploy.listed_servers());
     let has_sql = (servers.iter()).any(|it| matches!(it.lock_server(), Some(LockServer::Postgres | LockServer::MySql)));
     let is_name = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c));

@@ -2,16 +2,15 @@
 use super::deployment::Deployment;
 use crate::definitions::observer::{ObserverSettings, WitnessSettings, named_lock_server};
 use crate::{mongodb, server_groups};
-use splitbrain_core::Name;
-use splitbrain_core::added::LockServer;
-use splitbrain_core::model::{Model, OwnKind};
+use splitbrain_core::witness::LockServer;
+use splitbrain_core::{FaultKind, Name, Plan};
 use splitbrain_drivers::take_password;
 
-fn revokes(plan: &Model) -> bool {
-    plan.script.iter().any(|entry| entry.own_kind() == OwnKind::Revoke)
+fn revokes(plan: &Plan) -> bool {
+    plan.script.iter().any(|entry| entry.fault == FaultKind::Revoke)
 }
 
-pub(super) fn check_plan(plan: &Model) -> Result<(), String> {
+pub(super) fn check_plan(plan: &Plan) -> Result<(), String> {
     if let Some(obstacle) = plan.obstacle_to_revoking().filter(|_| revokes(plan)) {
         return Err(format!("the fault revoke needs {obstacle}"));
     }
@@ -54,8 +53,8 @@ impl Deployment<'_> {
     /// can swap their addresses.
     fn first_addresses(&self, observer: &ObserverSettings) -> Vec<(String, Name)> {
         let plan = &self.plan;
-        let has_others = !plan.faults.kinds.is_empty() || plan.script.iter().any(|it| it.own_kind() != OwnKind::Revoke);
-        if has_others || !revokes(plan) || !plan.placement.has_attached_containers() {
+        let has_others = !plan.faults.kinds.is_empty() || plan.script.iter().any(|it| it.fault != FaultKind::Revoke);
+        if has_others || !revokes(plan) || !plan.placement().has_attached_containers() {
             return Vec::new();
         }
         let address = |host: &Name| Some((observer.addresses.0.get(host)?.to_string(), *host));
@@ -68,7 +67,7 @@ impl Deployment<'_> {
         let ports = match server_groups::of_host(&self.plan, observer.host) {
             Some(group) => Some(group.selection.service.ports.client.to_vec()),
             // The network of a container has no other programs.
-            None if self.uses_containers() || self.plan.placement.shares_folders() => None,
+            None if self.uses_containers() || self.plan.placement().shares_folders() => None,
             None => Some(deploy.server.iter().flat_map(|server| server.ports.clone()).collect()),
         };
         let mut holders = observer.writers.clone().unwrap_or_else(|| observer.addresses.words());

@@ -5,8 +5,7 @@ use crate::services::Selection;
 use serde::Deserialize;
 use splitbrain_core::definition::{DeclaredOption, DeclaredProgram, DeclaredPromise, Definition};
 use splitbrain_core::deploy::Deploy;
-use splitbrain_core::model::{self, Model};
-use splitbrain_core::{Environment, Guarantee, Nanos};
+use splitbrain_core::{Environment, Guarantee, Nanos, Plan};
 use splitbrain_frame::System;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,19 +23,14 @@ struct File {
     options: BTreeMap<String, DeclaredOption>,
     #[serde(default)]
     promises: BTreeMap<Guarantee, DeclaredPromise>,
-    deploy: model::Deploy,
+    deploy: splitbrain_core::deploy::Deploy,
 }
 
 /// Splits the text of a definition into the tables `[definition]` and `[deploy]` of a plan.
 ///
 /// # Errors
 /// Returns an error with the line and the column if a key is unknown or missing.
-pub fn parse(text: &str) -> Result<(Definition, Deploy), String> {
-    parse_tables(text).map(|(definition, deploy)| (definition, deploy.encode()))
-}
-
-/// Like [`parse`], with the table of the model.
-pub fn parse_tables(text: &str) -> Result<(Definition, model::Deploy), String> {
+pub fn parse(text: &str) -> Result<(Definition, splitbrain_core::deploy::Deploy), String> {
     let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_string())?;
     if file.failure_timeout.is_some() && file.deploy.failure_timeout.is_some() {
         return Err("failure-timeout is set twice: remove it from [deploy]".into());
@@ -90,8 +84,8 @@ pub(super) fn check_declarations(definition: &Definition, deploy: &Deploy) -> Re
 /// Checks the expressions and the deployment with the default options. No program needs to be installed.
 pub(super) fn check_defaults(system: DefinedSystem) -> Result<(), String> {
     // The hosts of this environment are not this machine, so no program is looked up.
-    let plan = Model::new(&system.definition.name, Environment::Ssh);
-    CustomSystem.check_model(&system.expand(&plan)?)?;
+    let plan = Plan::new(&system.definition.name, Environment::Ssh);
+    CustomSystem.check_plan(&system.expand(&plan)?)?;
     let promises = system.promises_or_error(&plan)?;
     let mut timed = promises.iter().filter(|promise| TIMED.contains(&promise.guarantee));
     match timed.find(|promise| promise.time_bound.is_none()) {

@@ -13,21 +13,17 @@ mod file;
 mod programs;
 
 pub use file::parse;
-#[doc(hidden)]
-pub use file::parse_tables;
 
 use crate::custom::{self, CustomSystem, RESERVED_OPTIONS};
 use crate::declared::{self, Settings};
 use crate::services::Selection;
 use splitbrain_core::definition::Definition;
 use splitbrain_core::deploy::Deploy;
-use splitbrain_core::model::{self, Model};
-use splitbrain_core::script::Trigger;
 use splitbrain_core::system::Requirements;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_frame::client_system::WORK_DURATION_OPTION;
-use splitbrain_frame::manifest::{TriggerLogPatterns, default_triggers};
+use splitbrain_frame::manifest::TriggerLogPatterns;
 use splitbrain_frame::service::CoordinationService;
 use splitbrain_frame::{InstallSource, Manifest, ParticipantKind, System, options};
 use std::collections::BTreeMap;
@@ -46,8 +42,6 @@ static SHIPPED: LazyLock<Vec<DefinedSystem>> = LazyLock::new(|| {
 pub struct DefinedSystem {
     definition: &'static Definition,
     deploy: &'static Deploy,
-    /// The decoded form of `deploy`.
-    table: &'static model::Deploy,
     manifest: &'static Manifest,
 }
 
@@ -81,45 +75,44 @@ impl DefinedSystem {
     }
 
     fn leak(definition: Definition, deploy: Deploy) -> Result<DefinedSystem, String> {
-        let table = &*Box::leak(Box::new(model::Deploy::decode(&deploy)?));
         let (definition, deploy) = (&*Box::leak(Box::new(definition)), &*Box::leak(Box::new(deploy)));
         Ok(DefinedSystem {
             definition,
             deploy,
-            table,
-            manifest: Box::leak(Box::new(manifest(definition, deploy, table))),
+            manifest: Box::leak(Box::new(manifest(definition, deploy))),
         })
     }
 
-    /// Like [`DefinedSystem::add_to_plan`], for a decoded plan.
-    #[doc(hidden)]
-    pub fn add_to_model(&self, plan: &mut Model) -> Result<(), String> {
+    /// Copies the definition into the plan, unless the plan contains it. Sets the failure timeout that the options of
+    /// the plan give.
+    ///
+    /// # Errors
+    /// Returns an error if the plan has its own deployment, other servers, or an invalid option.
+    pub fn add_to_plan(&self, plan: &mut Plan) -> Result<(), String> {
         if plan.definition.is_none() {
             plan.set_deploy(self.deploy_for(plan)?);
-            plan.edit(|plan| {
-                plan.definition = Some(self.definition.clone());
-                plan.system.clone_from(&self.definition.name);
-            });
+            plan.definition = Some(self.definition.clone());
+            plan.system.clone_from(&self.definition.name);
         }
         if let Some(expression) = &self.definition.failure_timeout {
             let timeout = self.settings(plan).time(expression)?;
-            plan.edit_deploy(|deploy| deploy.failure_timeout = Some(timeout));
+            plan.deploy.failure_timeout = Some(timeout);
         }
         Ok(())
     }
 
     /// Returns the deployment of the definition with the servers and the promises of the plan.
-    fn deploy_for(&self, plan: &Model) -> Result<model::Deploy, String> {
+    fn deploy_for(&self, plan: &Plan) -> Result<splitbrain_core::deploy::Deploy, String> {
         let (name, mut own) = (&self.definition.name, plan.deploy.clone());
         let (servers, promises) = (own.server_system.take(), std::mem::take(&mut own.promises));
-        if own != model::Deploy::default() {
+        if own != splitbrain_core::deploy::Deploy::default() {
             return Err(format!(
                 "{name} has its own deployment, so [deploy] can set only servers and promises: remove the other keys, \
                  --failure-timeout and --file, and use the options in `splitbrain list system {}`",
                 plan.system
             ));
         }
-        let mut deploy = self.table.clone();
+        let mut deploy = self.deploy.clone();
         deploy.promises.extend(promises);
         let chosen = servers.as_deref().map(Selection::parse).transpose()?;
         let Some(default) = selection(self.deploy) else {
@@ -158,16 +151,17 @@ impl DefinedSystem {
     }
 
     /// Returns the plan that [`CustomSystem`] deploys. Variables replace the options of the definition.
-    fn expand(&self, plan: &Model) -> Result<Model, String> {
+    fn expand(&self, plan: &Plan) -> Result<Plan, String> {
         let mut plan = plan.clone();
-        self.add_to_model(&mut plan)?;
+        self.add_to_plan(&mut plan)?;
         let mut variables = self.settings(&plan).variables()?;
         for program in self.manifest.required_programs {
             let path = options::resolve_program_path(&plan, program);
             variables.insert(declared::variable_name(program.path_option), path);
-            plan.edit(|plan| plan.options.remove(program.path_option));
+            plan.options.remove(program.path_option);
         }
-        plan.edit(|it| it.options.retain(|name, _| !self.definition.options.contains_key(name)));
+        plan.options
+            .retain(|name, _| !self.definition.options.contains_key(name));
         let mut deploy = plan.deploy.clone();
         let parts = ["candidate", "server"].into_iter().zip(deploy.programs_mut());
         for (role, part) in parts.skip(usize::from(!plan.deploy.has_candidates())) {
@@ -183,12 +177,12 @@ impl DefinedSystem {
     }
 
     /// Like `expand`. For an invalid plan, which `check_plan` refuses, the default options apply.
-    fn expanded(&self, plan: &Model) -> Model {
-        let default = || self.expand(&Model::new(&self.definition.name, plan.environment));
+    fn expanded(&self, plan: &Plan) -> Plan {
+        let default = || self.expand(&Plan::new(&self.definition.name, plan.environment));
         (self.expand(plan).or_else(|_| default())).expect("the default options were checked")
     }
 
-    fn promises_or_error(&self, plan: &Model) -> Result<Vec<Promise>, String> {
+    fn promises_or_error(&self, plan: &Plan) -> Result<Vec<Promise>, String> {
         let expanded = self.expand(plan)?;
         let timeout = expanded.deploy.failure_timeout;
         let declared = self.settings(plan).promises(&self.definition.promises, timeout)?;
@@ -196,8 +190,7 @@ impl DefinedSystem {
         if !has_epochs(self.deploy) {
             use Guarantee::{EpochsInRealTime, EpochsPerObserver, LeaderPerEpoch};
             let is_stated = |guarantee| {
-                self.definition.promises.contains_key(guarantee)
-                    || expanded.released().deploy.promises.contains_key(guarantee)
+                self.definition.promises.contains_key(guarantee) || expanded.deploy.promises.contains_key(guarantee)
             };
             let unstated = [LeaderPerEpoch, EpochsPerObserver, EpochsInRealTime];
             let unstated = Vec::from_iter(unstated.iter().filter(|guarantee| !is_stated(*guarantee)));
@@ -208,29 +201,23 @@ impl DefinedSystem {
 }
 
 impl System for DefinedSystem {
-    released_methods!(
-        hosts,
-        promises,
-        check_plan,
-        requirements,
-        trigger_lines,
-        server_timeout,
-        process_specs
-    );
+    fn promises(&self, plan: &Plan) -> Vec<Promise> {
+        self.promises_of_versions(plan, &BTreeMap::new())
+    }
 
     fn manifest(&self) -> Manifest {
         *self.manifest
     }
 
-    fn hosts_for(&self, plan: &Model) -> Vec<HostSpec> {
-        CustomSystem.hosts_for(&self.expanded(plan))
+    fn hosts(&self, plan: &Plan) -> Vec<HostSpec> {
+        CustomSystem.hosts(&self.expanded(plan))
     }
 
-    fn promises_for(&self, plan: &Model, _versions: &BTreeMap<String, String>) -> Vec<Promise> {
+    fn promises_of_versions(&self, plan: &Plan, _versions: &BTreeMap<String, String>) -> Vec<Promise> {
         self.promises_or_error(plan).unwrap_or_default()
     }
 
-    fn check_model(&self, plan: &Model) -> Result<(), String> {
+    fn check_plan(&self, plan: &Plan) -> Result<(), String> {
         options::validate_third_party_plan(plan, self.manifest)?;
         self.promises_or_error(plan)?;
         for program in self.manifest.required_programs {
@@ -243,15 +230,15 @@ impl System for DefinedSystem {
                 false => why,
             })?;
         }
-        CustomSystem.check_model(&self.expand(plan)?)
+        CustomSystem.check_plan(&self.expand(plan)?)
     }
 
-    fn requirements_for(&self, plan: &Model) -> Requirements {
+    fn requirements(&self, plan: &Plan) -> Requirements {
         let expanded = self.expanded(plan);
-        let mut all = CustomSystem.requirements_for(&expanded);
+        let mut all = CustomSystem.requirements(&expanded);
         let programs = self.manifest.required_programs.iter();
         let programs = Vec::from_iter(programs.flat_map(|program| program.requirements_for_plan(plan)));
-        for host in CustomSystem.hosts_for(&expanded) {
+        for host in CustomSystem.hosts(&expanded) {
             if host.role == HostRole::Candidate || (host.role == HostRole::Server && self.deploy.server.is_some()) {
                 (all.programs).extend(programs.iter().map(|program| (host.name, program.clone())));
             }
@@ -259,26 +246,24 @@ impl System for DefinedSystem {
         all
     }
 
-    fn trigger_lines_for(&self, plan: &Model) -> TriggerLogPatterns {
-        CustomSystem.trigger_lines_for(&self.expanded(plan))
+    fn trigger_lines(&self, plan: &Plan) -> TriggerLogPatterns {
+        CustomSystem.trigger_lines(&self.expanded(plan))
     }
 
-    fn server_timeout_for(&self, plan: &Model) -> Option<Nanos> {
-        CustomSystem.server_timeout_for(&self.expanded(plan))
+    fn server_timeout(&self, plan: &Plan) -> Option<Nanos> {
+        CustomSystem.server_timeout(&self.expanded(plan))
     }
 
-    fn process_specs_for(&self, plan: &Model, seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
+    fn process_specs(&self, plan: &Plan, seed: u64, site: &ClusterLayout) -> Vec<ProcessSpec> {
         let mut expanded = self.expand(plan).expect("the plan was checked before the deployment");
         // The time limit of the commands `setup` and `ready` follows from the recovery time.
         let promises = self.promises_or_error(plan).unwrap_or_default();
         let recovery = promises.iter().find(|promise| promise.guarantee == Guarantee::Recovery);
         let option = |bound| (Guarantee::Recovery.name().to_string(), format_exact(bound));
-        expanded.edit(|plan| plan.options.extend(recovery.and_then(|it| it.time_bound).map(option)));
-        CustomSystem.process_specs_for(&expanded, seed, site)
-    }
-
-    fn triggers_for(&self, plan: &Model) -> Vec<(Trigger, String)> {
-        default_triggers(self, plan)
+        expanded
+            .options
+            .extend(recovery.and_then(|it| it.time_bound).map(option));
+        CustomSystem.process_specs(&expanded, seed, site)
     }
 }
 
@@ -296,7 +281,7 @@ fn has_epochs(deploy: &Deploy) -> bool {
     })
 }
 
-fn manifest(definition: &'static Definition, deploy: &Deploy, table: &model::Deploy) -> Manifest {
+fn manifest(definition: &'static Definition, deploy: &Deploy) -> Manifest {
     let (general, service) = (CustomSystem.manifest(), service(deploy));
     let required = &*Vec::from_iter(definition.programs.iter().map(programs::required)).leak();
     let is_observed = deploy.judged_signal().is_some();
@@ -316,9 +301,9 @@ fn manifest(definition: &'static Definition, deploy: &Deploy, table: &model::Dep
             true => "none: the program writes to its own resource",
             false => general.token_source,
         },
-        belief_source: custom::belief_source(table).map_or(general.belief_source, |text| text.leak()),
+        belief_source: custom::belief_source(deploy).map_or(general.belief_source, |text| text.leak()),
         required_programs: required,
-        operations: table.observer_operations().unwrap_or(general.operations),
+        operations: deploy.observer_operations().unwrap_or(general.operations),
         options: Vec::from_iter(options).leak(),
         has_selectable_servers: service.is_some(),
         marked_lines: service.map_or(&[], |service| service.marked_lines),

@@ -1,6 +1,5 @@
 //! Reads the output of the commands in `[deploy.effects]` and `[deploy.workload]`.
-use splitbrain_core::added::Column;
-use splitbrain_core::deploy::WriterRun;
+use splitbrain_core::deploy::{Column, WriterRun};
 use splitbrain_core::{Name, Token};
 use std::collections::BTreeMap;
 

@@ -41,7 +41,6 @@ impl Addresses {
     }
 
     /// Returns the name and the address of each host.
-    #[doc(hidden)]
     pub fn words(&self) -> Vec<(String, Name)> {
         let words = |(name, ip): (&Name, &IpAddr)| [(name.to_string(), *name), (ip.to_string(), *name)];
         self.0.iter().flat_map(words).collect()

@@ -21,7 +21,6 @@ pub mod discovery;
 pub mod effects;
 pub mod hosts;
 pub mod observer;
-#[doc(hidden)]
 pub mod probe;
 pub mod signal;
 

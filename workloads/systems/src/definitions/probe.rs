@@ -3,8 +3,7 @@ use crate::definitions::signal::entries::entries;
 use crate::definitions::signal::{self, Page, PageRule, compile};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::{KeySelector, ObserveKeys};
-use splitbrain_core::deploy::{Observe, Scalar, Selector};
+use splitbrain_core::deploy::{KeySelector, Observe, Scalar, Selector};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -139,9 +138,9 @@ impl Probe {
             () if self.observe == Observe::default() && self.key.is_none() => return Ok(()),
             () if !self.observe.is_sampled() => "observe needs url or command",
             () => {
-                let mut keys = ObserveKeys::default();
-                keys.key.clone_from(&self.key);
-                return signal::check_with_keys(&self.observe, &keys, false);
+                let mut observe = self.observe.clone();
+                observe.key.clone_from(&self.key);
+                return signal::check(&observe, false);
             }
         };
         Err(problem.into())

@@ -7,8 +7,8 @@
 //! They begin after a linearizable read, because a member that starts may not have applied its log yet.
 use super::api::{Member, Status, WatchEvent, WatchReply};
 use crate::background::{Background, PAUSE};
-use splitbrain_core::Nanos;
-use splitbrain_core::added::{AddedEvent, KeyChange, MemberRevision, WatchBatch};
+use splitbrain_core::revisions::{KeyChange, MemberRevision, WatchBatch};
+use splitbrain_core::{Nanos, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::cell::{Cell, RefCell};
 use std::hash::{BuildHasher, RandomState};
@@ -105,13 +105,13 @@ impl Traffic<'_> {
     fn report(&self) {
         let changes = self.acknowledged.take();
         if !changes.is_empty() {
-            self.writer.write_event(AddedEvent::Changed { changes }.into());
+            self.writer.write_event(UnsolicitedEvent::Changed { changes }.into());
         }
         let last = self.watched.borrow().changes.last().map(|it| it.revision);
         if let Some(after) = last {
             let changes = Vec::new();
             let batch = self.watched.replace(WatchBatch { after, changes });
-            self.writer.write_event(AddedEvent::Watched(batch).into());
+            self.writer.write_event(UnsolicitedEvent::Watched(batch).into());
         }
     }
 
@@ -191,7 +191,7 @@ impl Traffic<'_> {
                 index: (equal == EQUAL_STATUSES && it.applied == it.committed).then_some(it.applied),
             });
             if let Some(state) = state.filter(|it| reported != Some(*it)) {
-                self.writer.write_event(AddedEvent::Revision(state).into());
+                self.writer.write_event(UnsolicitedEvent::Revision(state).into());
                 reported = Some(state);
             }
             sleep(PAUSE).await;

@@ -4,7 +4,7 @@ use super::message::{Field, Message};
 use crate::decoder::{Access, Ledger, MALFORMED, Result};
 use crate::event::{Outcome, Protocol, Unreadable};
 use crate::line::Line;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 
 /// The deepest nesting of transactions.
 const MAX_DEPTH: usize = 8;

@@ -13,7 +13,7 @@ use crate::event::{Direction, Outcome, Unreadable};
 use crate::line::{Line, MAX_LINE, name};
 use answer::Echoes;
 use httparse::{EMPTY_HEADER, Header, Status};
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::collections::VecDeque;
 
 const MAX_HEADERS: usize = 128;

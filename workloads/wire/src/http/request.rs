@@ -5,7 +5,7 @@ use crate::batch::Batch;
 use crate::cursor::find;
 use crate::decoder::{Access, lists};
 use httparse::Header;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 
 /// The headers, the parameters and the fields of a body with which a write states a condition.
 const CONDITION_HEADERS: [&str; 3] = ["if-match", "if-none-match", "if-unmodified-since"];

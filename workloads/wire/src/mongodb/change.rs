@@ -3,7 +3,7 @@
 use super::documents::{array, has};
 use crate::step;
 use bson::RawDocument;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 
 const ACCUMULATING: [&str; 3] = ["$inc", "$mul", "$push"];
 const MAX_DEPTH: usize = 8;

@@ -6,7 +6,7 @@ use crate::decoder::{Access, Ledger, MALFORMED, Result, by_count, lists};
 use crate::event::Outcome;
 use crate::line::{Line, name};
 use crate::step::without_values;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::ops::Range;
 
 const READS: &str = "GET MGET GETRANGE STRLEN EXISTS TYPE TTL PTTL EXPIRETIME PEXPIRETIME KEYS SCAN DBSIZE DUMP \

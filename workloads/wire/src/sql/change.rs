@@ -3,7 +3,7 @@
 //! The schema is unknown. A plain `INSERT` is therefore an addition, even if a unique key refuses the second one.
 
 use super::lexer::{Class, Token};
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 
 pub const CHANGES: &[&str] = &["INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE"];
 const ACCUMULATING: &[&str] = &[

@@ -5,7 +5,7 @@ use super::lexer::{Class, Token};
 use crate::batch::{self, Batch};
 use crate::decoder::by_count;
 use crate::event::Outcome;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::ops::Range;
 
 const AGGREGATES: &[&str] = &["count", "max", "min", "sum", "array_agg", "json_agg", "bool_or"];

@@ -11,7 +11,7 @@ use crate::event::Outcome;
 use crate::line::{Line, MAX_LINE, database, name};
 use crate::step;
 use crate::transaction::Transaction;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 
 const MODIFIERS: &[&str] = &[
     "INTO",

@@ -2,7 +2,8 @@
 
 use super::{Talk, etcd, http, mongodb, mysql, postgres, redis, zookeeper};
 use bson::rawdoc;
-use splitbrain_core::added::WriteChange::{self, Addition, Conditional, ConditionalAddition, Overwrite};
+use splitbrain_core::writes::WriteChange;
+use splitbrain_core::writes::WriteChange::{Addition, Conditional, ConditionalAddition, Overwrite};
 
 fn changes(talk: &Talk) -> Vec<Option<WriteChange>> {
     talk.requests().into_iter().map(|request| request.change).collect()

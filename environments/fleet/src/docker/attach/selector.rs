@@ -52,7 +52,6 @@ pub fn running_containers(selector: &str) -> Result<Vec<RunningContainer>> {
 }
 
 /// Returns the time from the stop signal of a container to its kill, or `None` if the engine would wait for ever.
-#[doc(hidden)]
 pub fn grace_of_container(name: &str) -> Result<Option<Nanos>> {
     let found = Engine::connect()?.request(async |docker| docker.inspect_container(name, None).await)?;
     let seconds = found.config.and_then(|config| config.stop_timeout);

@@ -2,7 +2,7 @@
 use super::files;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use splitbrain_host::linux::threads::spawn_named;
 use splitbrain_host::processes::tree::ProcStat;
 use std::io::Write;

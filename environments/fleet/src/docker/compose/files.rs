@@ -1,5 +1,5 @@
 //! Selects the files that Compose merges. With `--file`, Compose itself ignores `COMPOSE_FILE` and the override file.
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use std::path::{Path, PathBuf};
 
 /// Names that Compose finds without `--file`.

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use bollard::Docker;
 use bollard::models::ExecConfig;
 use serde_json::Value;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 

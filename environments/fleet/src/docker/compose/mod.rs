@@ -28,7 +28,6 @@ mod mounts;
 mod outside;
 mod project;
 mod quota;
-mod released;
 mod running;
 mod sharing;
 mod startup;
@@ -57,7 +56,7 @@ pub fn start(
     settings: &Compose,
     sidecars: &environment::Docker,
 ) -> Result<impl HostBackend + use<>> {
-    RunningProject::start(&config, settings, sidecars)?.into_hosts(config)
+    RunningProject::start_copy(&config, settings, sidecars, &[], None, false)?.into_hosts(config)
 }
 
 /// Checks whether Docker Compose is installed.

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
 use bollard::query_parameters::CreateContainerOptions;
 use serde_json::{Value, json};
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

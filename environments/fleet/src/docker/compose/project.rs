@@ -6,7 +6,7 @@ use crate::docker::engine::STOP_TIMEOUT;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use splitbrain_core::Nanos;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use std::collections::BTreeMap;
 
 /// A compose project, with all variables and paths resolved.
@@ -25,7 +25,6 @@ fn named_candidates(settings: &Compose) -> Vec<&str> {
 
 impl Project {
     /// Like [`Project::read`].
-    #[doc(hidden)]
     pub fn of(settings: &Compose) -> Result<Project> {
         let json = ComposeCommand::find(settings)?.on_files(&["config", "--format", "json"])?;
         let project = serde_json::from_slice(&json).context("Docker Compose printed an invalid project")?;
@@ -33,7 +32,6 @@ impl Project {
     }
 
     /// Returns the first file that `COMPOSE_FILE` names, in `variables` or in the environment.
-    #[doc(hidden)]
     pub fn file_in(variables: &BTreeMap<String, String>) -> Option<String> {
         let value = |name: &str| variables.get(name).cloned().or_else(|| std::env::var(name).ok());
         let separator = value("COMPOSE_PATH_SEPARATOR").unwrap_or_else(|| ":".into());
@@ -83,7 +81,6 @@ impl Project {
     }
 
     /// Like [`Project::host_services`].
-    #[doc(hidden)]
     pub fn hosts(&self, settings: &Compose) -> Result<Vec<(&str, u64)>> {
         sharing::check(&self.0, settings)?;
         let (candidates, jobs) = (named_candidates(settings), settings.jobs.clone().unwrap_or_default());
@@ -128,7 +125,6 @@ impl Project {
     }
 
     /// Returns the image of `service`, or its build, and how the service starts its program.
-    #[doc(hidden)]
     pub fn program(&self, service: &str) -> (String, String) {
         let service = self.service(service);
         let image = service.get("build").unwrap_or(&service["image"]);
@@ -142,7 +138,6 @@ impl Project {
     }
 
     /// Returns the time from the stop signal of a service to its kill.
-    #[doc(hidden)]
     pub fn grace(&self, service: &str) -> Nanos {
         let written = text(&self.service(service)["stop_grace_period"]).parse();
         written.unwrap_or(STOP_TIMEOUT)
@@ -157,7 +152,6 @@ impl Project {
     }
 
     /// Like [`Project::may_be_job`].
-    #[doc(hidden)]
     pub fn may_end(&self, service: &str, settings: &Compose) -> bool {
         settings.jobs.is_none()
             && !named_candidates(settings).contains(&service)

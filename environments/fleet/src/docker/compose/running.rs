@@ -21,8 +21,7 @@ use crate::user_containers::ContainerHosts;
 use anyhow::{Context, Result, anyhow, ensure};
 use bollard::query_parameters::InspectImageOptions;
 use serde_json::Value;
-use splitbrain_core::compose::ComposeContainer;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::{Compose, ComposeContainer};
 use splitbrain_core::{HostRole, Name, environment};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::clock::pace::gate;
@@ -54,7 +53,6 @@ pub struct RunningProject {
 
 impl RunningProject {
     /// Reads the project, and returns an error if its copy could affect the machine.
-    #[doc(hidden)]
     pub fn check(settings: &Compose) -> Result<Project> {
         let project = Project::of(settings)?;
         sharing::check(&project.0, settings)?;
@@ -63,7 +61,6 @@ impl RunningProject {
 
     /// Like [`RunningProject::start`], for a run whose time is faster. If the containers cannot be traced, the project
     /// starts again as it is.
-    #[doc(hidden)]
     pub fn start_paced(
         config: &HostBackendConfig,
         settings: &Compose,
@@ -82,7 +79,6 @@ impl RunningProject {
 
     /// Like [`RunningProject::start`]. With `has_gates`, pacers trace the containers. The packets of the hosts
     /// `tapped` are kept for their taps.
-    #[doc(hidden)]
     pub fn start_copy(
         config: &HostBackendConfig,
         settings: &Compose,

@@ -3,7 +3,7 @@ use super::files;
 use super::json::{entries, entries_mut, items, path, remove, text};
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 

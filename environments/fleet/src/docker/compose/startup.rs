@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use bollard::models::HealthStatusEnum;
 use bollard::query_parameters::ListContainersOptions;
 use splitbrain_core::Name;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::Compose;
 use splitbrain_host::linux::threads::map_concurrently;
 use std::time::{Duration, Instant};
 

@@ -6,8 +6,7 @@ use super::subnets::{Subnet, despite_own_networks, relocate};
 use super::{mounts, sharing};
 use serde_json::{Value, json};
 use splitbrain_core::HostRole;
-use splitbrain_core::compose::ComposeContainer;
-use splitbrain_core::model::Compose;
+use splitbrain_core::compose::{Compose, ComposeContainer};
 use std::path::{Path, PathBuf};
 
 fn settings(table: Value) -> Compose {

@@ -24,7 +24,6 @@ pub fn running_pods(settings: &Kubernetes) -> Result<Vec<String>> {
 }
 
 /// Like [`running_pods`], with the grace period of each pod.
-#[doc(hidden)]
 pub fn running_pods_with_grace(settings: &Kubernetes) -> Result<Vec<(String, Option<Nanos>)>> {
     let grace = |pod: &Replica| pod.0["spec"]["terminationGracePeriodSeconds"].as_u64().map(Nanos::secs);
     let workload = Workload::open(settings)?;

@@ -10,9 +10,10 @@ use super::vagrant;
 use crate::Fleet;
 use crate::fleet::{AttachedMachine, PowerCommand};
 use anyhow::{Context, Result, bail, ensure};
-use splitbrain_core::added::machines::Machine;
-use splitbrain_core::model::{DeployedProgram, Model, Ssh};
-use splitbrain_core::{Environment, HostRole, Name};
+use splitbrain_core::deploy::DeployedProgram;
+use splitbrain_core::environment::Ssh;
+use splitbrain_core::machines::Machine;
+use splitbrain_core::{Environment, HostRole, Name, Plan};
 use splitbrain_host::backend::HostBackendConfig;
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::proto::UnitSettings;
@@ -38,7 +39,7 @@ const VAGRANT_POWER_CUT: &str = r#"export VAGRANT_CHECKPOINT_DISABLE=1
     for _ in 1 2 3; do vagrant up --no-provision "$SPLITBRAIN_MACHINE" && exit; done; exit 1"#;
 
 /// Returns the tables of the plan that have units, the candidates first.
-fn tables(plan: &Model) -> Vec<(HostRole, &DeployedProgram)> {
+fn tables(plan: &Plan) -> Vec<(HostRole, &DeployedProgram)> {
     let mut tables = Vec::from_iter(
         [HostRole::Candidate, HostRole::Server]
             .into_iter()
@@ -53,7 +54,7 @@ fn selects(keys: &DeployedProgram, name: &str, groups: &[String]) -> bool {
 }
 
 /// Returns the machines that a table with units selects, each with its position among all machines.
-fn selected_machines(plan: &Model) -> Result<Vec<(usize, ListedMachine)>> {
+fn selected_machines(plan: &Plan) -> Result<Vec<(usize, ListedMachine)>> {
     let tables = tables(plan);
     let is_selected = |name: &str, groups: &[String]| tables.iter().any(|(_, keys)| selects(keys, name, groups));
     let check_patterns = |known: &[(&str, &[String])]| {
@@ -89,7 +90,7 @@ fn selected_machines(plan: &Model) -> Result<Vec<(usize, ListedMachine)>> {
 }
 
 /// Returns the table `[ssh]`. Without hosts and without an inventory, the key `machines` lists the hosts.
-pub fn ssh_settings(plan: &Model) -> Ssh {
+pub fn ssh_settings(plan: &Plan) -> Ssh {
     let mut settings = plan.ssh.clone();
     if settings.hosts.is_empty() && settings.inventory.is_none() {
         for name in tables(plan)
@@ -104,7 +105,7 @@ pub fn ssh_settings(plan: &Model) -> Ssh {
 }
 
 /// Examines `machines`, each for its `units`. Returns one error for all machines that cannot be used.
-fn examine(plan: &Model, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Vec<Survey>> {
+fn examine(plan: &Plan, machines: &[(&ListedMachine, Vec<String>)]) -> Result<Vec<Survey>> {
     let needs_mark = plan.environment != Environment::Vagrant;
     let surveys = map_concurrently(machines, |(machine, units)| {
         Survey::take(&machine.host, units, needs_mark).with_context(|| machine.name.clone())
@@ -126,7 +127,7 @@ fn examine(plan: &Model, machines: &[(&ListedMachine, Vec<String>)]) -> Result<V
 ///
 /// # Errors
 /// Returns an error if a machine has not opted in, is in use, or does not run its units.
-pub fn targets(plan: &Model) -> Result<Vec<Machine>> {
+pub fn targets(plan: &Plan) -> Result<Vec<Machine>> {
     let (tables, listed) = (tables(plan), selected_machines(plan)?);
     let tables_of = |it: &ListedMachine| Vec::from_iter(tables.iter().filter(|t| selects(t.1, &it.name, &it.groups)));
     let wanted = Vec::from_iter(listed.iter().map(|(_, machine)| {
@@ -195,7 +196,7 @@ fn host_name(listed: &str, survey: &Survey, taken: &[Machine]) -> Name {
 ///
 /// # Errors
 /// Returns the errors of [`targets`], and those of [`Fleet::start`].
-pub fn start(config: HostBackendConfig, plan: &Model) -> Result<Arc<Fleet>> {
+pub fn start(config: HostBackendConfig, plan: &Plan) -> Result<Arc<Fleet>> {
     let (deploy, mut listed) = (&plan.deploy, selected_machines(plan)?);
     let mut machines = Vec::new();
     for target in &deploy.targets {

@@ -42,7 +42,7 @@ pub struct Proxy {
 }
 
 struct Shared {
-    wanted: &'static FailingRequests,
+    wanted: FailingRequests,
     tls: Option<tls::Interceptor>,
     failed: AtomicU64,
     has_ended: AtomicBool,
@@ -50,11 +50,11 @@ struct Shared {
 
 impl Proxy {
     /// Starts the proxy in the network namespace of the calling thread.
-    pub fn start(wanted: &'static FailingRequests) -> io::Result<Proxy> {
+    pub fn start(wanted: FailingRequests) -> io::Result<Proxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         listener.set_nonblocking(true)?;
         let shared = Arc::new(Shared {
-            wanted,
+            wanted: wanted.clone(),
             tls: wanted.tls.then(tls::Interceptor::new).transpose()?,
             failed: AtomicU64::new(0),
             has_ended: AtomicBool::new(false),
@@ -127,7 +127,7 @@ fn serve(client: TcpStream, shared: &Shared) -> io::Result<()> {
         // A record of TLS can arrive without data for the application.
         socket.set_read_timeout(Some(Duration::from_millis(1)))?;
     }
-    let mut filter = Filter::new(shared.wanted, &shared.failed);
+    let mut filter = Filter::new(&shared.wanted, &shared.failed);
     // This is more than a record of TLS, so no data stays in the buffer of the library.
     let mut buffer = vec![0; 1 << 15];
     let mut client_has_ended = false;

@@ -5,7 +5,7 @@ use crate::network::dns_message::Query;
 use crate::network::requests::OWN_MARK;
 use crate::network::tap::{Report, Reporter};
 use socket2::SockRef;
-use splitbrain_core::model::is_outside_name;
+use splitbrain_core::deploy::is_outside_name;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};

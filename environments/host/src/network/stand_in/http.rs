@@ -2,8 +2,8 @@
 use super::session::{Session, unreadable};
 use crate::linux::wildcard::matches;
 use crate::network::tap::Served;
-use splitbrain_core::added::WriteChange;
-use splitbrain_core::model::Answer;
+use splitbrain_core::deploy::Answer;
+use splitbrain_core::writes::WriteChange;
 use splitbrain_wire::{Connection, Direction, Event, Request, Unreadable};
 use std::collections::BTreeMap;
 use std::io;

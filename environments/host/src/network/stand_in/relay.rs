@@ -7,7 +7,7 @@ use super::settings::Settings;
 use crate::linux::threads::spawn_named;
 use crate::network::tap::backlog::READY;
 use crate::network::tap::{Report, Reporter};
-use splitbrain_core::added::UnreadTraffic;
+use splitbrain_core::writes::UnreadTraffic;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;

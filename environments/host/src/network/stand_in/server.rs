@@ -9,7 +9,7 @@ use crate::network::nftables::{Direction, Diversions, Rule, TCP, UDP};
 use crate::network::requests::{OWN_MARK, TLS_HANDSHAKE};
 use crate::network::tap::{Report, Reporter};
 use nix::sys::socket::{SockaddrIn, getsockopt, sockopt};
-use splitbrain_core::added::UnreadTraffic;
+use splitbrain_core::writes::UnreadTraffic;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};

@@ -4,7 +4,7 @@ use crate::network::prober::monotonic_raw_now;
 use crate::network::tap::{Report, Reporter, Served};
 use socket2::SockRef;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::WriteChange;
+use splitbrain_core::writes::WriteChange;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;

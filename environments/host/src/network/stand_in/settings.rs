@@ -2,7 +2,7 @@
 use super::authority::Authority;
 use crate::linux::wildcard::matches;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::model::Answer;
+use splitbrain_core::deploy::Answer;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;

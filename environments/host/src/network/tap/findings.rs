@@ -1,7 +1,9 @@
 //! What a tap reports, and the limits that keep a busy program from flooding the history.
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{Disturbance, StepEvent, TurnBegin, UnreadTraffic, WriteEvent};
+use splitbrain_core::steps::{Disturbance, StepEvent};
+use splitbrain_core::turns::TurnBegin;
+use splitbrain_core::writes::{UnreadTraffic, WriteEvent};
 use splitbrain_wire::Unreadable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

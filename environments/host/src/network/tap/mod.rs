@@ -45,7 +45,7 @@ use capture::{Capture, Packet};
 use nix::poll::{PollFd, PollFlags, poll};
 use reader::Reader;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::Trap;
+use splitbrain_core::steps::Trap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -2,7 +2,7 @@
 //!
 //! The tap of a survey has no patterns. Each request that can be work is then a write, with its whole line as the job.
 use regex::Regex;
-use splitbrain_core::added::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
+use splitbrain_core::writes::{WriteChange, WriteEvent, WriteOutcome, WriteProtocol};
 use splitbrain_core::{Nanos, Token};
 use splitbrain_wire::{Outcome, Protocol, Request};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use super::flow::Flow;
 use super::patterns::Patterns;
 use super::segment::Segment;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::Trap;
+use splitbrain_core::steps::Trap;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 

@@ -2,7 +2,7 @@
 use super::conversation::{Conversation, Listener};
 use serde::{Deserialize, Serialize};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{UnreadTraffic, WriteChange, WriteFault};
+use splitbrain_core::writes::{UnreadTraffic, WriteChange, WriteFault};
 use splitbrain_wire::{Batch, Event, Outcome, Protocol, Request, Settled};
 use std::net::SocketAddr;
 use std::sync::Arc;

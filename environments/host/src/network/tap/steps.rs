@@ -2,7 +2,8 @@
 use super::findings::Findings;
 use super::patterns::protocol_of;
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{Disturbance, StepEvent, WriteOutcome};
+use splitbrain_core::steps::{Disturbance, StepEvent};
+use splitbrain_core::writes::WriteOutcome;
 use splitbrain_wire::{Outcome, Protocol, Request, Settled};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@ use super::patterns::Patterns;
 use super::reader::{MAX_BUFFERED, MAX_CONNECTIONS, Reader};
 use super::segment::{ACK, FIN, RST, SYN};
 use splitbrain_core::Nanos;
-use splitbrain_core::added::{WriteEvent, WriteFault};
+use splitbrain_core::writes::{WriteEvent, WriteFault};
 
 const OUT: bool = true;
 const IN: bool = false;

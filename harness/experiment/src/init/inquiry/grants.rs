@@ -1,5 +1,5 @@
 //! The locks that the witnesses of a surveyed run have seen.
-use splitbrain_core::added::{LockChange, LockEvent};
+use splitbrain_core::witness::{LockChange, LockEvent};
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,8 +2,8 @@
 use super::recording::View;
 use super::signal::Signal;
 use regex::{Regex, escape};
-use splitbrain_core::added::WorkShape;
-use splitbrain_core::model::Observe;
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::turns::WorkShape;
 use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::signal::{compile, line_shape};
 use std::collections::BTreeMap;
@@ -13,7 +13,6 @@ static PLACEHOLDER: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b(N|\d+)\b"
 const NEAREST: usize = 3;
 
 /// Pieces of lines or requests, as plain text. A number or `N` stands for any value.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Hints {
     pub work: Option<String>,

@@ -33,8 +33,7 @@ use asking::Asking;
 use evidence::{Evidence, Note};
 use recording::Recording;
 use services::services;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Name, Nanos};
+use splitbrain_core::{Event, Name, Nanos};
 use trial::Trial;
 
 /// Time without a message after which the inquiry says what it waits for.
@@ -72,7 +71,7 @@ impl Inquiry {
     }
 
     /// Processes the next event of the history.
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         self.recording.apply_event(event);
         self.evidence.add_event(event);
     }

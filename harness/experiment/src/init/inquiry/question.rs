@@ -4,7 +4,6 @@ use splitbrain_core::Name;
 use std::collections::BTreeMap;
 
 /// What differs between the replicas of one service.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     pub service: String,
@@ -22,7 +21,6 @@ pub struct Question {
 /// For each replica, a text with `#` for activity, `x` for a fault, and `.` for neither.
 pub type Lanes = BTreeMap<Name, String>;
 
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Choice {
     /// Counts from 1.
@@ -36,7 +34,6 @@ pub struct Choice {
     pub value: usize,
 }
 
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Source {
@@ -46,7 +43,6 @@ pub enum Source {
 }
 
 /// A part of a line or a request that can name a job, a key or a fencing token.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value {
     /// Counts from 1.
@@ -61,7 +57,6 @@ pub struct Value {
 }
 
 /// The number of a choice, and that of its value or 0.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pick {
     pub choice: usize,

@@ -1,10 +1,11 @@
 //! Collects what the hosts of a surveyed run show.
 use super::grants::{Grant, Grants, Majorities};
-use splitbrain_core::added::machines::UNIT_ENDED_LINE;
-use splitbrain_core::added::{AddedEvent, SampledRequest, StepEvent, WitnessReport};
 use splitbrain_core::deploy::Sighting;
-use splitbrain_core::model::TypedEvent;
-use splitbrain_core::{Body, FaultKind, Kind, Name, Nanos};
+use splitbrain_core::machines::UNIT_ENDED_LINE;
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::witness::WitnessReport;
+use splitbrain_core::writes::SampledRequest;
+use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos};
 use splitbrain_systems::definitions::discovery::Survey;
 use splitbrain_systems::definitions::probe::{self, Fact, Probe};
 use splitbrain_systems::definitions::signal::line_shape;
@@ -74,7 +75,7 @@ impl Episode {
 }
 
 impl Recording {
-    pub fn apply_event(&mut self, event: &TypedEvent) {
+    pub fn apply_event(&mut self, event: &Event) {
         let now = event.time;
         self.now = now;
         for name in event.killed_or_exited_hosts() {
@@ -82,19 +83,17 @@ impl Recording {
             (host.is_running, host.is_ready) = (false, false);
             self.entries.push((now, *name, None));
         }
-        match event.added() {
-            Some((host, AddedEvent::Sampled(request))) => self.requests.push((now, host, request.clone())),
-            Some((host, AddedEvent::Step(step))) if self.first_fault.is_none() => self.steps.push((host, step.clone())),
-            Some((host, AddedEvent::Unread(traffic))) => _ = self.unread.entry(host).or_insert(traffic.describe(host)),
-            Some((server, AddedEvent::Lock(lock))) => {
+        match &event.body {
+            Body::Sampled(host, request) => self.requests.push((now, *host, request.as_ref().clone())),
+            Body::Step(host, step) if self.first_fault.is_none() => self.steps.push((*host, step.as_ref().clone())),
+            Body::Unread(host, traffic) => _ = self.unread.entry(*host).or_insert(traffic.describe(*host)),
+            Body::Lock(server, lock) => {
                 let is_independent = self.witnesses.get(&server).is_some_and(|it| !it.replicated);
-                if !is_independent || self.majorities.counts(server, lock) {
-                    self.grants.apply(server, lock.clone(), now);
+                if !is_independent || self.majorities.counts(*server, lock) {
+                    self.grants.apply(*server, lock.as_ref().clone(), now);
                 }
             }
-            Some((host, AddedEvent::Witness(report))) if report.contact => {
-                _ = self.witnesses.insert(host, report.clone())
-            }
+            Body::Witness(host, report) if report.contact => _ = self.witnesses.insert(*host, report.as_ref().clone()),
             _ => {}
         }
         match &event.body {
@@ -109,7 +108,7 @@ impl Recording {
             }
             Body::Fault(_) => _ = self.first_fault.get_or_insert(now),
             Body::Heal(step) if event.kind == Kind::Ok && step.ends_fault() => self.healed = now,
-            Body::Surveyed { host, sighting } if event.added().is_none() => self.add(*host, (**sighting).clone()),
+            Body::Surveyed { host, sighting } => self.add(*host, (**sighting).clone()),
             _ => {}
         }
     }

@@ -5,7 +5,6 @@ use super::recording::Recording;
 use super::trial::Trial;
 use super::{Finding, Setting};
 use crate::init::Discovery;
-use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::{Environment, Event, Plan};
 use splitbrain_systems::definitions::probe;
 use std::collections::BTreeMap;
@@ -32,7 +31,7 @@ fn replay(evidence: &str) -> (Finding, Vec<Event>) {
             }
             Err(_) => {
                 events.push(Event::read_line(line.as_bytes()).unwrap());
-                recording.apply_event(&TypedEvent::of(events.last().unwrap()));
+                recording.apply_event(&events.last().unwrap());
             }
         }
     }
@@ -43,9 +42,9 @@ fn replay(evidence: &str) -> (Finding, Vec<Event>) {
 fn result(file: &Path) -> String {
     let evidence = zstd::decode_all(std::fs::File::open(file).unwrap()).unwrap();
     let (finding, events) = replay(&String::from_utf8(evidence).unwrap());
-    let draft = Model::of(&Plan::new("candidate", Environment::Local));
+    let draft = Plan::new("candidate", Environment::Local);
     let found = Discovery::judged(finding, &draft, &draft, &events);
-    let mut text = found.plan_text_for(&draft, Path::new(""));
+    let mut text = found.plan_text(&draft, Path::new(""));
     assert!(
         found.signal.is_none() || found.is_complete(),
         "{file:?}: {:?}\n{text}",

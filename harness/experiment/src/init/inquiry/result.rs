@@ -1,7 +1,7 @@
 //! What the faults have shown about one service.
 use super::question::{Pick, Question};
 use super::signal::Signal;
-use splitbrain_core::added::LockServer;
+use splitbrain_core::witness::LockServer;
 use splitbrain_core::{FaultKind, Name, Nanos};
 use splitbrain_systems::definitions::probe::Kind;
 

@@ -4,10 +4,11 @@ use super::result::Finding;
 use super::services::Member;
 use super::signal::Signal;
 use regex::Regex;
-use splitbrain_core::added::{AddedEvent, LockChange, TickStep};
+use splitbrain_core::calendar::TickStep;
 use splitbrain_core::deploy::Sighting;
-use splitbrain_core::model::{TypedEvent, has_key_group};
-use splitbrain_core::{Body, Name, Nanos};
+use splitbrain_core::shape::has_key_group;
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{Body, Event, Name, Nanos};
 use splitbrain_systems::definitions::discovery::message::message;
 use splitbrain_systems::definitions::discovery::phrases::Phrase;
 use splitbrain_systems::definitions::discovery::words::{self, Rank};
@@ -45,17 +46,17 @@ pub struct TickSurvey {
 
 impl TickSurvey {
     /// Returns `true` if the survey has seen enough.
-    pub fn apply_event(&mut self, event: &TypedEvent) -> bool {
+    pub fn apply_event(&mut self, event: &Event) -> bool {
         let date = event.time + self.uncounted;
         let delay = self.ticks.last().map(|tick| date - *tick);
-        match (event.added().map(|(_, added)| added), &event.body) {
-            (Some(AddedEvent::Skipped(skip)), _) => self.uncounted += skip.duration,
-            (Some(AddedEvent::Tick(_)), _) if self.ticks.len() == TICKS => return true,
-            (Some(AddedEvent::Tick(tick)), _) if tick.step == TickStep::Due => {
+        match &event.body {
+            Body::Skipped(_, skip) => self.uncounted += skip.duration,
+            Body::Tick(_, _) if self.ticks.len() == TICKS => return true,
+            Body::Tick(_, tick) if tick.step == TickStep::Due => {
                 self.is_frequent = tick.frequent;
                 self.ticks.push(date);
             }
-            (Some(AddedEvent::Lock(lock)), _) => {
+            Body::Lock(_, lock) => {
                 let ttl = lock.ttl.filter(|ttl| *ttl <= MAX_TIMEOUT);
                 match (lock.change, delay) {
                     (LockChange::Renewed, None) => self.lease = self.lease.max(ttl),
@@ -63,7 +64,7 @@ impl TickSurvey {
                     _ => {}
                 }
             }
-            (None, Body::Surveyed { host, sighting }) => {
+            Body::Surveyed { host, sighting } => {
                 if let (Sighting::Line(text), Some(delay)) = (&**sighting, delay) {
                     let (host, text, tick) = (*host, text.clone(), self.ticks.len() - 1);
                     self.lines.push(Line {

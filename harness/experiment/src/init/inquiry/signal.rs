@@ -1,7 +1,7 @@
 //! A possible signal of a service, and the reigns that it shows in a recording.
 use super::recording::View;
-use splitbrain_core::added::{KeySelector, WorkShape};
-use splitbrain_core::deploy::{Observe, Selector, Sighting, SignalKey};
+use splitbrain_core::deploy::{KeySelector, Observe, Selector, Sighting, SignalKey};
+use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_systems::definitions::discovery::known;
 use splitbrain_systems::definitions::discovery::words::{Rank, rank_election};

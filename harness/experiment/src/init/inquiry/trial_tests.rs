@@ -4,7 +4,6 @@ use super::services::services;
 use super::{Finding, Inquiry, Member, Setting, Step};
 use splitbrain_core::deploy::Sighting;
 use splitbrain_core::event::{FaultStep, Process};
-use splitbrain_core::model::TypedEvent;
 use splitbrain_core::{Action, Body, Event, FaultKind, Kind, Name, Nanos};
 use splitbrain_systems::definitions::probe::{self, Fact};
 
@@ -83,7 +82,7 @@ pub(super) fn healing() -> Body {
 
 impl Model {
     fn send(&mut self, body: Body) {
-        self.inquiry.apply_event(&TypedEvent::of(&event(self.tick, body)));
+        self.inquiry.apply_event(&event(self.tick, body));
     }
 
     fn log(&mut self, host: usize, text: &str, number: u64) {
@@ -427,7 +426,7 @@ fn a_proxy_shows_the_identity_of_a_member_or_has_a_telling_name() {
     ];
     let members = members.map(|(name, image, identity)| {
         let host = name.parse().unwrap();
-        recording.apply_event(&TypedEvent::of(&event(0, Body::Started { host, incarnation: 1 })));
+        recording.apply_event(&event(0, Body::Started { host, incarnation: 1 }));
         let facts = [
             (Fact::Address, "{ip}:5432"),
             (Fact::Cluster, "7"),
@@ -436,7 +435,7 @@ fn a_proxy_shows_the_identity_of_a_member_or_has_a_telling_name() {
         for (fact, value) in facts.into_iter().take(if identity.is_empty() { 1 } else { 3 }) {
             let (url, place, value) = (postgres.url(fact), Default::default(), value.into());
             let sighting = Box::new(Sighting::Field { url, place, value });
-            recording.apply_event(&TypedEvent::of(&event(0, Body::Surveyed { host, sighting })));
+            recording.apply_event(&event(0, Body::Surveyed { host, sighting }));
         }
         let (name, image, start) = (name.into(), image.into(), String::new());
         Member {

@@ -1,6 +1,8 @@
 //! Asks Compose, the container engine or the cluster for the user's replicas.
 use super::Replica;
-use splitbrain_core::model::{Compose, Model, Placement};
+use splitbrain_core::Plan;
+use splitbrain_core::compose::Compose;
+use splitbrain_core::plan::Placement;
 use splitbrain_fleet::docker::attach::{RunningContainer, grace_of_container, running_containers};
 use splitbrain_fleet::docker::compose::Project;
 use splitbrain_fleet::kubernetes::attach::running_pods_with_grace;
@@ -28,13 +30,13 @@ pub(super) fn may_have_jobs(settings: &Compose) -> anyhow::Result<bool> {
 }
 
 /// Returns the name of the project, if the replicas belong to one, and the replicas. Completes the file of `compose`.
-pub(super) fn replicas(plan: &Model, compose: &mut Compose) -> anyhow::Result<(Option<String>, Vec<Replica>)> {
+pub(super) fn replicas(plan: &Plan, compose: &mut Compose) -> anyhow::Result<(Option<String>, Vec<Replica>)> {
     match &plan.compose.attach {
         Some(selector) => Ok((
             (!selector.contains('=')).then(|| selector.clone()),
             running_replicas(selector)?,
         )),
-        None if plan.placement == Placement::AttachedPods => Ok((None, pod_replicas(plan)?)),
+        None if plan.placement() == Placement::AttachedPods => Ok((None, pod_replicas(plan)?)),
         None => written_replicas(compose).map(|(name, replicas)| (Some(name), replicas)),
     }
 }
@@ -54,7 +56,7 @@ fn running_replicas(selector: &str) -> anyhow::Result<Vec<Replica>> {
 }
 
 /// The name of a pod changes when it is replaced, so the hosts have numbers.
-fn pod_replicas(plan: &Model) -> anyhow::Result<Vec<Replica>> {
+fn pod_replicas(plan: &Plan) -> anyhow::Result<Vec<Replica>> {
     let replica = |(number, (name, grace))| Replica {
         grace,
         service: "pod".into(),

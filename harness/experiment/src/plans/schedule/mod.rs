@@ -12,9 +12,10 @@ use dialects::{Expression, Side};
 use jiff::civil::{DateTime, Weekday};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
-use splitbrain_core::Nanos;
-use splitbrain_core::added::{Tick, TimeChange};
-use splitbrain_core::model::{Deploy, Model, has_key_group};
+use splitbrain_core::calendar::{Tick, TimeChange};
+use splitbrain_core::deploy::Deploy;
+use splitbrain_core::shape::has_key_group;
+use splitbrain_core::{Nanos, Plan};
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
@@ -205,7 +206,7 @@ pub(crate) fn ambiguity(deploy: &Deploy) -> Option<String> {
 }
 
 /// Returns an error with a remedy if a run cannot follow the schedule of the plan.
-pub(crate) fn check(plan: &Model) -> Result<(), String> {
+pub(crate) fn check(plan: &Plan) -> Result<(), String> {
     let (deploy, signal) = (&plan.deploy, plan.deploy.judged_signal());
     let lacks_key = signal
         .and_then(|it| it.job.as_deref())
@@ -215,11 +216,11 @@ pub(crate) fn check(plan: &Model) -> Result<(), String> {
             "time-zone, tick-at and time-change need a schedule: add one to [deploy], as in schedule = \"30 2 * * *\""
         }
         None => return Ok(()),
-        _ if !plan.placement.allows_speed() => {
+        _ if !plan.placement().allows_speed() => {
             "schedule moves the clocks of programs that the run starts on this machine: use local, docker, or a \
              compose file"
         }
-        _ if !plan.shape.has_schedule() && !signal.is_some_and(|it| it.survey) => {
+        _ if !plan.shape().has_schedule() && !signal.is_some_and(|it| it.survey) => {
             "schedule needs the start of the job: add job to the table observe, or the group job to writes"
         }
         _ if deploy.failure_timeout.is_none() => "schedule needs failure-timeout: set it to the time of the job's lock",

@@ -12,8 +12,7 @@
 //! Caveat: only this machine is measured, and not the nodes of a Kubernetes cluster.
 use crate::backends::backend_for_environment;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::Nanos;
-use splitbrain_core::model::Model;
+use splitbrain_core::{Nanos, Plan};
 use splitbrain_host::load::{MachineUsage, SchedulingDelayMeter, run_queue};
 use splitbrain_nemesis::Platform;
 use splitbrain_systems::System;
@@ -52,14 +51,14 @@ pub enum CpuDemand {
 }
 
 /// Returns how much processor time a run of `plan` needs.
-pub fn cpu_demand(plan: &Model, system: &dyn System) -> CpuDemand {
+pub fn cpu_demand(plan: &Plan, system: &dyn System) -> CpuDemand {
     match backend_for_environment(plan.environment).platform {
         Platform::Simulator => CpuDemand::Simulated,
         Platform::Machine => CpuDemand::AllProcessors,
-        _ if plan.placement.is_attached() => CpuDemand::AllProcessors,
+        _ if plan.placement().is_attached() => CpuDemand::AllProcessors,
         Platform::Sandbox | Platform::Container
             if system
-                .requirements_for(plan)
+                .requirements(plan)
                 .programs
                 .iter()
                 .any(|(_, program)| program.name == "java") =>

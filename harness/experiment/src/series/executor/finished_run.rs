@@ -8,13 +8,12 @@ use crate::runs::judge::Run;
 use crate::runs::run::SCHEDULE_FILE;
 use splitbrain_analysis::speed::SpeedLog;
 use splitbrain_analysis::steps::Learned;
-use splitbrain_core::added::WriteFault;
 use splitbrain_core::deploy::SignalKey;
 use splitbrain_core::effects::FaultEffects;
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::TypedHeader;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::verdict::worst_validity;
+use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Body, FaultKind, Guarantee, Plan, Validity, Verdict};
 use splitbrain_elections::{IDLE_CLOCK_JUMPS, STEPS, proven_at_any_speed};
 use splitbrain_report::causes::{CauseKind, Reading, diagnose};
@@ -106,7 +105,7 @@ impl FinishedRun {
     pub fn idle_fault<'a>(&self, plan: &'a Plan) -> Option<&'a ScheduledFault> {
         plan.script
             .first()
-            .filter(|fault| self.effects.get(&fault.fault) == Some(&false))
+            .filter(|fault| self.effects.get(&fault.fault.family()) == Some(&false))
     }
 
     /// Creates a run that ends now, without the data of real hosts.
@@ -165,15 +164,14 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
     let crashes = restarts.flat_map(|verdict| &verdict.anomalies);
     let mut unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
     let mut header = history.header.clone();
-    header.plan.script.retain(|fault| effective.contains(&fault.fault));
+    header
+        .plan
+        .script
+        .retain(|fault| effective.contains(&fault.fault.family()));
     header.plan.faults.kinds.retain(|kind| effective.contains(kind));
     let has_idle_kinds = header.plan.fault_kinds() != history.header.plan.fault_kinds();
     let validity_without_idle_kinds = (unknown.is_some() && has_idle_kinds).then(|| {
-        let verdicts = judged.view(|stored, events| {
-            let plan = stored.plan.with(|plan| plan.clone_from(&header.plan));
-            let header = TypedHeader::new(header, plan);
-            harness.registry.judge_typed(&header, events, &history.events)
-        });
+        let verdicts = harness.registry.judge(&header, &history.events);
         unknown = verdicts.iter().find(|it| it.validity == Validity::Unknown).cloned();
         worst_validity(&verdicts)
     });
@@ -198,7 +196,7 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
             verdict.total_anomalies == verdict.anomalies.len() as u64 && own.all(|it| it.to < fault.time)
         })
     };
-    let proven = judged.view(|header, events| proven_at_any_speed(header, events, verdicts));
+    let proven = proven_at_any_speed(&judged.history.header, &judged.history.events, verdicts);
     let is_proven = |kind: &FindingKind| {
         proven
             .iter()
@@ -234,15 +232,17 @@ pub fn analyze_stored_run(harness: &Harness, run: &Path, was_overloaded: bool) -
         doubts_signals: (verdicts.iter()).any(|it| it.checker == "signals" && it.validity == Validity::Unknown),
         validity_without_idle_kinds,
         reading,
-        steps: judged.view(Learned::of),
+        steps: Learned::of(&judged.history.header, &judged.history.events),
         scenario: String::new(),
         is_calm: false,
-        speed: judged.view(|_, events| SpeedLog::of(events)),
+        speed: SpeedLog::of(&judged.history.events),
         unconfirmed: Vec::new(),
         was_cut_short: history.events.iter().any(|it| matches!(it.body, Body::Aborted { .. })),
         remarks: super::remarks(history, verdicts),
         crashes: Vec::from_iter(crashes.filter_map(|crash| crash.explanation.first().cloned())),
-        effects: BTreeMap::from_iter(injected.map(|fault| (fault.fault, effective.contains(&fault.fault)))),
+        effects: BTreeMap::from_iter(
+            injected.map(|fault| (fault.fault.family(), effective.contains(&fault.fault.family()))),
+        ),
         observation,
         consequences: Consequences::of_run(&history.header, verdicts),
         folder: None,

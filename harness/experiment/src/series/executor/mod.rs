@@ -41,9 +41,8 @@ use admission::{CpuDemand, available_cpu_count, cpu_demand};
 use child::ChildRun;
 use scheduler::{Queue, Room, schedule};
 use scratch::TempStore;
-use splitbrain_core::model::{Model, TypedEvent};
 use splitbrain_core::secrets::PlanSecrets;
-use splitbrain_core::{Environment, Plan, Validity};
+use splitbrain_core::{Environment, Event, Plan, Validity};
 use splitbrain_host::load::{MachineUsage, is_crowded};
 use splitbrain_runner::run_store::RunDir;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -85,7 +84,7 @@ impl<'a> RunExecutor<'a> {
     /// Creates an executor. `plan` determines the default number of concurrent runs.
     pub fn new(
         harness: &'a Harness,
-        plan: &Model,
+        plan: &Plan,
         mut jobs: Option<u32>,
         fail_on: &FailOn,
     ) -> Result<RunExecutor<'a>, Error> {
@@ -113,12 +112,12 @@ impl<'a> RunExecutor<'a> {
                 plan.environment,
                 Environment::Local | Environment::Docker | Environment::Compose
             )
-            && !plan.placement.is_attached();
+            && !plan.placement().is_attached();
         let jobs = jobs.unwrap_or(default).max(1) as usize;
         Ok(RunExecutor {
             jobs,
             follows_load,
-            is_attached: plan.placement.is_attached(),
+            is_attached: plan.placement().is_attached(),
             restore: plan.deploy.restore.clone(),
             harness,
             deadline: None,
@@ -379,7 +378,7 @@ pub fn execute_in_thread(
     plan: &Plan,
     store: &Path,
     is_cancelled: fn(&Cancellation) -> bool,
-    is_finished: &dyn Fn(&TypedEvent) -> bool,
+    is_finished: &dyn Fn(&Event) -> bool,
 ) -> Result<Run, Error> {
     let execute = || (harness.prepare(plan, RunOptions::default())?).run_silently(store, is_cancelled, is_finished);
     // The panic hook has printed the message and its place.

@@ -35,7 +35,7 @@ fn preview(harness: &Harness, run: &Path) -> Option<FinishedRun> {
     let (history, verdicts) = (&judged.history, &judged.verdicts);
     let observation = judged.observer().finish(verdicts, Vec::new(), None);
     let mut run = FinishedRun::new(observation, Consequences::of_run(&history.header, verdicts));
-    run.speed = judged.view(|_, events| SpeedLog::of(events));
+    run.speed = SpeedLog::of(&judged.history.events);
     Some(run)
 }
 

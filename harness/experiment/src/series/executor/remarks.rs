@@ -1,18 +1,17 @@
 //! What a row says about its run, whatever its result is.
-use splitbrain_core::added::WriteFault;
-use splitbrain_core::model::Model;
 use splitbrain_core::time::format_exact;
+use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Action, Body, Event, FaultKind, Guarantee, Header, History, Kind, Plan, Proof, Verdict};
 use splitbrain_elections::{STEPS, WITHOUT_MAJORITY, WITHOUT_TAKEOVER};
 
 /// Returns the remarks about caught requests, missing takeovers and ticks, and the ways in which programs have ended.
 pub fn remarks(History { header, events, .. }: &History, verdicts: &[Verdict]) -> Vec<String> {
-    let model = Model::of(&header.plan);
+    let model = header.plan.clone();
     let figures = verdicts.iter().flat_map(|verdict| &verdict.measurements);
     let of_figures = figures.filter_map(|figure| match figure.name.as_str() {
         WITHOUT_TAKEOVER => Some("nobody took over".to_string()),
         WITHOUT_MAJORITY => Some("nobody took over, and no standby had a majority".to_string()),
-        "missed ticks" if figure.value > 0.0 && !model.shape.has_schedule() => {
+        "missed ticks" if figure.value > 0.0 && !model.shape().has_schedule() => {
             Some(format!("missed ticks: {}", figure.value))
         }
         _ => None,
@@ -37,10 +36,10 @@ fn have_all_crashed(header: &Header, verdicts: &[Verdict]) -> bool {
 }
 
 /// Returns `true` if a fault follows the start of a job whose end no line shows.
-fn may_miss_job(plan: &Model) -> bool {
+fn may_miss_job(plan: &Plan) -> bool {
     let job = plan.deploy.judged_signal().and_then(|it| it.job.as_ref());
     let mut triggers = plan.script.iter().flat_map(|fault| &fault.when);
-    !plan.shape.has_job_ends() && job.is_some_and(|job| triggers.any(|it| it.to_string() == format!("log:{job}")))
+    !plan.shape().has_job_ends() && job.is_some_and(|job| triggers.any(|it| it.to_string() == format!("log:{job}")))
 }
 
 /// Describes the termination that is the first of `events`, if its grace period has run out.

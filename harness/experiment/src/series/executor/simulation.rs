@@ -6,7 +6,6 @@ use crate::error::Error;
 use crate::harness::Harness;
 use crate::runs::event_loop::run_event_loop;
 use crate::runs::resolved_plan::header_and_nemesis;
-use splitbrain_core::model::Model;
 use splitbrain_core::{Event, Plan};
 use splitbrain_elections::Judge;
 use splitbrain_runner::RunOutcome;
@@ -22,12 +21,11 @@ pub fn simulate(harness: &Harness, plan: &Plan) -> Result<Option<FinishedRun>, E
     let Harness {
         registry, cancellation, ..
     } = harness;
-    let plan = &Model::decode(plan).map_err(Error::usage_error)?;
     let protocol = registry.protocol(&plan.system).expect("the plan was checked");
     let (header, mut nemesis) = header_and_nemesis(plan, registry.system_of(plan)?.as_ref())?;
     let operations = protocol.definition().operations;
     let execute = || {
-        let (mut judge, mut observer) = (Judge::of(header.clone()), Observer::new(&header));
+        let (mut judge, mut observer) = (Judge::new(header.clone()), Observer::new(&header));
         // Only the checkers that the user has added need the whole history.
         let mut events = Vec::new();
         let mut process = |batch: &mut Vec<Event>| {

@@ -12,7 +12,6 @@ use crate::plans::definition_file::is_path;
 use crate::plans::uploads;
 use crate::series::executor::admission::{CpuDemand, cpu_demand};
 use serde::{Deserialize, Serialize};
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Nanos, Plan, secrets};
@@ -336,8 +335,8 @@ fn template(
             "a matrix with added entries does not support {flag}: remove it"
         )));
     }
-    let plan = plan_file::complete_model(&(args.parse_run_flags)(&words[1..])?)?;
-    let (header, left_out) = match registry.resolve_model(plan.clone()) {
+    let plan = plan_file::complete((args.parse_run_flags)(&words[1..])?)?;
+    let (header, left_out) = match registry.resolve(plan.clone()) {
         Ok(resolved) => (Some(resolved.header), None),
         Err(failure) if args.skip_missing => (None, Some(failure.message().to_string())),
         Err(failure) => return Err(failure),
@@ -369,8 +368,8 @@ fn template(
 }
 
 /// Returns the plan for `matrix.toml`, which has no secrets and works in any folder.
-fn stored_plan(mut plan: Model) -> Result<Box<Plan>, Error> {
-    plan.edit_deploy(uploads::make_paths_absolute)?;
+fn stored_plan(mut plan: Plan) -> Result<Box<Plan>, Error> {
+    uploads::make_paths_absolute(&mut plan.deploy)?;
     Ok(Box::new(Plan {
         seed: None,
         ..secrets::masked_plan(&plan)

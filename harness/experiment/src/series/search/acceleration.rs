@@ -11,7 +11,8 @@ use super::proven::{Claim, Proven, Reason};
 use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::series::executor::{FinishedRun, Interest, Viewer};
-use splitbrain_core::model::{Model, Pacing, Speed, Written};
+use splitbrain_core::plan::Written;
+use splitbrain_core::speed::{Pacing, Speed};
 use splitbrain_core::{Guarantee, Nanos, Plan, Severity, Validity};
 use splitbrain_search::{Finding, FindingKind};
 use std::collections::BTreeSet;
@@ -78,14 +79,14 @@ fn real_kinds(run: &FinishedRun) -> Vec<FindingKind> {
 
 impl<'a> Accelerator<'a> {
     /// `written` is the plan of the user, whose key `speed` the runs of the search lack.
-    pub fn new(harness: &'a Harness, written: &Model, plan: &Model, timeout: Nanos, fails_from: Severity) -> Self {
+    pub fn new(harness: &'a Harness, written: &Plan, plan: &Plan, timeout: Nanos, fails_from: Severity) -> Self {
         let speed = written.speed.unwrap_or(Speed::Auto);
         Accelerator {
             harness,
             speed,
             pacing: speed
                 .pacing(timeout)
-                .filter(|it| (plan.placement.allows_speed() || !it.is_auto) && plan.shape.gains_by_speed()),
+                .filter(|it| (plan.placement().allows_speed() || !it.is_auto) && plan.shape().gains_by_speed()),
             counts_brief: fails_from == Severity::Hazard,
             proves_each_kind: true,
             has_announced: AtomicBool::new(false),
@@ -208,8 +209,8 @@ impl<'a> Accelerator<'a> {
             .map(|it| it.at)
             .filter(|at| (start..=from).contains(at))
             .min();
-        let can_skip = Model::of(plan).deploy.effects.is_none()
-            && findings.iter().all(|it| !self.kinds().missed.contains(&it.kind));
+        let can_skip =
+            plan.deploy.effects.is_none() && findings.iter().all(|it| !self.kinds().missed.contains(&it.kind));
         let in_plan = |time: Nanos| Nanos::millis((time - start).0 / 1_000_000);
         let keys = Written {
             speed: Some(self.speed),
@@ -291,11 +292,11 @@ impl<'a> Accelerator<'a> {
     pub fn prove(&self, plan: &Plan, fast: &FinishedRun, claimed: &[Finding], fresh: Fresh) -> Option<FinishedRun> {
         self.harness.report(Progress::Confirming { kind: &claimed[0].kind });
         let reason = Reason::of(fast);
-        let Model {
+        let Plan {
             speed_before: real_from,
             speed_after,
             ..
-        } = Model::of(plan);
+        } = plan.clone();
         let shown = |run: &FinishedRun| {
             let follows_wait = |it: &Finding, start: Nanos| {
                 let start = start + Nanos(self.timeout().0 / 2);

@@ -47,7 +47,7 @@ fn search(harness: &Harness, written: &Plan, is_alone: bool, scenario: &str) -> 
     let mut exploring = Exploring::new(&series, &hosts, &wanted)?;
     for _ in 0..5 {
         let (proposed, _) = exploring.proposals.next(&mut series.search, &hosts.timetable)?;
-        harness.registry.resolve(&proposed)?;
+        harness.registry.resolve(proposed.clone())?;
     }
     let (outcome, card) = (SearchOutcome::new(&series.plan), exploring.scoring.map(|it| it.card));
     let result = Conclusion::new(&series, &wanted, outcome, card, Vec::new()).finish(&series);
@@ -83,7 +83,7 @@ fn use_in_each_command(text: &str, scenario: &str) -> Result<(), crate::Error> {
         let stored = plan_file::plan_from_text(&plan_file::to_toml(&row))?;
         let header = harness
             .registry
-            .resolve_model(harness.prepare_series(&stored, false)?)?
+            .resolve(harness.prepare_series(&stored, false)?)?
             .header;
         let history = History {
             header: Header::clone(&header),

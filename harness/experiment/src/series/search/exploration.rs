@@ -7,7 +7,7 @@ use crate::runs::resolved_plan::header_and_nemesis;
 use crate::series::executor::FinishedRun;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use splitbrain_core::model::{Model, Subject};
+use splitbrain_core::plan::Subject;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::{Rng, rng_for_label};
 use splitbrain_core::{Nanos, Plan};
@@ -29,7 +29,7 @@ pub type Selections = Vec<(u32, Selection)>;
 /// The cluster and the time of the next run.
 pub struct Slot<'a> {
     /// Plan with its seed, and without a script.
-    pub plan: Model,
+    pub plan: Plan,
     pub system: &'a dyn System,
     pub duration: Nanos,
     pub timetable: &'a Timetable,
@@ -63,9 +63,10 @@ impl Exploration {
         cases.retain(|case| setting.plan_of(&[case], 0).is_ok_and(|plan| is_permitted(&plan)));
         let is_possible = |fault: &ScheduledFault| {
             let plan = setting.with_script(vec![fault.clone()]);
-            is_permitted(&plan) && registry.resolve(&plan).is_ok()
+            is_permitted(&plan) && registry.resolve(plan.clone()).is_ok()
         };
-        let Model { subject, deploy, .. } = plan;
+        let subject = &plan.subject();
+        let deploy = &plan.deploy;
         let has_load =
             varies_rate && (*subject == Subject::Candidates || deploy.has_clients() || deploy.workload.is_some());
         let levels = 1 + i32::from(has_load) + i32::from(has_load && deploy.has_clients());
@@ -84,7 +85,7 @@ impl Exploration {
     pub fn product_run(&mut self, mut slot: Slot) -> Option<(Plan, Selections)> {
         let load = self.product.next_load();
         if self.rates.len() > 1 {
-            slot.plan.edit(|plan| plan.rate = self.rates[load]);
+            slot.plan.rate = self.rates[load];
         }
         self.fill(&slot, |this, setting| {
             let (selection, parts) = this.product.next(load, &setting.stage, &this.mechanisms)?;

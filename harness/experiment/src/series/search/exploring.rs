@@ -46,7 +46,7 @@ impl<'a> Exploring<'a> {
         match (purpose, output) {
             (Purpose::Group(_), _) => {}
             (_, Err(_)) => {
-                let unusual = plan.script.iter().filter(|fault| !is_basic(&fault.fault));
+                let unusual = plan.script.iter().filter(|fault| !is_basic(&fault.fault.family()));
                 unusual.for_each(|fault| exploration.rule_out(fault));
             }
             (Purpose::Row { .. }, Ok(Some(confirmed))) => {

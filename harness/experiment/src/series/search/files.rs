@@ -3,12 +3,11 @@
 //! A search can be split into parts, called shards. Each shard reads the corpus files of all shards, but writes only
 //! its own file. The file is replaced atomically. Shards on different machines therefore need only a common folder, and
 //! no locks.
+use super::corpus_name;
 use crate::error::Error;
 use crate::harness::shard::Shard;
-use crate::plan_file;
-use splitbrain_core::model::Model;
 use splitbrain_core::secrets::PlanSecrets;
-use splitbrain_core::{FaultKind, Plan, seed};
+use splitbrain_core::{FaultKind, Plan};
 use splitbrain_runner::run_store::RunDir;
 use splitbrain_search::Corpus;
 use std::path::{Path, PathBuf};
@@ -27,16 +26,16 @@ pub struct CorpusFiles {
 }
 
 impl CorpusFiles {
-    pub fn new(folder: PathBuf, plan: &Model, shard: Option<Shard>) -> CorpusFiles {
-        let mut masked = plan.masked();
+    pub fn new(folder: PathBuf, plan: &Plan, shard: Option<Shard>) -> CorpusFiles {
+        let mut masked = splitbrain_core::secrets::masked_plan(&plan);
         // The title changes no run. A run adds the grace period, which the plans of earlier releases lack.
-        masked.edit_deploy(|deploy| (deploy.title, deploy.grace) = (None, None));
+        (masked.deploy.title, masked.deploy.grace) = (None, None);
         let mut settings = Plan {
             seed: None,
             check_standbys: None,
-            ..masked.into_released()
+            ..masked
         };
-        let prefix_of = |plan: &Plan| format!("{}-{:08x}.", plan.name, seed::derive_seed(0, &plan_file::to_toml(plan)));
+        let prefix_of = |plan: &Plan| format!("{}.", corpus_name::of(plan));
         let prefix = prefix_of(&settings);
         settings.faults.kinds.retain(|kind| *kind != FaultKind::Terminate);
         CorpusFiles {
@@ -109,7 +108,7 @@ mod tests {
         let files = |kinds: &[FaultKind]| {
             let mut plan = Plan::new("etcd", splitbrain_core::Environment::Local);
             plan.faults.kinds = kinds.to_vec();
-            CorpusFiles::new(folder.path().into(), &Model::of(&plan), None)
+            CorpusFiles::new(folder.path().into(), &plan, None)
         };
         // An invalid file shows which searches read it.
         std::fs::write(folder.path().join(files(&[FaultKind::Kill]).prefix + "json"), "?").unwrap();

@@ -233,7 +233,7 @@ mod tests {
         let harness = Harness::new(store.path());
         let text = "system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'\nfaults.kinds = ['kill']";
         let plan = crate::plan_file::plan_from_text(text);
-        let plan = splitbrain_core::model::Model::of(&plan.unwrap());
+        let plan = plan.unwrap();
         let runs = RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap();
         let mut search = super::super::session::start_search(&harness.registry, &plan, Default::default()).unwrap();
         let mut findings = Findings::new(&plan);
@@ -259,7 +259,6 @@ mod tests {
         let plan =
             crate::plan_file::plan_from_text("system = 'raft'\nenvironment = 'sim'\nseed = 1\ntime-limit = '1s'")
                 .unwrap();
-        let plan = splitbrain_core::model::Model::of(&plan);
         let (runs, mut findings) = (
             RunExecutor::new(&harness, &plan, None, &Default::default()).unwrap(),
             Findings::new(&plan),

@@ -161,9 +161,8 @@ mod tests {
     use super::*;
     use crate::Harness;
     use crate::series::executor::{Interest, Viewer};
-    use splitbrain_core::model::Model;
     use splitbrain_core::script::{Injection, ScheduledFault};
-    use splitbrain_core::{Environment, Severity};
+    use splitbrain_core::{Environment, Plan, Severity};
     use splitbrain_search::{FindingKind, Observation};
     use std::cell::RefCell;
 
@@ -171,7 +170,7 @@ mod tests {
     fn run(plan: &Plan, shows: bool) -> FinishedRun {
         let (mut run, plan) = (
             FinishedRun::new(Observation::default(), Default::default()),
-            Model::of(plan),
+            plan.clone(),
         );
         run.speed.real_until = plan.speed.map(|_| plan.speed_after.unwrap_or_default());
         if shows {
@@ -208,15 +207,12 @@ mod tests {
     /// Settles two rows that have the violation at speed. `repetitions` says whether each further run shows it. Returns
     /// the verdicts, the number of doubts, and the keys `speed-after` of the further runs.
     fn two_rows(repetitions: &[bool]) -> ([Validity; 2], usize, Vec<Option<Nanos>>) {
-        let (harness, plan) = (
-            Harness::new("unused"),
-            Model::of(&Plan::new("raft", Environment::Local)),
-        );
+        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
         let started = RefCell::new(Vec::new());
         let fresh = |again: &Plan, _: Option<Viewer>| {
             let shows = *repetitions.get(started.borrow().len())?;
-            started.borrow_mut().push(Model::of(again).speed_after);
+            started.borrow_mut().push(again.speed_after);
             Some(run(again, shows))
         };
         let rows = [(); 2].map(|()| settle(&accelerator, &plan, &fresh));
@@ -230,10 +226,7 @@ mod tests {
 
     #[test]
     fn a_repetition_without_a_verdict_refutes_nothing() {
-        let (harness, plan) = (
-            Harness::new("unused"),
-            Model::of(&Plan::new("raft", Environment::Local)),
-        );
+        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
         let spoilers: [fn(&mut FinishedRun); 3] = [
             |run| run.was_cut_short = true,
             |run| run.observation.validity = Validity::Unknown,
@@ -267,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_proof_of_one_row_does_not_fail_a_row_that_was_only_slow() {
-        let (harness, plan) = (Harness::new("unused"), Model::new("raft", Environment::Local));
+        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
         let row = |scenario: &str, repeats: bool| {
             let labelled = |run: FinishedRun| FinishedRun {
@@ -290,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_repetition_ends_at_the_proof_that_its_row_needs() {
-        let (harness, plan) = (Harness::new("unused"), Model::new("raft", Environment::Local));
+        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
         for (proves_each_kind, expected) in [(false, Interest::Satisfied), (true, Interest::Continues)] {
             let mut accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(40), Severity::Violation);
             accelerator.proves_each_kind = proves_each_kind;
@@ -320,7 +313,7 @@ mod tests {
 
     #[test]
     fn only_the_wait_for_a_late_fault_is_fast_until_a_repetition_has_failed() {
-        let (harness, plan) = (Harness::new("unused"), Model::new("raft", Environment::Local));
+        let (harness, plan) = (Harness::new("unused"), Plan::new("raft", Environment::Local));
         let accelerator = Accelerator::new(&harness, &plan, &plan, Nanos::secs(10), Severity::Violation);
         let real_from = |seconds| {
             let (mut fast, at) = (run(&accelerator.fast(&plan), true), Nanos::secs(seconds));
@@ -332,7 +325,9 @@ mod tests {
                 description: String::new(),
             });
             fast.observation.script.push(fault);
-            Model::of(&accelerator.real_around(&plan, &fast, &fast.observation.findings, Nanos::ZERO)).speed_before
+            accelerator
+                .real_around(&plan, &fast, &fast.observation.findings, Nanos::ZERO)
+                .speed_before
         };
         assert_eq!([5, 40, 60].map(real_from), [None, Some(Nanos::secs(30)), None]);
         settle(&accelerator, &plan, &|again, _| Some(run(again, false)));

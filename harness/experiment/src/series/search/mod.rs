@@ -10,6 +10,7 @@ mod bisect;
 mod combinations;
 mod conclusion;
 mod confirmation;
+mod corpus_name;
 mod exploration;
 mod exploring;
 mod files;
@@ -59,7 +60,6 @@ use files::CorpusFiles;
 use findings::{Explored, Findings};
 use pool::{Hosts, Supplier};
 use session::{Budget, RunFinishedCallback};
-use splitbrain_core::model::Model;
 use splitbrain_core::{Environment, Nanos, Plan, Severity};
 use splitbrain_search::{FindingKind, Search, Strategy};
 use std::path::PathBuf;
@@ -199,9 +199,9 @@ impl Harness {
             Some(_) if plan.environment != Environment::Sim => Strategy::SameSeed,
             _ => Strategy::Random,
         };
-        plan.edit(|plan| _ = plan.seed.get_or_insert_with(run::random_seed));
-        let header = self.registry.resolve_model(plan.clone())?.header;
-        let mut search = Search::with_header(&plan, &header, strategy).map_err(Error::usage_error)?;
+        _ = plan.seed.get_or_insert_with(run::random_seed);
+        let header = self.registry.resolve(plan.clone())?.header;
+        let mut search = Search::new(&plan, &header, strategy).map_err(Error::usage_error)?;
         let budget = Budget {
             runs: count,
             time: None,
@@ -220,7 +220,7 @@ impl Harness {
 /// Executes runs until a limit in `budget` is reached. Returns a summary and one example run for each kind of anomaly.
 /// The example is the run with the fewest faults before the anomaly. Without `on_hosts`, the runs start in batches.
 fn explore(
-    plan: &Model,
+    plan: &Plan,
     search: &mut Search,
     budget: &Budget,
     runs: &mut RunExecutor,

@@ -58,7 +58,7 @@ impl Harness {
         };
         let mut plan = self.prepare_series(&plan, true)?;
         let runs = &mut RunExecutor::new(self, &plan, None, &Default::default())?;
-        plan.edit(|plan| plan.faults.kinds.retain(|kind| *kind != FaultKind::Clock));
+        plan.faults.kinds.retain(|kind| *kind != FaultKind::Clock);
         let is_caught = |kind: &FindingKind| kind.checker == options.checker && kind.severity >= options.severity;
         let budget = Budget {
             sought: None,
@@ -68,7 +68,7 @@ impl Harness {
         };
         let (began, mut counts, mut first) = (Instant::now(), Vec::new(), None);
         for repeat in 0..options.repeats {
-            plan.edit(|plan| plan.seed = Some(seed::derive_seed(options.seed, &format!("repeat {repeat}"))));
+            plan.seed = Some(seed::derive_seed(options.seed, &format!("repeat {repeat}")));
             let mut search = start_search(&self.registry, &plan, options.strategy)?;
             budget.run_until_exhausted(&mut search, runs, &mut |search, _, plan, finished| {
                 let observation = finished.run.observation;

@@ -14,7 +14,7 @@ use crate::harness::progress::Progress;
 use crate::harness::shard::Shard;
 use crate::runs::run;
 use crate::series::executor::RunExecutor;
-use splitbrain_core::model::{Model, Speed};
+use splitbrain_core::speed::Speed;
 use splitbrain_core::{Environment, Nanos, Plan, seed};
 use splitbrain_runner::run_store;
 use splitbrain_search::Search;
@@ -22,9 +22,9 @@ use std::time::{Instant, SystemTime};
 
 pub struct Series<'a> {
     /// The plan with the faults, the check of the standbys and the speed that the user has written.
-    pub written: Model,
+    pub written: Plan,
     /// The plan with those of the series, and with its seed.
-    pub plan: Model,
+    pub plan: Plan,
     pub options: &'a SearchOptions,
     pub runs: RunExecutor<'a>,
     pub search: Search,
@@ -117,7 +117,7 @@ fn complete(
     written: &Plan,
     options: &SearchOptions,
     card: &ScorecardOptions,
-) -> Result<(Model, Model), Error> {
+) -> Result<(Plan, Plan), Error> {
     let asks_for_scenarios = card.is_alone || card.selected.is_some();
     let shard = options.shard.unwrap_or(Shard::WHOLE);
     let problem = if written.has_episodes() {
@@ -136,11 +136,11 @@ fn complete(
         let written = plan.with(|it| (it.faults, it.check_standbys) = (written.faults.clone(), written.check_standbys));
         if plan.speed.is_some() {
             // Only the accelerator gives a run a speed, so that shrinking and stored schedules have the real one.
-            plan.set_speed(Speed::REAL);
+            plan.speed = Some(Speed::REAL);
         }
         let seed = plan.seed.unwrap_or_else(run::random_seed);
         let seed = (options.shard).map_or(seed, |shard| seed::derive_seed(seed, &format!("shard {shard}")));
-        plan.edit(|plan| plan.seed = Some(seed));
+        plan.seed = Some(seed);
         return Ok((written, plan));
     };
     Err(Error::usage_error(problem))

@@ -8,7 +8,6 @@ use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::runs::event_loop::create_history_header;
 use crate::series::executor::admission::{CpuDemand, cpu_demand};
-use splitbrain_core::model::Model;
 use splitbrain_core::{FaultKind, Header, Nanos, Plan};
 use splitbrain_search::{Cluster, Search, WRITERS, is_saturated};
 use splitbrain_systems::System;
@@ -66,7 +65,7 @@ impl<'a> Proposals<'a> {
     /// Prepares the runs for a valid plan. They consist of episodes, unless the plan has faults at fixed times.
     pub fn new(
         harness: &'a Harness,
-        plan: &Model,
+        plan: &Plan,
         strategy: SearchStrategy,
         varied: &[Varied],
         exploration: Exploration,
@@ -109,13 +108,13 @@ impl<'a> Proposals<'a> {
         let mut plan = space.draw(seed, &self.harness.registry, system);
         // One such cluster fills the machine.
         if self.varies_writers && is_saturated(&plan) && *self.saturated.get_or_insert(seed) != seed {
-            plan.edit(|plan| drop(plan.options.remove(WRITERS)));
+            drop(plan.options.remove(WRITERS));
         }
         let mut header = Header::clone(&create_history_header(&plan, seed, system));
         let mut duration = plan.time_limit;
         if self.chooses_time_limit {
             duration = DURATION.max(header.failure_timeout() * DURATION_IN_TIMEOUTS);
-            plan.edit(|plan| plan.time_limit = duration * 2 + SPARE_TIME);
+            plan.time_limit = duration * 2 + SPARE_TIME;
             header.plan.time_limit = plan.time_limit;
         }
         self.max_scheduling_delay = self.max_scheduling_delay.min(header.max_scheduling_delay());
@@ -147,14 +146,12 @@ impl<'a> Proposals<'a> {
             header: &header,
             added_kinds: space.added_kinds(&plan),
             has_costly_restarts: cpu_demand(&plan, system) == CpuDemand::Java,
-            triggers: Vec::from_iter(system.triggers_for(&plan).into_iter().map(|(trigger, _)| trigger)),
-            server_timeout: system.server_timeout_for(&plan),
+            triggers: Vec::from_iter(system.triggers(&plan).into_iter().map(|(trigger, _)| trigger)),
+            server_timeout: system.server_timeout(&plan),
             duration,
         };
         Ok((
-            search
-                .propose_episodes_for(cluster, &plan)
-                .map_err(Error::usage_error)?,
+            search.propose_episodes(cluster, &plan).map_err(Error::usage_error)?,
             Vec::new(),
         ))
     }
@@ -201,7 +198,7 @@ mod tests {
     use splitbrain_core::Environment;
 
     /// Returns proposals whose runs all consist of patterns, and a timetable without a deadline.
-    fn of_patterns<'a>(harness: &'a Harness, plan: &Model, varied: &[Varied]) -> (Proposals<'a>, Timetable) {
+    fn of_patterns<'a>(harness: &'a Harness, plan: &Plan, varied: &[Varied]) -> (Proposals<'a>, Timetable) {
         let setting = Setting::new(plan, &*harness.registry.system_of(plan).unwrap());
         let nothing = plan.with(|plan| plan.faults.kinds = vec![FaultKind::Corrupt]);
         let exploration = Exploration::new(
@@ -219,20 +216,20 @@ mod tests {
     fn plans(plan: &Plan, varied: &[Varied], refused: Option<FaultKind>) -> Vec<Plan> {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, plan, true).unwrap();
-        plan.edit(|plan| plan.seed = Some(1));
+        plan.seed = Some(1);
         let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, varied);
         let refusal = Error::usage_error("the kernel is too old");
         assert!(!proposals.avoid(&plan, &refusal), "the plan itself is not varied");
         if let Some(kind) = refused {
-            let mut varied = plan.released().clone();
+            let mut varied = plan.clone();
             varied.faults.kinds.push(kind);
             assert!(proposals.avoid(&varied, &refusal));
         }
         let plans = Vec::from_iter((0..200).map(|_| proposals.next(&mut search, &timetable).unwrap().0));
         for plan in &plans {
             assert!(!plan.script.is_empty());
-            harness.registry.resolve(plan).unwrap();
+            harness.registry.resolve(plan.clone()).unwrap();
         }
         plans
     }
@@ -295,7 +292,7 @@ mod tests {
     fn only_one_saturated_cluster_is_active() {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, &Plan::new("etcd", Environment::Local), true).unwrap();
-        plan.edit(|plan| plan.seed = Some(1));
+        plan.seed = Some(1);
         let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
         for _ in 0..2 {
@@ -323,7 +320,7 @@ mod tests {
     fn an_added_kind_of_fault_that_never_has_an_effect_is_no_longer_used() {
         let harness = Harness::new("unused");
         let mut plan = prepare_plan(&harness.registry, &Plan::new("raft", Environment::Local), true).unwrap();
-        plan.edit(|plan| plan.seed = Some(1));
+        plan.seed = Some(1);
         let mut search = start_search(&harness.registry, &plan, SearchStrategy::Guided).unwrap();
         let (mut proposals, timetable) = of_patterns(&harness, &plan, &Varied::ALL);
         let kinds = [FaultKind::Point, FaultKind::Cpu, FaultKind::Pause];
@@ -377,7 +374,7 @@ mod tests {
         );
         let waits_for_vote = |plan: &&Plan| plan.trigger_conditions().iter().any(|it| it.to_string() == "vote");
         let (plan, registry) = (plans.iter().find(waits_for_vote).unwrap(), crate::Registry::new());
-        let plan = &Model::of(plan);
+        let plan = plan;
         let patterns =
             crate::plans::fault_inputs::fault_trigger_log_patterns(plan, &*registry.system_of(plan).unwrap());
         assert!(format!("{patterns:?}").contains("voted for"), "{patterns:?}");

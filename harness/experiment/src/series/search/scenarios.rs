@@ -5,10 +5,10 @@ use crate::plans::text_file;
 use crate::runs::event_loop::create_history_header;
 use crate::runs::plan_check::process_names;
 use crate::runs::run;
-use splitbrain_core::deploy::HoldsText;
-use splitbrain_core::model::{Deploy, Model, Subject, TypedHeader, Written, has_group};
+use splitbrain_core::deploy::{HoldsText, has_group};
+use splitbrain_core::plan::{Subject, Written};
 use splitbrain_core::script::{ScheduledFault, Trigger};
-use splitbrain_core::{Environment, FaultKind, Guarantee, Holds, Name, Nanos, Plan, seed};
+use splitbrain_core::{Environment, FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
 use splitbrain_search::scenario::trials::Trial;
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
@@ -91,12 +91,12 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 /// A cluster on which scenarios run.
 pub(super) struct Setting {
     pub stage: Stage,
-    pub header: TypedHeader,
+    pub header: Header,
     plan: Plan,
 }
 
 impl Setting {
-    pub fn new(plan: &Model, system: &dyn System) -> Setting {
+    pub fn new(plan: &Plan, system: &dyn System) -> Setting {
         let header = create_history_header(plan, plan.seed.unwrap_or(0), system);
         let effects = plan.deploy.effects.as_ref().and_then(|it| it.host(&header.hosts));
         let role_of = |host: Name| {
@@ -107,9 +107,9 @@ impl Setting {
             built_in.unwrap_or_else(|| plan.service_of(host).unwrap_or(other).to_string())
         };
         let mut stage = Stage::new(&header, role_of);
-        stage.knows_main_server = (system.triggers_for(plan).iter()).any(|(event, _)| *event == Trigger::ServerElected);
+        stage.knows_main_server = (system.triggers(plan).iter()).any(|(event, _)| *event == Trigger::ServerElected);
         stage.processes = process_names(plan, system, None).into_iter().collect();
-        let plan = plan.released().clone();
+        let plan = plan.clone();
         Setting { stage, header, plan }
     }
 
@@ -156,7 +156,7 @@ impl Setting {
             plan.time_limit = (plan.time_limit + takeovers).min(MAX_TIME_LIMIT);
         }
         // With one role of servers, `leader-loses-servers` shows what an old leader does later.
-        if self.header.plan.subject == Subject::ObservedProgram && self.stage.roles.len() == 1 {
+        if self.header.plan.subject() == Subject::ObservedProgram && self.stage.roles.len() == 1 {
             let end_early = (early != self.header.plan.end_early).then_some(early);
             plan = Written {
                 end_early,
@@ -166,7 +166,7 @@ impl Setting {
         }
         if let Some(case) = cases
             .iter()
-            .find(|it| it.needs_own_run && self.header.plan.shape.has_schedule())
+            .find(|it| it.needs_own_run && self.header.plan.shape().has_schedule())
         {
             if cases.len() > 1 && self.stage.skips_waits {
                 return Err(Error::usage_error(format!(
@@ -174,11 +174,11 @@ impl Setting {
                     case.name
                 )));
             }
-            let (mut deploy, first) = (Deploy::of(&plan.deploy), plan.script.first().map(|it| it.at));
+            let first = plan.script.first().map(|fault| fault.at);
+            let deploy = &mut plan.deploy;
             let tick = case.time_to_tick(&self.stage).map_err(invalid)?;
             deploy.tick_at = tick.map(|time| first.unwrap_or_default() + time).or(deploy.tick_at);
             deploy.time_change = case.scenario.time_change.or(deploy.time_change);
-            plan.deploy = deploy.encode();
         }
         plan.time_limit += calm;
         plan.seed = Some(seed);
@@ -265,7 +265,7 @@ impl Harness {
         let cases: Vec<Case> = names.split(',').map(find).collect::<Result<_, _>>()?;
         let plan = setting.plan_of(&Vec::from_iter(&cases), plan.seed.unwrap_or_else(run::random_seed))?;
         let unfit = |why: Error| Error::usage_error(format!("the scenario {names} does not apply: {}", why.message()));
-        self.registry.resolve(&plan).map_err(unfit)?;
+        self.registry.resolve(plan.clone()).map_err(unfit)?;
         Ok(plan)
     }
 }

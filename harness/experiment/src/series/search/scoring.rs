@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::harness::progress::Progress;
 use crate::harness::shard::Shard;
 use crate::series::executor::RunExecutor;
-use splitbrain_core::model::Placement;
+use splitbrain_core::plan::Placement;
 use splitbrain_core::{Environment, Nanos, Plan};
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,10 @@ impl<'a> Scoring<'a> {
             hosts.accelerator.is_fast(),
         )?;
         card.has_deadline = hosts.timetable.deadline.is_some() || options.runs.is_some();
-        if matches!(series.plan.placement, Placement::Containers | Placement::ComposeProject) {
+        if matches!(
+            series.plan.placement(),
+            Placement::Containers | Placement::ComposeProject
+        ) {
             card.share_clusters(runs.jobs);
         }
         Ok(Scoring {

@@ -8,7 +8,7 @@ use crate::plans::fault_inputs;
 use crate::plans::uploads::{self, Uploads};
 use crate::runs::resolved_plan::ResolvedPlan;
 use crate::series::executor::{FinishedRun, RunExecutor};
-use splitbrain_core::model::Model;
+use splitbrain_core::plan::Placement;
 use splitbrain_core::{Environment, FaultKind, Nanos, Plan};
 use splitbrain_search::{FindingKind, Search, Strategy};
 use std::path::{Path, PathBuf};
@@ -31,12 +31,16 @@ pub enum SearchStrategy {
 ///
 /// The file paths become absolute. Relative paths would break, because each run reads a copy of the plan from a
 /// temporary folder.
-pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Result<Model, Error> {
-    let mut plan = plan_file::complete_model(plan)?;
+pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
+    let mut plan = plan_file::complete(plan.clone())?;
     if adds_faults && plan.faults.kinds.is_empty() {
         let has_disk = registry.system_of(&plan)?.manifest().supports_disk_faults;
         let is_default = |kind: &FaultKind| match kind {
-            _ if plan.attaches_to_pods() && !splitbrain_nemesis::host_support(*kind).in_attached_pods => false,
+            _ if plan.placement() == Placement::AttachedPods
+                && !splitbrain_nemesis::host_support(*kind).in_attached_pods =>
+            {
+                false
+            }
             FaultKind::Clock => plan.environment == Environment::Sim,
             FaultKind::Disk => has_disk && plan.environment != Environment::Compose,
             _ => true,
@@ -45,38 +49,38 @@ pub fn prepare_plan(registry: &Registry, plan: &Plan, adds_faults: bool) -> Resu
         // Each real host can send SIGTERM. The simulated protocols do not handle it, so it would only repeat the kill.
         kinds.extend((plan.environment != Environment::Sim).then_some(FaultKind::Terminate));
         // A single host has no traffic.
-        if registry.system_of(&plan)?.hosts_for(&plan).len() == 1 {
+        if registry.system_of(&plan)?.hosts(&plan).len() == 1 {
             kinds.retain(|kind| !matches!(kind, FaultKind::Partition | FaultKind::Packet));
         }
-        plan.edit(|plan| plan.faults.kinds = kinds);
+        plan.faults.kinds = kinds;
     }
-    registry.supporting_system(&plan)?;
-    Uploads::of_table(&mut plan.deploy.clone())?;
-    plan.edit_deploy(uploads::make_paths_absolute)?;
+    registry.system_for_plan(&plan)?;
+    Uploads::read(&mut plan.deploy.clone())?;
+    uploads::make_paths_absolute(&mut plan.deploy)?;
     Ok(plan)
 }
 
 impl Harness {
     /// Like [`prepare_plan`], and without the hosts that are jobs. With `adds_faults`, the runs check the standbys if
     /// the remaining hosts allow it.
-    pub(super) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Model, Error> {
+    pub(super) fn prepare_series(&self, plan: &Plan, adds_faults: bool) -> Result<Plan, Error> {
         let mut plan = self.without_jobs(prepare_plan(&self.registry, plan, adds_faults)?)?;
         let system = self.registry.system_of(&plan)?;
         if adds_faults && fault_inputs::obstacle_to_standby_check(&plan, system.as_ref()).is_none() {
-            plan.edit(|plan| _ = plan.check_standbys.get_or_insert(true));
+            _ = plan.check_standbys.get_or_insert(true);
         }
         Ok(plan)
     }
 }
 
 /// Creates the search for a plan. The plan must already be validated, and must have a seed.
-pub fn start_search(registry: &Registry, plan: &Model, choice: SearchStrategy) -> Result<Search, Error> {
-    let ResolvedPlan { system, header, .. } = registry.resolve_model(plan.clone())?;
+pub fn start_search(registry: &Registry, plan: &Plan, choice: SearchStrategy) -> Result<Search, Error> {
+    let ResolvedPlan { system, header, .. } = registry.resolve(plan.clone())?;
     let strategy = match choice {
         SearchStrategy::Guided => fault_inputs::guided_strategy(plan, system.as_ref()),
         SearchStrategy::Random => Strategy::Random,
     };
-    Search::with_header(plan, &header, strategy).map_err(Error::usage_error)
+    Search::new(plan, &header, strategy).map_err(Error::usage_error)
 }
 
 /// What the recording of a run has done.

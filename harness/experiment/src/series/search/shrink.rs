@@ -100,7 +100,7 @@ impl Harness {
         let mut plan = plan_file::read(&stored.map_or(path.into(), |dir| dir.join("plan.toml")))?;
         crate::runs::replay::restore_recorded_faults(&mut plan, path)?;
         let mut plan = self.prepare_series(&plan, false)?;
-        plan.edit(|plan| _ = plan.seed.get_or_insert_with(run::random_seed));
+        _ = plan.seed.get_or_insert_with(run::random_seed);
         let runs = RunExecutor::new(self, &plan, options.jobs, &Default::default())?;
         let select = |observation: &Observation| {
             let mut kinds = observation.findings.iter().map(|finding| finding.kind.clone());
@@ -128,7 +128,7 @@ impl Harness {
                 false => tries - tally.attempts(),
             };
             let tally = runs.tally(
-                |_| plan.released().clone(),
+                |_| plan.clone(),
                 missing,
                 |run| Some(select(&run.observation).is_some()),
             )?;
@@ -190,7 +190,7 @@ pub fn shrink_and_save(
     let mut trials = Trials::new(runs, settings, true);
     let minimal = splitbrain_search::shrink(
         plan,
-        &runs.harness.registry.resolve(plan)?.header,
+        &runs.harness.registry.resolve(plan.clone())?.header,
         observation,
         settings,
         &mut trials,
@@ -260,7 +260,7 @@ pub fn shrink_without_saving(
     let mut trials = Trials::new(runs, settings, false);
     let minimal = splitbrain_search::shrink(
         plan,
-        &runs.harness.registry.resolve(plan)?.header,
+        &runs.harness.registry.resolve(plan.clone())?.header,
         observation,
         settings,
         &mut trials,
@@ -293,7 +293,7 @@ impl<'a> Trials<'a> {
 
 impl Executor for Trials<'_> {
     fn supports(&self, plan: &Plan) -> bool {
-        self.runs.harness.registry.resolve(plan).is_ok()
+        self.runs.harness.registry.resolve(plan.clone()).is_ok()
     }
 
     fn execute(&mut self, plans: &[Plan]) -> Vec<Observation> {

@@ -4,7 +4,6 @@
 //! twice as often. A dimension exists only if the plan leaves its value at the default.
 use crate::harness::registry::Registry;
 use crate::plans::fault_inputs::obstacle_to_standby_check;
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Environment, FaultKind, HostRole, Plan, seed};
 use splitbrain_systems::{System, custom, variations};
@@ -81,19 +80,19 @@ impl Setting {
 
 /// The clusters of one search.
 pub struct Space {
-    plan: Model,
+    plan: Plan,
     dimensions: Vec<Vec<Setting>>,
 }
 
 impl Space {
     /// Creates the space around a valid plan, with the properties in `varied`.
-    pub fn new(registry: &Registry, plan: &Model, system: &dyn System, varied: &[Varied]) -> Space {
+    pub fn new(registry: &Registry, plan: &Plan, system: &dyn System, varied: &[Varied]) -> Space {
         let mut dimensions = Vec::from_iter(varied.iter().flat_map(|varied| dimensions(*varied, plan, system)));
         for settings in &mut dimensions {
             settings.retain(|setting| {
                 let mut changed = plan.with(|plan| setting.apply(plan));
                 fit_together(&mut changed, system);
-                *setting == Setting::Unchanged || registry.resolve_model(changed).is_ok()
+                *setting == Setting::Unchanged || registry.resolve(changed).is_ok()
             });
         }
         dimensions.retain(|settings| settings.iter().any(|setting| *setting != Setting::Unchanged));
@@ -102,15 +101,15 @@ impl Space {
     }
 
     /// Returns the plan for the run with this seed. If the drawn settings exclude each other, nothing is varied.
-    pub fn draw(&self, seed: u64, registry: &Registry, system: &dyn System) -> Model {
+    pub fn draw(&self, seed: u64, registry: &Registry, system: &dyn System) -> Plan {
         let unchanged = self.plan.with(|plan| plan.seed = Some(seed));
         let mut plan = unchanged.clone();
         for (n, settings) in self.dimensions.iter().enumerate() {
             let drawn = seed::derive_seed(seed, &format!("dimension {n}"));
-            plan.edit(|plan| settings[drawn as usize % settings.len()].apply(plan));
+            settings[drawn as usize % settings.len()].apply(&mut plan);
         }
         fit_together(&mut plan, system);
-        if registry.resolve_model(plan.clone()).is_ok() {
+        if registry.resolve(plan.clone()).is_ok() {
             plan
         } else {
             unchanged
@@ -154,29 +153,26 @@ impl Space {
 }
 
 /// Removes what the drawn workload does not support.
-fn fit_together(plan: &mut Model, system: &dyn System) {
+fn fit_together(plan: &mut Plan, system: &dyn System) {
     if plan.workload == Workload::Lock {
-        plan.edit(|plan| plan.faults.kinds.retain(|kind| *kind != FaultKind::Resign));
+        plan.faults.kinds.retain(|kind| *kind != FaultKind::Resign);
     }
     if obstacle_to_standby_check(plan, system).is_some() {
-        plan.edit(|plan| plan.check_standbys = None);
+        plan.check_standbys = None;
     }
 }
 
-fn dimensions(varied: Varied, plan: &Model, system: &dyn System) -> Vec<Vec<Setting>> {
+fn dimensions(varied: Varied, plan: &Plan, system: &dyn System) -> Vec<Vec<Setting>> {
     use Workload::{Jobs, Leadership, Lock, Register, Sequence};
     let default = Plan::new(&plan.system, plan.environment);
     // The configuration of a user's program can depend on the size of the cluster, and its operations are unknown.
     let is_built_in = plan.system != custom::SYSTEM_NAME && plan.definition.is_none();
     let has_server_count = (plan.deploy.server_system.iter()).any(|servers| servers.contains(':'));
     let is_resizable = is_built_in && matches!(plan.environment, Environment::Local | Environment::Docker);
-    let has_candidates = system
-        .hosts_for(plan)
-        .iter()
-        .any(|host| host.role == HostRole::Candidate);
+    let has_candidates = system.hosts(plan).iter().any(|host| host.role == HostRole::Candidate);
     let settings = match varied {
         Varied::Nodes if is_resizable && plan.nodes == 0 && !has_server_count => {
-            let replicas = system.hosts_for(plan).iter().filter(|host| host.is_replica()).count();
+            let replicas = system.hosts(plan).iter().filter(|host| host.is_replica()).count();
             match replicas {
                 3 | 5 => [3, 3, 3, 5].map(Setting::Nodes).to_vec(),
                 _ => Vec::new(),

@@ -151,11 +151,9 @@ pub struct ScoredSearch {
     #[serde(default)]
     pub title: String,
     /// The doubts that were neither proven nor refuted.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<Unconfirmed>,
     /// The unknown verdicts that have recurred.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leads: Vec<Lead>,
 }

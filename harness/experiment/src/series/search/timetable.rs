@@ -4,7 +4,7 @@
 //! episode after the deadline are stopped, which leaves the other half for their healing. The first runs start in any
 //! case, so that a very short search has a result.
 use crate::series::executor::{FinishedRun, RunExecutor};
-use splitbrain_core::model::Pacing;
+use splitbrain_core::speed::Pacing;
 use splitbrain_core::{Environment, Nanos, Plan};
 use splitbrain_search::scenario::Stage;
 use splitbrain_search::series::episode_ends;
@@ -184,7 +184,7 @@ mod tests {
         let text = "system = 'raft'\ntime-limit = '9h'\nscript = [{ episode = 1, fault = 'kill', lasting = '20m' },
             { episode = 2, fault = 'kill', lasting = '50m' }]";
         let mut plan = plan_file::plan_from_text(text).unwrap();
-        let model = splitbrain_core::model::Model::of(&plan);
+        let model = plan.clone();
         let stage = Setting::new(&model, &*Registry::new().system_of(&plan).unwrap()).stage;
         let deadline = Instant::now() + Duration::from_secs(3600);
         let mut timetable = Timetable::new(Some(deadline), &plan, &stage, 1);

@@ -29,7 +29,6 @@ use crate::runs::event_loop::create_history_header;
 use crate::runs::run;
 use crate::series::search::prepare_plan;
 use scenario::Scenario;
-use splitbrain_core::model::Model;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{HostRole, Nanos, Plan, deploy};
 use sweeper::Sweeper;
@@ -88,15 +87,15 @@ impl Harness {
 }
 
 /// Returns the valid plan without faults, and the scenarios for its hosts.
-fn prepare(registry: &Registry, plan: &Plan, options: &SweepOptions) -> Result<(Model, Vec<Scenario>), Error> {
-    let plan = plan_file::complete_model(plan)?;
-    if let Some(why) = fault_inputs::obstacle_to_points(plan.placement) {
+fn prepare(registry: &Registry, plan: &Plan, options: &SweepOptions) -> Result<(Plan, Vec<Scenario>), Error> {
+    let plan = plan_file::complete(plan.clone())?;
+    if let Some(why) = fault_inputs::obstacle_to_points(plan.placement()) {
         return Err(Error::usage_error(format!("a sweep needs exact points, but {why}")));
     }
     if plan.upgrade_to.is_some() {
         return Err(Error::usage_error("a sweep tests one version: remove upgrade-to"));
     }
-    let mut plan = plan.into_released();
+    let mut plan = plan;
     (plan.script, plan.faults.kinds) = (Vec::new(), Vec::new());
     plan.hosts.record_calls.clear();
     // Among three members, each one decides the election.
@@ -105,20 +104,20 @@ fn prepare(registry: &Registry, plan: &Plan, options: &SweepOptions) -> Result<(
     }
     let mut plan = prepare_plan(registry, &plan, false)?;
     if options.selects_workload && plan.workload == Workload::default() && has_register(registry, &plan)? {
-        plan.edit(|plan| plan.workload = Workload::Register);
+        plan.workload = Workload::Register;
     }
-    let seed = plan.edit(|plan| *plan.seed.get_or_insert_with(run::random_seed));
+    let seed = *plan.seed.get_or_insert_with(run::random_seed);
     let header = create_history_header(&plan, seed, registry.system_of(&plan)?.as_ref());
     let scenarios = Scenario::alternatives(&header, options.crash).map_err(Error::usage_error)?;
-    registry.supporting_system(&plan.with(|plan| *plan = scenarios[0].recording(plan)))?;
+    registry.system_for_plan(&plan.with(|plan| *plan = scenarios[0].recording(plan)))?;
     Ok((plan, scenarios))
 }
 
 /// With a register, separate candidates would not campaign. Only the user knows whether an own program has one.
-fn has_register(registry: &Registry, plan: &Model) -> Result<bool, Error> {
-    let hosts = registry.system_of(plan)?.hosts_for(plan);
+fn has_register(registry: &Registry, plan: &Plan) -> Result<bool, Error> {
+    let hosts = registry.system_of(plan)?.hosts(plan);
     let with_register = plan.with(|plan| plan.workload = Workload::Register);
     Ok(plan.system != deploy::SYSTEM_NAME
         && hosts.iter().all(|host| host.role != HostRole::Candidate)
-        && registry.supporting_system(&with_register).is_ok())
+        && registry.system_for_plan(&with_register).is_ok())
 }

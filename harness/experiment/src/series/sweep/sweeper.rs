@@ -9,7 +9,6 @@ use crate::harness::Harness;
 use crate::harness::progress::Progress;
 use crate::series::executor::{FinishedRun, FreshRuns, RunExecutor};
 use crate::series::search::save_json;
-use splitbrain_core::model::Model;
 use splitbrain_core::{History, Nanos, Plan, Validity};
 use splitbrain_host::logs::read_recorded_calls;
 use splitbrain_runner::run_store::{self, SWEEPS_FOLDER};
@@ -39,7 +38,7 @@ pub struct Sweeper<'a> {
 }
 
 impl<'a> Sweeper<'a> {
-    pub fn new(harness: &'a Harness, plan: &'a Model, options: &'a SweepOptions) -> Result<Sweeper<'a>, Error> {
+    pub fn new(harness: &'a Harness, plan: &'a Plan, options: &'a SweepOptions) -> Result<Sweeper<'a>, Error> {
         let runs = RunExecutor::new(harness, plan, options.jobs, &options.fail_on)?;
         let (started, seed) = (run_store::format_timestamp(SystemTime::now()), plan.seed.unwrap_or(0));
         let jobs = runs.jobs;

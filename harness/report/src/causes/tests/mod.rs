@@ -150,7 +150,7 @@ impl Story {
             title: "",
             partial_line_bytes: 0,
         };
-        run.decoded(Reading::of)
+        Reading::of(&run)
     }
 }
 

@@ -38,9 +38,9 @@ impl Story {
     }
 
     /// Adds a finding whose evidence is the whole history.
-    fn breaks(mut self, guarantee: OwnGuarantee, hosts: &[&str]) -> Story {
+    fn breaks(mut self, guarantee: Guarantee, hosts: &[&str]) -> Story {
         self.checker = guarantee.name();
-        self.shows(guarantee.nearest(), hosts, 1.0, 2.0)
+        self.shows(guarantee.family(), hosts, 1.0, 2.0)
     }
 }
 
@@ -50,7 +50,7 @@ fn a_request_for_the_lock_of_another_host_names_its_sender() {
         let story = story().leads("c1", 1.0, 9.0).holds("c2", 7.0, 7.0);
         story.lock(8.0, change, "c2", json!({"sender": "c1"}))
     };
-    let broken = |story: Story| story.breaks(OwnGuarantee::LockOwner, &["c2", "c1"]);
+    let broken = |story: Story| story.breaks(Guarantee::LockOwner, &["c2", "c1"]);
     let found = &causes([broken(request("renewed"))])[0];
     assert_eq!(found.name, "foreign-renewal");
     assert!(
@@ -82,19 +82,16 @@ fn a_request_for_the_lock_of_another_host_names_its_sender() {
 fn the_time_to_live_tells_the_mistakes_of_the_expiry_apart() {
     let leader = || story().leads("c1", 1.0, 30.0);
     let lasting = || leader().lock(1.0, "granted", "c1", json!({"permanent": true, "ttl": null}));
-    assert_eq!(
-        named([lasting().breaks(OwnGuarantee::LockExpiry, &["c1"])]),
-        "no-expiry"
-    );
+    assert_eq!(named([lasting().breaks(Guarantee::LockExpiry, &["c1"])]), "no-expiry");
     let later = lasting().lock(1.1, "renewed", "c1", Value::Null);
     assert_eq!(
-        named([later.breaks(OwnGuarantee::LockExpiry, &["c1"])]),
+        named([later.breaks(Guarantee::LockExpiry, &["c1"])]),
         "expiry-set-later"
     );
     let grows = leader()
         .holds("c1", 1.0, 1.0)
         .lock(4.0, "renewed", "c1", json!({"ttl": at(9.0)}));
-    let found = &causes([grows.breaks(OwnGuarantee::BoundedExpiry, &["c1"])])[0];
+    let found = &causes([grows.breaks(Guarantee::BoundedExpiry, &["c1"])])[0];
     assert!(
         found.evidence.ends_with("grew from 3 s to 9 s.") && found.remedy.contains("to 3 s"),
         "{found:?}"
@@ -185,7 +182,7 @@ fn a_row_does_not_get_the_cause_of_another_row() {
         let story = story().leads("c1", 1.0, 9.0).holds("c2", 7.0, 7.0);
         story
             .lock(8.0, "renewed", "c2", json!({"sender": "c1"}))
-            .breaks(OwnGuarantee::LockOwner, &["c2", "c1"])
+            .breaks(Guarantee::LockOwner, &["c2", "c1"])
     };
     let isolated = |step_down| by_row([foreign(), story().fault(cut("c1"), 5.0, 13.0).handover(step_down)]);
     assert_eq!(isolated(13.2), "a: foreign-renewal; b: no-deadline");

@@ -14,10 +14,10 @@ mod stride;
 
 use super::Loop;
 use splitbrain_analysis::ticks::TickLog;
-use splitbrain_core::added::{AddedEvent, Skip, Tick, TickStep};
+use splitbrain_core::calendar::{Skip, Tick, TickStep};
 use splitbrain_core::event::RunPhase;
-use splitbrain_core::model::{Model, Placement, TypedEvent};
-use splitbrain_core::{Action, Kind, Name, Nanos, Process, UnsolicitedEvent, UnsyncedWrites, WorldEvent};
+use splitbrain_core::plan::Placement;
+use splitbrain_core::{Action, Event, Kind, Name, Nanos, Plan, Process, UnsolicitedEvent, UnsyncedWrites, WorldEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use stride::{MAX_WALK, Stride};
 
@@ -49,7 +49,7 @@ enum Restart {
 }
 
 pub(super) struct Calendar {
-    plan: Model,
+    plan: Plan,
     timeout: Nanos,
     workers: Vec<Name>,
     ticks: Vec<Tick>,
@@ -73,7 +73,7 @@ pub(super) struct Calendar {
 
 impl Calendar {
     /// Returns `None` for a run without a schedule.
-    pub fn new(plan: &Model, ticks: &[Tick], workers: impl Iterator<Item = Name>) -> Option<Box<Calendar>> {
+    pub fn new(plan: &Plan, ticks: &[Tick], workers: impl Iterator<Item = Name>) -> Option<Box<Calendar>> {
         ticks.first()?;
         let mut steps = BTreeSet::new();
         for (n, tick) in ticks.iter().enumerate() {
@@ -93,7 +93,7 @@ impl Calendar {
             passage: Some(Passage::FirstTick),
             moved: None,
             // Compose has started the programs with the date of the machine.
-            restart: (plan.placement == Placement::ComposeProject && plan.shape.has_schedule())
+            restart: (plan.placement() == Placement::ComposeProject && plan.shape().has_schedule())
                 .then_some(Restart::Wanted(Nanos::ZERO)),
             episode: 0,
             wants_second_tick: false,
@@ -102,22 +102,20 @@ impl Calendar {
         }))
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent) {
-        self.log.apply_event(event, self.plan.shape);
+    pub fn apply_event(&mut self, event: &Event) {
+        self.log.apply_event(event, self.plan.shape());
         self.stride.apply_event(event, event.time + self.uncounted);
     }
 
     /// Gives a job without a key the name of its tick.
     fn name_job(&mut self, host: Name, event: &mut UnsolicitedEvent) {
-        match event.added() {
-            Some(AddedEvent::Job { key, line }) if key.is_empty() => {
-                let key = self.log.key_for(host);
+        match event {
+            UnsolicitedEvent::Job { key, .. } if key.is_empty() => {
+                *key = self.log.key_for(host);
                 self.keys.insert(host, key.clone());
-                *event = AddedEvent::Job { key, line }.into();
             }
-            Some(AddedEvent::JobFinished { key }) if key.is_empty() => {
-                let key = self.keys.get(&host).cloned().unwrap_or_default();
-                *event = AddedEvent::JobFinished { key }.into();
+            UnsolicitedEvent::JobFinished { key } if key.is_empty() => {
+                *key = self.keys.get(&host).cloned().unwrap_or_default();
             }
             _ => {}
         }
@@ -130,7 +128,7 @@ impl Calendar {
 
     /// Returns `true` if the run may skip time now.
     pub fn may_skip(&self) -> bool {
-        self.passage.is_some() || self.plan.shape.skips_waits()
+        self.passage.is_some() || self.plan.shape().skips_waits()
     }
 
     /// Returns `true` if the run needs real speed within this time.
@@ -141,7 +139,7 @@ impl Calendar {
     /// Begins the last passage. Returns `false` if it is over.
     pub fn prolongs_recovery(&mut self, now: Nanos) -> bool {
         if !std::mem::replace(&mut self.has_ended, true) {
-            let may_retry = self.plan.shape.skips_waits();
+            let may_retry = self.plan.shape().skips_waits();
             (self.passage, self.moved) = (Some(Passage::LastTick { may_retry }), Some(now));
             if may_retry {
                 self.depart(Passage::LastTick { may_retry }, now);
@@ -159,7 +157,7 @@ impl Calendar {
         let tick = self.ticks.get(self.goal)?;
         Some(match passage {
             // A survey goes on until its reader has seen enough.
-            _ if !self.plan.shape.has_schedule() => Nanos::MAX,
+            _ if !self.plan.shape().has_schedule() => Nanos::MAX,
             Passage::Episode(number) => tick.due - placement::lead(&self.plan, number),
             Passage::SecondTick => tick.due,
             Passage::FirstTick if self.has_job() => tick.due,
@@ -277,7 +275,7 @@ impl Loop<'_> {
             Ok(_) => {}
         }
         self.record_ticks(now);
-        if let Some(calendar) = self.calendar.as_mut().filter(|it| it.plan.shape.skips_waits()) {
+        if let Some(calendar) = self.calendar.as_mut().filter(|it| it.plan.shape().skips_waits()) {
             let waiting = self.input.nemesis.admit_episodes(calendar.episode);
             if phase == RunPhase::Faults && calendar.passage.is_none() {
                 calendar.follow_episodes(waiting, now);
@@ -301,11 +299,11 @@ impl Loop<'_> {
         {
             calendar.steps.pop_first();
             let (at, event) = (date - calendar.uncounted, calendar.ticks[tick].event(step));
-            self.record_for_all(at, AddedEvent::Tick(event));
+            self.record_for_all(at, UnsolicitedEvent::Tick(event));
         }
     }
 
-    fn record_for_all(&mut self, time: Nanos, event: AddedEvent) {
+    fn record_for_all(&mut self, time: Nanos, event: UnsolicitedEvent) {
         let body = event.into_body(self.input.hosts[0].name);
         self.record(time, Process::Control, Kind::Info, body, None);
     }
@@ -353,7 +351,7 @@ impl Loop<'_> {
             let hosts = calendar.workers.clone();
             self.restart_workers(&Action::Start { hosts });
         }
-        self.record_for_all(began, AddedEvent::Skipped(skip));
+        self.record_for_all(began, UnsolicitedEvent::Skipped(skip));
     }
 
     /// Starts one half of a restart. It is no fault, so the history shows only the new processes.

@@ -1,7 +1,6 @@
 //! Decides where the tick lies among the faults of an episode.
-use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{FaultKind, Nanos};
+use splitbrain_core::{FaultKind, Nanos, Plan};
 
 /// Time in which a fault takes effect.
 const INJECTION: Nanos = Nanos::secs(2);
@@ -11,19 +10,19 @@ pub(super) fn episode_of(fault: &ScheduledFault) -> u32 {
     fault.episode.map_or(0, u32::from)
 }
 
-fn faults(plan: &Model, episode: u32) -> impl Iterator<Item = &ScheduledFault> {
+fn faults(plan: &Plan, episode: u32) -> impl Iterator<Item = &ScheduledFault> {
     plan.script.iter().filter(move |it| episode_of(it) == episode)
 }
 
 /// Returns `true` if an episode needs a second tick. A scheduler that sleeps until its tick reads a wrong clock only
 /// when it plans the next one.
-pub(super) fn has_two_ticks(plan: &Model, episode: u32) -> bool {
-    episode > 0 && plan.shape.skips_waits() && faults(plan, episode).all(|it| it.fault == FaultKind::Clock)
+pub(super) fn has_two_ticks(plan: &Plan, episode: u32) -> bool {
+    episode > 0 && plan.shape().skips_waits() && faults(plan, episode).all(|it| it.fault == FaultKind::Clock)
 }
 
 /// Returns the time from the start of an episode to its tick.
-pub(super) fn lead(plan: &Model, episode: u32) -> Nanos {
-    let needs_job = |it: &&ScheduledFault| it.when.is_some() || it.added().is_some_and(|it| it.trap().is_some());
+pub(super) fn lead(plan: &Plan, episode: u32) -> Nanos {
+    let needs_job = |it: &&ScheduledFault| it.when.is_some() || it.write_fault().is_some() || it.step.is_some();
     let last = faults(plan, episode).max_by_key(|it| it.at);
     plan.deploy
         .tick_at

@@ -3,9 +3,10 @@
 //! To a program, a skip is a moment in which the whole cluster stood still. Each tick, job, start and fault therefore
 //! gets some real time. The steps then begin small and double, so that what follows keeps its order. They are a small
 //! part of the failure timeout while a lease or a fault can matter, and before each tick.
-use splitbrain_core::added::{AddedEvent, LockChange, Skip, Tick, TickStep};
-use splitbrain_core::model::{LeaderShape, Model, TypedEvent};
-use splitbrain_core::{Body, FaultKind, Kind, Name, Nanos};
+use splitbrain_core::calendar::{Skip, Tick, TickStep};
+use splitbrain_core::shape::LeaderShape;
+use splitbrain_core::witness::LockChange;
+use splitbrain_core::{Body, Event, FaultKind, Kind, Name, Nanos, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Real time before and after a tick, and after other news.
@@ -42,12 +43,12 @@ pub(super) struct Stride {
 }
 
 impl Stride {
-    pub fn new(plan: &Model, ticks: &[Tick]) -> Stride {
+    pub fn new(plan: &Plan, ticks: &[Tick]) -> Stride {
         let offsets = plan.script.iter().filter_map(|fault| Some(fault.clock?.offset.0));
         let offsets = BTreeSet::from_iter(offsets.chain([0]));
         let on_each_clock = |date: Nanos| offsets.iter().map(move |it| Nanos(date.0.saturating_add_signed(-it)));
         Stride {
-            shape: plan.shape,
+            shape: plan.shape(),
             timeout: plan.deploy.failure_timeout.unwrap_or_default(),
             stops: ticks.iter().flat_map(Tick::dates).flat_map(on_each_clock).collect(),
             news: Default::default(),
@@ -55,37 +56,39 @@ impl Stride {
             last_renewal: None,
             has_ticked: false,
             // A survey does not know its shape.
-            has_lease: plan.shape.has_schedule() && plan.shape.has_leaders(),
+            has_lease: plan.shape().has_schedule() && plan.shape().has_leaders(),
         }
     }
 
-    pub fn apply_event(&mut self, event: &TypedEvent, date: Nanos) {
+    pub fn apply_event(&mut self, event: &Event, date: Nanos) {
         let mut real_time = REAL_TIME;
-        match (&event.body, event.added()) {
-            (_, Some((_, AddedEvent::Lock(lock)))) if lock.change == LockChange::Renewed || lock.session => {
+        match &event.body {
+            Body::Lock(_, lock) if lock.change == LockChange::Renewed || lock.session => {
                 self.has_lease |= !self.has_ticked;
                 return self.last_renewal = Some(date);
             }
-            (_, Some((_, AddedEvent::Tick(tick)))) if tick.step == TickStep::Due => self.has_ticked = true,
-            (_, Some((host, AddedEvent::JobFinished { .. }))) => _ = self.tasks.remove(&(host, Task::Job)),
-            (_, Some((host, added))) if self.shape.started_job(added).is_some() => match self.shape.has_job_ends() {
-                true => _ = self.tasks.insert((host, Task::Job), date + TASK_TIME),
+            Body::Tick(_, tick) if tick.step == TickStep::Due => self.has_ticked = true,
+            Body::JobFinished { host, .. } => _ = self.tasks.remove(&(*host, Task::Job)),
+            body if self.shape.started_job(body).is_some() => match self.shape.has_job_ends() {
+                true => self
+                    .tasks
+                    .extend(body.host().map(|host| ((host, Task::Job), date + TASK_TIME))),
                 false => real_time = JOB_TIME,
             },
-            (Body::Started { host, .. }, _) => _ = self.tasks.insert((*host, Task::Start), date + TASK_TIME),
-            (Body::Ready { host }, _) => _ = self.tasks.remove(&(*host, Task::Start)),
-            (Body::Exited { host, .. }, _) => self.tasks.retain(|(own, _), _| own != host),
-            (Body::Fault(step), _) if step.kind == FaultKind::Terminate && event.kind == Kind::Invoke => {
+            Body::Started { host, .. } => _ = self.tasks.insert((*host, Task::Start), date + TASK_TIME),
+            Body::Ready { host } => _ = self.tasks.remove(&(*host, Task::Start)),
+            Body::Exited { host, .. } => self.tasks.retain(|(own, _), _| own != host),
+            Body::Fault(step) if step.kind == FaultKind::Terminate && event.kind == Kind::Invoke => {
                 (self.tasks).extend(
                     step.targets
                         .iter()
                         .map(|host| ((*host, Task::Shutdown), date + TASK_TIME)),
                 );
             }
-            (Body::Fault(step), _) if !matches!(step.kind, FaultKind::Kill | FaultKind::Pause) => {}
-            (Body::Heal(step), _) if step.kind == FaultKind::Partition => self.resume_jobs(date),
-            (Body::Heal(step), _) if step.kind != FaultKind::Terminate || event.kind != Kind::Invoke => {}
-            (Body::Fault(step) | Body::Heal(step), _) => self.tasks.retain(|(host, _), _| !step.targets.contains(host)),
+            Body::Fault(step) if !matches!(step.kind, FaultKind::Kill | FaultKind::Pause) => {}
+            Body::Heal(step) if step.kind == FaultKind::Partition => self.resume_jobs(date),
+            Body::Heal(step) if step.kind != FaultKind::Terminate || event.kind != Kind::Invoke => {}
+            Body::Fault(step) | Body::Heal(step) => self.tasks.retain(|(host, _), _| !step.targets.contains(host)),
             _ => return,
         }
         self.news = (date, self.news.1.max(date + real_time));
@@ -144,8 +147,8 @@ mod tests {
     const DAY: Nanos = Nanos::secs(86_400);
 
     fn steps_to_the_tick(has_lease: bool, counted: bool) -> Vec<Nanos> {
-        let mut plan = Model::new("candidate", Environment::Local);
-        plan.edit_deploy(|it| it.failure_timeout = Some(Nanos::secs(600)));
+        let mut plan = Plan::new("candidate", Environment::Local);
+        plan.deploy.failure_timeout = Some(Nanos::secs(600));
         let mut stride = Stride::new(
             &plan,
             &[Tick {
@@ -172,8 +175,8 @@ mod tests {
 
     #[test]
     fn an_open_job_gets_real_time_after_a_partition_that_tcp_survives() {
-        let mut plan = Model::new("candidate", Environment::Local);
-        plan.edit_deploy(|it| it.failure_timeout = Some(Nanos::secs(40)));
+        let mut plan = Plan::new("candidate", Environment::Local);
+        plan.deploy.failure_timeout = Some(Nanos::secs(40));
         let skips = |healed| {
             let (mut stride, host) = (Stride::new(&plan, &[]), "c1".parse().unwrap());
             stride.stops.insert(DAY);

@@ -18,7 +18,7 @@ use crate::url::Url;
 use model::{Content, KeyName, Model, VALUE_BYTES};
 use monitor::{Command, Monitor};
 use redis::{Value, cmd};
-use splitbrain_core::added::{LockDemand, LockEvent};
+use splitbrain_core::witness::{LockDemand, LockEvent};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};

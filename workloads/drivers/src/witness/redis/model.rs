@@ -7,7 +7,7 @@
 //! older than the witness shows when a script reads it and then renews it.
 use super::monitor::Command;
 use crate::witness::Scope;
-use splitbrain_core::added::{Demand, LockChange, LockDemand, LockEvent};
+use splitbrain_core::witness::{Demand, LockChange, LockDemand, LockEvent};
 use splitbrain_core::{Name, Nanos};
 use std::collections::BTreeMap;
 

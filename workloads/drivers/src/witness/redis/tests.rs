@@ -6,7 +6,7 @@ const TOKEN: &str = "0123456789abcdef";
 /// of the key `k`. The times are in milliseconds. A script that begins after 0 has missed commands.
 fn run(script: &str, prefix: Option<&str>) -> (Vec<LockEvent>, Model) {
     let scope = Scope {
-        keys: splitbrain_core::added::Witness {
+        keys: splitbrain_core::witness::Witness {
             prefix: prefix.map(String::from),
             ..Default::default()
         },

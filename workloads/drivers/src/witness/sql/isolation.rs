@@ -8,7 +8,7 @@
 use super::{Database, Dialect, column};
 use crate::connection::Failure;
 use crate::sql::{Row, Sql};
-use splitbrain_core::added::DefaultReads;
+use splitbrain_core::witness::DefaultReads;
 use std::collections::BTreeSet;
 
 /// MariaDB before 11.1 has only the second name, and MySQL 8 only the first.

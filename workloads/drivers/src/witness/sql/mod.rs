@@ -16,7 +16,7 @@ use isolation::Defaults;
 use open_writes::OpenWrites;
 use regex::Regex;
 use serde::Deserialize;
-use splitbrain_core::added::DefaultReads;
+use splitbrain_core::witness::DefaultReads;
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -440,7 +440,7 @@ impl<S: Sql> Listing for Database<S> {
 mod tests {
     use super::*;
     use crate::sql::SqlError;
-    use splitbrain_core::added::Demand;
+    use splitbrain_core::witness::Demand;
 
     /// A server with one row for each statement that contains one of these texts.
     struct Answers(Vec<(&'static str, Vec<&'static str>)>);

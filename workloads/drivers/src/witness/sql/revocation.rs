@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::sql::Row;
     use crate::witness::{Scope, polled};
-    use splitbrain_core::added::{LockChange, Witness};
+    use splitbrain_core::witness::{LockChange, Witness};
 
     /// A table whose holder writes its row again as soon as a deletion is committed.
     #[derive(Default)]

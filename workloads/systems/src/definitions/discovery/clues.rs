@@ -172,13 +172,11 @@ impl Clue {
     }
 
     /// Returns `true` if the clue reports an error, and states no election.
-    #[doc(hidden)]
     pub fn is_error(&self) -> bool {
         self.rank < Rank::Stated && matches!(&self.form, Form::Line { example, .. } if words::is_error_report(example))
     }
 
     /// Returns the page, the place and the value of a field.
-    #[doc(hidden)]
     pub fn field(&self) -> Option<(&str, &Selector, &str)> {
         match &self.form {
             Form::Field { url, place, value } => Some((url, place, value)),

@@ -4,19 +4,14 @@
 //! replica started first, or has its own name on its page. A clue is *confirmed* if it moves to exactly one other
 //! replica after the first replica is killed. Words only order the clues.
 mod clues;
-#[doc(hidden)]
 pub mod known;
-#[doc(hidden)]
 pub mod message;
-#[doc(hidden)]
 pub mod phrases;
 mod step_down;
 mod survey;
 #[cfg(test)]
 mod tests;
-#[doc(hidden)]
 pub mod tokens;
-#[doc(hidden)]
 pub mod words;
 
 pub use clues::{Clue, Confirmed, clues, confirmed_clues};

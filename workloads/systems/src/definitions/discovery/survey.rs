@@ -7,7 +7,6 @@ use std::ops::Range;
 /// The events of a surveyed run that matter for the discovery.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    #[doc(hidden)]
     pub sightings: BTreeMap<Name, Vec<(Nanos, Sighting)>>,
     /// Time of the latest event.
     pub now: Nanos,
@@ -32,7 +31,7 @@ impl Survey {
         self.now = event.time;
         let old_leader = self.fault.map(|(_, host)| host);
         let first_time = match (&event.body, event.kind) {
-            (Body::Surveyed { host, sighting }, _) if !event.body.is_added() => {
+            (Body::Surveyed { host, sighting }, _) => {
                 return (self.sightings.entry(*host).or_default()).push((event.time, (**sighting).clone()));
             }
             (Body::Ready { .. }, _) if old_leader.is_none() => return self.ready = Some(event.time),

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::deploy::Sighting;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -126,14 +126,14 @@ pub(super) async fn watch_as_client(
                 // A partition can fail the call.
                 let _ = socket.try_send_to(QUESTION, (address, GATE_PORT).into());
                 (silence, is_serving) = (silence + INTERVAL, None);
-                if silence < Duration::from(AddedEvent::SILENCE) {
+                if silence < Duration::from(splitbrain_core::event::SILENCE) {
                     continue;
                 }
                 None
             }
         };
         if reported.replace(by) != Some(by) {
-            leadership.report(AddedEvent::Reached { by });
+            leadership.report(UnsolicitedEvent::Reached { by });
         }
     }
 }

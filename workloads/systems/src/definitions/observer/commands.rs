@@ -7,7 +7,7 @@ use crate::definitions::hosts::{host_named_in, replace_placeholder};
 use crate::definitions::signal::compile;
 use anyhow::Result;
 use regex::Regex;
-use splitbrain_core::added::{AddedEvent, Column};
+use splitbrain_core::deploy::Column;
 use splitbrain_core::{Answer, Outcome, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use std::cell::{Cell, RefCell};
@@ -164,7 +164,7 @@ async fn scan(settings: ObserverSettings, columns: Option<Vec<Column>>, known_jo
             events.extend(runs.chunks(RUNS_PER_EVENT).map(<[_]>::to_vec).map(|runs| {
                 match key.as_str() {
                     "" => UnsolicitedEvent::Effects { runs },
-                    key => AddedEvent::KeyEffects {
+                    key => UnsolicitedEvent::KeyEffects {
                         key: shortened(key),
                         runs,
                     }

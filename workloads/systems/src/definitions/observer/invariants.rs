@@ -9,7 +9,7 @@ use super::startup::Wait;
 use super::variables::Variables;
 use super::{ObserverSettings, shell};
 use crate::definitions::probe::{self, DATABASE};
-use splitbrain_core::added::{InvariantCheck, InvariantKeys};
+use splitbrain_core::turns::{InvariantCheck, InvariantKeys};
 use splitbrain_drivers::read_rows;
 use std::net::Ipv4Addr;
 use std::time::Duration;

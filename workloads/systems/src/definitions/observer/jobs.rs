@@ -2,7 +2,7 @@
 //! target `leader` hits a host with a job.
 use super::leadership::{Leadership, shortened};
 use crate::definitions::signal::jobs::JobPatterns;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 use std::collections::HashSet;
 
 /// Maximum number of unfinished jobs that keep a host busy.
@@ -31,14 +31,14 @@ impl JobReader {
             self.last_line = Some(tick);
             if has_finished {
                 self.open.remove(&key);
-                leadership.report(AddedEvent::JobFinished { key });
+                leadership.report(UnsolicitedEvent::JobFinished { key });
                 continue;
             }
             if self.patterns.has_ends() && self.open.len() < MAX_OPEN {
                 self.open.insert(key.clone());
             }
             let line = shortened(line);
-            leadership.report(AddedEvent::Job { key, line });
+            leadership.report(UnsolicitedEvent::Job { key, line });
         }
         !keys.is_empty()
     }

@@ -1,9 +1,8 @@
 //! Turns the log lines of a program whose reigns have keys into events.
 use super::leadership::{Leadership, shortened};
 use crate::definitions::signal::{LinePatterns, LineSignals};
-use splitbrain_core::Epoch;
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::SignalKey;
+use splitbrain_core::{Epoch, UnsolicitedEvent};
 use std::collections::HashMap;
 
 /// Most work events of all keys in one tick, on average. With more keys, each key reports fewer of its lines.
@@ -65,7 +64,7 @@ impl KeyLines {
             if tick >= *next {
                 *next = tick + gap;
                 let line = shortened(line);
-                leadership.report(AddedEvent::KeyWorked { key, line });
+                leadership.report(UnsolicitedEvent::KeyWorked { key, line });
             }
         }
     }

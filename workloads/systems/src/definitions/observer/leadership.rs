@@ -1,7 +1,6 @@
 //! Tracks whether the observed replica leads, and which keys of the plan its output has matched.
 //!
 //! With keys, the reign of the replica lasts while it leads any key. The key `""` stands for a run without keys.
-use splitbrain_core::added::AddedEvent;
 use splitbrain_core::deploy::{Sighting, SignalKey};
 use splitbrain_core::{Epoch, Reign, Role, Status, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
@@ -84,7 +83,7 @@ impl Leadership {
         let ended = previous.map(|previous| (key.clone(), previous));
         self.end_key_reigns(ended, &format!("elected again in epoch {epoch}"));
         let token = None;
-        self.report(AddedEvent::KeyElected {
+        self.report(UnsolicitedEvent::KeyElected {
             key,
             epoch,
             token,
@@ -111,14 +110,14 @@ impl Leadership {
     fn end_key_reigns<I: IntoIterator<Item = (String, (Epoch, Reign))>>(&self, ended: I, reason: &str) {
         for (key, (_, reign)) in ended {
             let why = shortened(reason);
-            self.report(AddedEvent::KeyDeposed { key, reign, why });
+            self.report(UnsolicitedEvent::KeyDeposed { key, reign, why });
         }
         if self.keys.borrow().is_empty() {
             self.tracker.enter_role(Role::Follower, Epoch::NONE, &shortened(reason));
         }
     }
 
-    pub fn report(&self, event: AddedEvent) {
+    pub fn report(&self, event: UnsolicitedEvent) {
         self.writer.write_event(event.into());
     }
 

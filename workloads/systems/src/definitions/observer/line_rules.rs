@@ -8,10 +8,11 @@ use crate::definitions::signal::jobs::JobPatterns;
 use crate::definitions::signal::turns::TurnPatterns;
 use crate::definitions::signal::{LinePatterns, LineSignals, NearestLines, line_shape};
 use anyhow::Result;
-use splitbrain_core::added::machines::{LINES_DROPPED_LINE, UNIT_ENDED_LINE};
-use splitbrain_core::added::{AddedEvent, TurnBegin, UnreadTraffic, WorkShape};
 use splitbrain_core::deploy::{Observe, SignalKey};
-use splitbrain_core::{Epoch, Nanos};
+use splitbrain_core::machines::{LINES_DROPPED_LINE, UNIT_ENDED_LINE};
+use splitbrain_core::turns::{TurnBegin, WorkShape};
+use splitbrain_core::writes::UnreadTraffic;
+use splitbrain_core::{Epoch, Nanos, UnsolicitedEvent};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -70,43 +71,42 @@ pub(super) struct LineRules {
 }
 
 impl LineRules {
-    pub fn new(observe: &Observe, added: &KeySettings, length: Tick) -> Result<LineRules> {
-        let (observe, added) = (&mut observe.clone(), &mut added.clone());
+    pub fn new(observe: &Observe, settings: &KeySettings, length: Tick) -> Result<LineRules> {
+        let observe = &mut observe.clone();
         // The line of a turn is read like that of a job.
-        if let Some(line) = observe.work.take_if(|_| added.shape == Some(WorkShape::Turns)) {
-            added.observe.job = Some(line);
+        if let Some(line) = observe.work.take_if(|_| settings.shape == Some(WorkShape::Turns)) {
+            observe.job = Some(line);
         }
-        let keys = [
+        let patterns = [
             (SignalKey::Elected, observe.elected.as_deref()),
             // Without the key, the nearest lines help to write it.
             (
                 SignalKey::Deposed,
                 (observe.elected.as_ref()).map(|_| observe.deposed.as_deref().unwrap_or("lost stopped leading")),
             ),
-            (
-                SignalKey::Work,
-                observe.work.as_deref().or(added.observe.job.as_deref()),
-            ),
+            (SignalKey::Work, observe.work.as_deref().or(observe.job.as_deref())),
         ];
-        let unmatched = (keys.into_iter()).filter_map(|(key, pattern)| Some((key, NearestLines::new(pattern?))));
-        let is_signal = !added.is_sampled(observe) && (added.is_pool || *observe != Observe::default());
+        let unmatched = patterns
+            .into_iter()
+            .filter_map(|(key, pattern)| Some((key, NearestLines::new(pattern?))));
+        let is_signal = !observe.is_sampled() && (settings.is_pool || !observe.has_no_source());
         let idle = length.count(observe.idle.unwrap_or(DEFAULT_IDLE));
-        let busy = if added.observe.finished.is_some() {
+        let busy = if observe.finished.is_some() {
             length.count(BETWEEN_JOBS)
         } else {
             idle
         };
-        let idle = (is_signal && observe.elected.is_none() && !added.is_pool).then_some(idle);
+        let idle = (is_signal && observe.elected.is_none() && !settings.is_pool).then_some(idle);
         Ok(LineRules {
             patterns: LinePatterns::new(observe).map_err(anyhow::Error::msg)?,
             is_signal,
             idle,
-            keys: added.is_keyed.then(|| KeyLines::new(idle, length.count(WORK_GAP))),
-            jobs: (JobPatterns::new(&added.observe).map_err(anyhow::Error::msg)?).map(JobReader::new),
-            turns: TurnPatterns::new(&added.observe).map_err(anyhow::Error::msg)?,
-            busy: added.is_pool.then_some(busy),
+            keys: settings.is_keyed.then(|| KeyLines::new(idle, length.count(WORK_GAP))),
+            jobs: (JobPatterns::new(observe).map_err(anyhow::Error::msg)?).map(JobReader::new),
+            turns: TurnPatterns::new(observe).map_err(anyhow::Error::msg)?,
+            busy: settings.is_pool.then_some(busy),
             is_job_the_work: observe.work.is_none(),
-            is_guessed: added.observe.guessed && observe.elected.is_some(),
+            is_guessed: observe.guessed && observe.elected.is_some(),
             last_change: 0,
             length,
             tick: 0,
@@ -176,11 +176,11 @@ impl LineRules {
             survey.offer(line, leadership);
         }
         if line == LINES_DROPPED_LINE {
-            return leadership.report(AddedEvent::Unread(UnreadTraffic {
+            return leadership.report(UnsolicitedEvent::Unread(Box::new(UnreadTraffic {
                 peer: String::new(),
                 why: line.into(),
                 lost: true,
-            }));
+            })));
         } else if line == UNIT_ENDED_LINE {
             if self.is_signal {
                 leadership.follow("the program has ended");
@@ -189,9 +189,9 @@ impl LineRules {
         }
         if let Some(key) = self.turns.begin_in(line) {
             let begin = TurnBegin::of_line(key.map(shortened), shortened(line));
-            leadership.report(AddedEvent::TurnBegan(begin));
+            leadership.report(UnsolicitedEvent::TurnBegan(Box::new(begin)));
         } else if self.turns.completes_start(line) {
-            leadership.report(AddedEvent::StartCompleted { line: shortened(line) });
+            leadership.report(UnsolicitedEvent::StartCompleted { line: shortened(line) });
         }
         let signals = self.patterns.read(line);
         let is_job = (self.jobs.as_mut()).is_some_and(|jobs| jobs.read_line(line, self.tick, leadership));
@@ -241,7 +241,7 @@ impl LineRules {
             self.last_change = self.tick;
         }
         if contradicts && std::mem::take(&mut self.is_guessed) {
-            leadership.report(AddedEvent::Contradicted { line: shortened(line) });
+            leadership.report(UnsolicitedEvent::Contradicted { line: shortened(line) });
         }
     }
 

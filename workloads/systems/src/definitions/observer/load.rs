@@ -2,7 +2,7 @@
 
 use super::leadership::{Leadership, shortened};
 use super::shell;
-use splitbrain_core::added::AddedEvent;
+use splitbrain_core::UnsolicitedEvent;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ impl Load {
             let result = shell::output(shell::script(&self.command), LIMIT).await;
             self.is_running.set(false);
             let error = result.err().map(|why| shortened(&why));
-            leadership.report(AddedEvent::Load { error });
+            leadership.report(UnsolicitedEvent::Load { error });
         }
     }
 }

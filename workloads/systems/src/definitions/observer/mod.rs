@@ -39,12 +39,9 @@ mod unit_ports;
 mod variables;
 mod witnesses;
 
-#[doc(hidden)]
 pub use command_driver::ClientCommands;
-#[doc(hidden)]
 pub use replay::Replay;
 pub use startup::{GATE_PORT, Step};
-#[doc(hidden)]
 pub use witnesses::{WitnessSettings, named_lock_server};
 
 use crate::definitions::hosts::{Addresses, add_hostnames};
@@ -58,12 +55,11 @@ use log::{LogReader, TICK};
 use ports::PortSurvey;
 use sampler::Sampler;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::machines::HOSTNAMES_VARIABLE;
-use splitbrain_core::added::{AddedEvent, Column, DONE_LINE, InvariantKeys, ObserveKeys, WorkShape};
-use splitbrain_core::deploy::{Observe, WorkloadCommands};
-use splitbrain_core::model::Model;
+use splitbrain_core::deploy::{Column, Observe, WorkloadCommands};
+use splitbrain_core::machines::HOSTNAMES_VARIABLE;
+use splitbrain_core::turns::{DONE_LINE, InvariantKeys, WorkShape};
 use splitbrain_core::wire::CandidateLine;
-use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Status, UnsolicitedEvent};
+use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Plan, Status, UnsolicitedEvent};
 use splitbrain_drivers::{ClientSettings, Clients, Failure, Revocation};
 use splitbrain_frame::log_stream::{LogFile, OutputPipe};
 use splitbrain_frame::observed::{Observer, serve};
@@ -95,7 +91,6 @@ pub const HELPER: Helper = Helper {
 pub const SERVER_ELECTED_LINE: &str = "splitbrain: this server was elected";
 
 /// Named pipe in the working directory that carries the output of the program.
-#[doc(hidden)]
 pub const PIPE: &str = ".splitbrain-output";
 /// File that exists after the first start of a host is complete.
 const STARTED_MARKER: &str = ".splitbrain-started";
@@ -121,7 +116,6 @@ if preload=$(stdbuf -oL printenv LD_PRELOAD 2>/dev/null); then export LD_PRELOAD
 }
 
 /// Returns shell code that runs `script`, and stays if it exits with 0 by itself. Its host then counts as healthy.
-#[doc(hidden)]
 pub fn staying_after(script: &str) -> String {
     format!(
         r#"trap 'terminated=1' TERM
@@ -161,7 +155,6 @@ pub struct ObserverSettings {
 
 /// The [`ObserverSettings`], and the settings that this type has no field for.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct AllSettings {
     #[serde(flatten)]
     pub observer: ObserverSettings,
@@ -191,7 +184,6 @@ pub struct AllSettings {
 
 /// Says which ports a survey may ask, and at which address.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SurveyScope {
     /// Whether the program runs before its observer, so that the ports that are open already can be its own.
     pub has_older_ports: bool,
@@ -203,9 +195,7 @@ pub struct SurveyScope {
 
 /// Settings for the keys and the jobs of the judged election.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct KeySettings {
-    pub observe: ObserveKeys,
     pub columns: Option<Vec<Column>>,
     pub is_keyed: bool,
     /// Whether the hosts have jobs, but no leaders.
@@ -215,20 +205,13 @@ pub struct KeySettings {
 
 impl KeySettings {
     /// Only the judged election has keys and jobs, but any host can read the effects.
-    pub fn of(plan: &Model, is_judged: bool) -> KeySettings {
-        let signal = plan.deploy.judged_signal().filter(|_| is_judged);
+    pub fn of(plan: &Plan, is_judged: bool) -> KeySettings {
         KeySettings {
-            observe: signal.map(|signal| signal.further_keys()).unwrap_or_default(),
             shape: plan.deploy.shape.filter(|_| is_judged),
-            is_keyed: is_judged && plan.shape.is_keyed(),
-            is_pool: is_judged && !plan.shape.has_leaders() && !plan.shape.follows_writes(),
+            is_keyed: is_judged && plan.shape().is_keyed(),
+            is_pool: is_judged && !plan.shape().has_leaders() && !plan.shape().follows_writes(),
             columns: plan.deploy.effects.as_ref().and_then(|effects| effects.columns.clone()),
         }
-    }
-
-    /// Like [`Observe::is_sampled`], for the whole table.
-    fn is_sampled(&self, observe: &Observe) -> bool {
-        observe.is_sampled() || self.observe.address.is_some()
     }
 }
 
@@ -343,8 +326,8 @@ impl ProgramObserver {
 
     /// Returns `true` if the program has no signal. The runner then says when its server acknowledges writes.
     fn leads_by_writes(&self) -> bool {
-        let has_other_source = self.keys.observe.address.is_some() || self.keys.observe.writes.is_some();
-        self.settings.observe == Some(Observe::default()) && !self.keys.is_pool && !has_other_source
+        let is_empty = |observe: &Observe| observe.has_no_source() && observe.writes.is_none();
+        self.settings.observe.as_ref().is_some_and(is_empty) && !self.keys.is_pool
     }
 
     /// Executes the steps of the start. Returns the socket of the gate, if the host has one.
@@ -501,7 +484,7 @@ impl ProgramObserver {
 impl Observer for ProgramObserver {
     async fn watch_server(&self) -> Result<()> {
         let observe = self.settings.observe.as_ref();
-        let sampler = observe.map(|observe| Sampler::new(observe, &self.keys.observe, &self.settings, self.patience));
+        let sampler = observe.map(|observe| Sampler::new(observe, &self.settings, self.patience));
         let sampler = sampler.transpose()?.flatten();
         let start_and_sample = async {
             let is_first = !Path::new(STARTED_MARKER).exists();
@@ -515,7 +498,7 @@ impl Observer for ProgramObserver {
             }
         };
         let ports = observe.filter(|observe| observe.survey);
-        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.survey, &self.keys.observe, &self.leadership));
+        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.survey, &self.leadership));
         let survey = async {
             match ports {
                 Some(ports) => ports?.run().await,
@@ -533,7 +516,7 @@ impl Observer for ProgramObserver {
             }
         };
         let addresses = async {
-            let ObserveKeys { address, port, .. } = self.keys.observe;
+            let Observe { address, port, .. } = self.settings.observe.clone().unwrap_or_default();
             match address {
                 Some(address) => address::watch_as_client(address, port, &self.settings, &self.leadership).await,
                 None if observe.is_some_and(|it| it.survey) => address::survey(&self.settings, &self.leadership).await,
@@ -557,7 +540,7 @@ impl Observer for ProgramObserver {
         let Some(observe) = &self.settings.observe else {
             return Err(helper::unsupported_op_failure(Op::Observe));
         };
-        let result = match self.keys.is_sampled(observe) {
+        let result = match observe.is_sampled() {
             true => self.await_sample().await,
             false => self.await_lines(observe).await,
         };
@@ -565,7 +548,7 @@ impl Observer for ProgramObserver {
         self.with_log(|log| log.rules.note_answer());
         match result {
             Err(error) => Err(Outcome::Fail(shortened(&error))),
-            Ok(()) if !self.keys.is_sampled(observe) && self.with_log(|log| log.has_ended()) => {
+            Ok(()) if !observe.is_sampled() && self.with_log(|log| log.has_ended()) => {
                 Err(Outcome::Fail("the program does not run".into()))
             }
             Ok(()) => Ok(self.leadership.status()),
@@ -591,7 +574,10 @@ impl Observer for ProgramObserver {
             (Op::Read, _) => {
                 for (name, keys) in &self.invariants {
                     let check = invariants::check(name, keys, &self.settings).await;
-                    (check.into_iter()).for_each(|it| self.writer.write_event(AddedEvent::Invariant(it).into()));
+                    (check.into_iter()).for_each(|it| {
+                        self.writer
+                            .write_event(UnsolicitedEvent::Invariant(Box::new(it)).into())
+                    });
                 }
                 Outcome::Ok(Answer::Done)
             }

@@ -13,7 +13,6 @@ use crate::definitions::probe::{self, DATABASE, Fact, Kind, Probe};
 use crate::definitions::signal::PageRule;
 use anyhow::Result;
 use futures::stream::{FuturesUnordered, StreamExt};
-use splitbrain_core::added::ObserveKeys;
 use splitbrain_core::deploy::{Selector, Sighting};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,10 +46,10 @@ impl<'a> PortSurvey<'a> {
     pub fn new(
         settings: &'a ObserverSettings,
         scope: &'a SurveyScope,
-        keys: &ObserveKeys,
         leadership: &'a Leadership,
     ) -> Result<PortSurvey<'a>> {
-        let probes = probe::with_built_in(keys.probes.as_deref()).map_err(anyhow::Error::msg)?;
+        let own = settings.observe.as_ref().and_then(|observe| observe.probes.as_deref());
+        let probes = probe::with_built_in(own).map_err(anyhow::Error::msg)?;
         let older = listening_ports().into_iter().filter(|_| !scope.has_older_ports);
         let private = probes.iter().filter(|probe| probe.kind == Kind::Private);
         let private = private.flat_map(|probe| probe.ports.iter().copied());

@@ -6,9 +6,8 @@ use super::line_rules::Tick;
 use super::log::TICK;
 use anyhow::{Context, Result};
 use splitbrain_core::deploy::SignalKey;
-use splitbrain_core::model::Model;
 use splitbrain_core::wire::CandidateLine;
-use splitbrain_core::{Epoch, Nanos, Status, UnsolicitedEvent};
+use splitbrain_core::{Epoch, Nanos, Plan, Status, UnsolicitedEvent};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -22,11 +21,11 @@ pub struct Replay {
 
 impl Replay {
     /// Returns the observer that `plan` gives to a process that starts at `now`.
-    pub fn new(plan: &Model, now: Nanos) -> Result<Replay> {
+    pub fn new(plan: &Plan, now: Nanos) -> Result<Replay> {
         let observe = plan.deploy.judged_signal().context("the program is not observed")?;
         let (writer, reported) = ProtocolWriter::new();
         Ok(Replay {
-            rules: LineRules::new(&observe.released(), &KeySettings::of(plan, true), Tick(TICK))?,
+            rules: LineRules::new(&observe, &KeySettings::of(plan, true), Tick(TICK))?,
             leadership: Leadership::new(writer),
             reported,
             tick: Tick(TICK).count(now),

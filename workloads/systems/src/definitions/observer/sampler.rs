@@ -16,8 +16,7 @@ use crate::definitions::signal::lease::LeaseSet;
 use crate::definitions::signal::{Page, PageRule, entries};
 use anyhow::Result;
 use splitbrain_core::Epoch;
-use splitbrain_core::added::{KeySelector, ObserveKeys};
-use splitbrain_core::deploy::{Observe, SignalKey};
+use splitbrain_core::deploy::{KeySelector, Observe, SignalKey};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -48,18 +47,13 @@ pub(super) struct Sampler {
 
 impl Sampler {
     /// Returns `None` if the signal is in log lines.
-    pub fn new(
-        observe: &Observe,
-        keys: &ObserveKeys,
-        settings: &ObserverSettings,
-        patience: u32,
-    ) -> Result<Option<Sampler>> {
-        let of_address = keys.address.map(|_| Source::Addresses);
+    pub fn new(observe: &Observe, settings: &ObserverSettings, patience: u32) -> Result<Option<Sampler>> {
+        let of_address = observe.address.map(|_| Source::Addresses);
         let Some(source) = Source::new(observe, settings)?.or(of_address) else {
             return Ok(None);
         };
         let observe = &mut observe.clone();
-        if let Some(address) = keys.address {
+        if let Some(address) = observe.address {
             let pattern = format!("(^| ){}( |$)", regex::escape(&address.to_string()));
             observe.leader.get_or_insert_default().matches = Some(pattern);
         }
@@ -69,7 +63,7 @@ impl Sampler {
             source: source.with_patience(patience),
             rule: rule.map_err(anyhow::Error::msg)?,
             has_condition: observe.leader.is_some(),
-            key: keys.key.clone(),
+            key: observe.key.clone(),
             lease: observe.lease.as_ref().map(|_| LeaseWatch::new(settings)),
             lease_set: (observe.lease.as_deref().map(LeaseSet::parse).transpose())
                 .map_err(anyhow::Error::msg)?

@@ -10,8 +10,8 @@ use crate::definitions::hosts::host_named_in;
 use crate::definitions::probe::{self, DATABASE};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
-use splitbrain_core::added::{self, LockServer};
 use splitbrain_core::compose::REDIS_PASSWORD_VARIABLE;
+use splitbrain_core::witness::LockServer;
 use splitbrain_core::{Name, Nanos};
 use splitbrain_drivers::{Revocation, Witness};
 use splitbrain_frame::protocol_writer::ProtocolWriter;
@@ -47,7 +47,7 @@ const LAST_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WitnessSettings {
     /// The table of the plan.
-    pub keys: added::Witness,
+    pub keys: splitbrain_core::witness::Witness,
     /// Ports that belong to the program of this host. `None` stands for all.
     pub ports: Option<Vec<u16>>,
     /// Words that stand for each host that can hold a lock.
@@ -63,7 +63,7 @@ pub struct WitnessSettings {
 }
 
 /// Returns the kind of server that the table names, with its key `server` or with the scheme of its `url`.
-pub fn named_lock_server(keys: &added::Witness) -> Option<LockServer> {
+pub fn named_lock_server(keys: &splitbrain_core::witness::Witness) -> Option<LockServer> {
     let scheme = keys.url.as_ref().and_then(|url| url.split_once("://"));
     let scheme = scheme.map_or(String::new(), |(scheme, _)| scheme.to_ascii_lowercase());
     let scheme = scheme.replace("valkey", "redis").replace("mariadb", "mysql");

@@ -3,7 +3,7 @@ use super::metrics::Series;
 use super::page::{Page, json, scalar_text};
 use crate::definitions::effects::columns;
 use serde_json::Value;
-use splitbrain_core::added::KeySelector;
+use splitbrain_core::deploy::KeySelector;
 use std::collections::BTreeMap;
 
 /// Returns an error unless `selector` chooses one way to split a page.

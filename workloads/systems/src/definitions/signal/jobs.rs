@@ -2,8 +2,8 @@
 use super::compile;
 use super::lines::keys_of_match;
 use regex::Regex;
-use splitbrain_core::added::ObserveKeys;
-use splitbrain_core::model::has_key_group;
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::shape::has_key_group;
 
 /// The compiled patterns `job` and `finished`.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct JobPatterns {
 
 impl JobPatterns {
     /// Returns `None` if the table has no key `job`.
-    pub fn new(keys: &ObserveKeys) -> Result<Option<JobPatterns>, String> {
+    pub fn new(keys: &Observe) -> Result<Option<JobPatterns>, String> {
         let finished = keys.finished.as_ref().map(|pattern| compile("finished", pattern));
         match (&keys.job, finished.transpose()?) {
             (Some(job), finished) => compile("job", job).map(|job| Some(JobPatterns { job, finished })),

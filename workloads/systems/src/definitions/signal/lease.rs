@@ -3,7 +3,7 @@ use super::entries::entries;
 use super::page::Page;
 use regex::Regex;
 use serde_json::Value;
-use splitbrain_core::added::KeySelector;
+use splitbrain_core::deploy::KeySelector;
 
 /// The fields of a Lease that identify its holder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

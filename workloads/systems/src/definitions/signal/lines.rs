@@ -83,14 +83,12 @@ impl LinePatterns {
 
     /// Returns `true` if `deposed` matches a line without a group for keys, as for "the session has expired". An empty
     /// list of keys is no such line.
-    #[doc(hidden)]
     pub fn deposes_all(&self, line: &str) -> bool {
         let found = self.deposed.as_ref().and_then(|regex| regex.captures(line));
         found.is_some_and(|found| found.name(KEY_GROUP).or(found.name(KEYS_GROUP)).is_none())
     }
 
     /// Returns the keys that the pattern `signal` captures in a line.
-    #[doc(hidden)]
     pub fn keys<'a>(&self, signal: SignalKey, line: &'a str) -> Vec<&'a str> {
         let regex = match signal {
             SignalKey::Elected => &self.elected,

@@ -16,7 +16,6 @@ pub use metrics::{Series, parse_metrics};
 pub use nearest::{NearestLines, line_shape, similarity};
 pub use page::{Page, PageRule, Reading, json_fields};
 
-use splitbrain_core::added::ObserveKeys;
 use splitbrain_core::deploy::Observe;
 use std::sync::LazyLock;
 
@@ -36,26 +35,21 @@ pub fn compile(key: &str, pattern: &str) -> Result<regex::Regex, String> {
     })
 }
 
-/// Checks that the table `observe` selects one source, and that its keys fit this source.
+/// Checks that the table `observe` selects one source, and that its keys fit this source. With `needs_no_signal`, the
+/// rest of the plan shows the work.
 ///
 /// # Errors
 /// Returns an error that says which key to add or remove.
-pub fn check(observe: &Observe) -> Result<(), String> {
-    check_with_keys(observe, &ObserveKeys::default(), false)
-}
-
-/// Like [`check`], for a table with the added `keys`. With `needs_no_signal`, the rest of the plan shows the work.
-#[doc(hidden)]
-pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: bool) -> Result<(), String> {
+pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
     let sources = [
         ("elected", observe.elected.is_some()),
         ("url", observe.url.is_some()),
         ("command", observe.command.is_some()),
         ("lease", observe.lease.is_some()),
-        ("address", keys.address.is_some()),
+        ("address", observe.address.is_some()),
     ];
     let set = Vec::from_iter(sources.iter().filter(|(_, is_set)| *is_set).map(|(key, _)| *key));
-    let has_work = observe.work.is_some() || keys.job.is_some() || keys.writes.is_some();
+    let has_work = observe.work.is_some() || observe.job.is_some() || observe.writes.is_some();
     match set[..] {
         [] if !has_work && !needs_no_signal && !observe.survey => {
             return Err(
@@ -68,7 +62,13 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
         _ => {}
     }
     let has_page = observe.url.is_some() || observe.command.is_some();
-    let patterns = [&observe.elected, &observe.work, &keys.job, &keys.begins, &keys.started];
+    let patterns = [
+        &observe.elected,
+        &observe.work,
+        &observe.job,
+        &observe.begins,
+        &observe.started,
+    ];
     let has_lines = patterns.iter().any(|it| it.is_some());
     let (pages, lines) = ("url, command or lease", "elected, work or job");
     for (key, is_set, needs, is_met) in [
@@ -88,7 +88,7 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
         ),
         (
             "key",
-            keys.key.is_some(),
+            observe.key.is_some(),
             "url or command; a pattern has the group (?P<key>...) instead",
             has_page,
         ),
@@ -99,14 +99,14 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
             "interval",
             observe.interval.is_some(),
             "url, command, lease or address",
-            observe.is_sampled() || keys.address.is_some(),
+            observe.is_sampled(),
         ),
-        ("port", keys.port.is_some(), "address", keys.address.is_some()),
+        ("port", observe.port.is_some(), "address", observe.address.is_some()),
         (
             "outlives",
-            keys.outlives == Some(true),
+            observe.outlives == Some(true),
             "url, command or address, because a dead program logs nothing",
-            has_page || keys.address.is_some(),
+            has_page || observe.address.is_some(),
         ),
     ] {
         if is_set && !is_met {
@@ -121,12 +121,12 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
             "invalid url '{url}': expected a form like http://{{ip}}:8080/status"
         ));
     }
-    if let Some(address) = (keys.address).filter(|it| it.is_loopback() || it.is_unspecified() || it.is_multicast()) {
+    if let Some(address) = (observe.address).filter(|it| it.is_loopback() || it.is_unspecified() || it.is_multicast()) {
         return Err(format!(
             "invalid address {address}: expected the address that moves between the hosts"
         ));
     }
-    let lists_own_keys = keys.key.as_ref().is_some_and(|key| key.label.is_none());
+    let lists_own_keys = observe.key.as_ref().is_some_and(|key| key.label.is_none());
     if has_page && observe.leader.is_none() && !lists_own_keys {
         return Err(
             "the condition leader is missing: add for example leader = { pointer = \"/role\", equals = \
@@ -135,10 +135,10 @@ pub fn check_with_keys(observe: &Observe, keys: &ObserveKeys, needs_no_signal: b
         );
     }
     observe.lease.as_deref().map(lease::LeaseSet::parse).transpose()?;
-    keys.key.as_ref().map(entries::check).transpose()?;
-    keys.writes.as_ref().map(writes::check).transpose()?;
-    jobs::JobPatterns::new(keys)?;
-    turns::TurnPatterns::new(keys)?;
+    observe.key.as_ref().map(entries::check).transpose()?;
+    observe.writes.as_ref().map(writes::check).transpose()?;
+    jobs::JobPatterns::new(observe)?;
+    turns::TurnPatterns::new(observe)?;
     LinePatterns::new(observe)?;
     PageRule::new(observe, |text| PLACEHOLDER.replace_all(text, "host").into_owned()).map(drop)
 }
@@ -150,8 +150,8 @@ mod tests {
     #[test]
     fn state_of_the_machine_needs_a_source_that_can_show_it() {
         let check = |text: &str| {
-            let observe: splitbrain_core::model::Observe = toml::from_str(text).unwrap();
-            check_with_keys(&observe.released(), &observe.further_keys(), false).map(|()| observe.outlives_program())
+            let observe: splitbrain_core::deploy::Observe = toml::from_str(text).unwrap();
+            check(&observe, false).map(|()| observe.outlives_program())
         };
         for (text, outlives) in [
             ("address = '10.0.0.9'\nport = 80\ninterval = '1s'", true),
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn keys_that_do_not_fit_are_refused_with_a_remedy() {
-        let check = |text: &str| check(&toml::from_str(text).unwrap());
+        let check = |text: &str| check(&toml::from_str(text).unwrap(), false);
         for valid in [
             "work = 'x'",
             "elected = 'x'\ndelay = '1s'",

@@ -2,7 +2,8 @@
 
 use super::compile;
 use regex::Regex;
-use splitbrain_core::added::{DONE_LINE, ObserveKeys};
+use splitbrain_core::deploy::Observe;
+use splitbrain_core::turns::DONE_LINE;
 
 /// The compiled patterns `begins` and `started`.
 #[derive(Clone, Debug)]
@@ -12,7 +13,7 @@ pub(crate) struct TurnPatterns {
 }
 
 impl TurnPatterns {
-    pub fn new(keys: &ObserveKeys) -> Result<TurnPatterns, String> {
+    pub fn new(keys: &Observe) -> Result<TurnPatterns, String> {
         let compiled = |key: &str, pattern: &Option<String>| {
             let Some(pattern) = pattern else { return Ok(None) };
             let regex = compile(key, pattern)?;

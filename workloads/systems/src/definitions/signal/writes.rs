@@ -1,6 +1,6 @@
 //! Checks the patterns of the key `writes`.
 use super::compile;
-use splitbrain_core::added::{WriteEvent, WritePatterns};
+use splitbrain_core::writes::{WriteEvent, WritePatterns};
 
 pub(super) fn check(patterns: &WritePatterns) -> Result<(), String> {
     let all = patterns.as_slice();

@@ -32,7 +32,7 @@ use list::List;
 use outcome::Outcome;
 use ranking::ranked;
 use scene::Scene;
-use splitbrain_core::added::WorkShape;
+use splitbrain_core::turns::WorkShape;
 use splitbrain_core::{FaultKind, Nanos};
 use splitbrain_systems::definitions::discovery::words::Rank;
 use splitbrain_systems::definitions::probe::Kind;

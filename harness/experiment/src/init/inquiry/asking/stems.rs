@@ -1,7 +1,7 @@
 //! Derives patterns from one line or request. A *stem* matches the same statement with other values.
 use crate::init::inquiry::shapes::TIME;
 use regex::{Regex, escape};
-use splitbrain_core::added::{SampledRequest, WriteProtocol};
+use splitbrain_core::writes::{SampledRequest, WriteProtocol};
 use splitbrain_systems::definitions::discovery::message::{message, message_field};
 use splitbrain_systems::definitions::discovery::phrases::Phrase;
 use splitbrain_systems::definitions::discovery::tokens::{tokens, without_tokens};

@@ -3,7 +3,7 @@ use super::slots::{Slot, slots};
 use super::stems::{self, regex};
 use crate::init::inquiry::recording::View;
 use regex::{Regex, escape};
-use splitbrain_core::added::{SampledRequest, WriteChange, WriteOutcome};
+use splitbrain_core::writes::{SampledRequest, WriteChange, WriteOutcome};
 use splitbrain_core::{Name, Nanos};
 use splitbrain_systems::definitions::signal::line_shape;
 use std::cell::OnceCell;

@@ -9,7 +9,8 @@ use crate::init::inquiry::recording::View;
 use crate::init::inquiry::signal::Way;
 use crate::init::inquiry::trial::MAX_LEASE;
 use regex::escape;
-use splitbrain_core::added::{DONE_LINE, StepEvent, WorkShape};
+use splitbrain_core::steps::StepEvent;
+use splitbrain_core::turns::{DONE_LINE, WorkShape};
 use splitbrain_core::{Name, Nanos};
 
 /// Failure timeout of a lock whose server states no lease.

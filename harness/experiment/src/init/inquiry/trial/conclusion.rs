@@ -7,7 +7,7 @@ use crate::init::inquiry::result::Finding;
 use crate::init::inquiry::signal::Signal;
 use splitbrain_core::FaultKind::Partition;
 use splitbrain_core::Name;
-use splitbrain_core::added::LockServer;
+use splitbrain_core::witness::LockServer;
 use splitbrain_systems::definitions::discovery::words::{self, Rank};
 use splitbrain_systems::definitions::probe::{Fact, Probe};
 use splitbrain_systems::definitions::signal::line_shape;

@@ -110,7 +110,7 @@ impl Harness {
         let executor = RunExecutor::new(self, &plan, options.jobs, &Default::default())?;
         let with_seed = |_| Plan {
             seed: Some(plan.seed.unwrap_or_else(run::random_seed)),
-            ..plan.released().clone()
+            ..plan.clone()
         };
         let missing = |tally: &Tally| {
             let (entry, version, rate) = (&entry.name, &tested.version, tally.rate);

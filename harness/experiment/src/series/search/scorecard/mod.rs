@@ -32,7 +32,6 @@ use crate::series::baseline::Baseline;
 use crate::series::executor::FinishedRun;
 use rows::{Attempt, Charges};
 use sharing::Family;
-use splitbrain_core::model::Model;
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Environment, Guarantee, Nanos, Plan, Severity, seed};
 use splitbrain_report::causes::{CauseKind, Diagnosis};
@@ -61,7 +60,6 @@ pub struct ScorecardOptions {
     /// Whether the search ends after the scorecard.
     pub is_alone: bool,
     /// Whether the search ends if the run without faults would hide the results of the other rows.
-    #[doc(hidden)]
     pub ends_if_void: bool,
     /// Known anomalies and times.
     pub baseline: Baseline,
@@ -199,7 +197,7 @@ impl<'a> Card<'a> {
                 }
                 let plan = match setting
                     .plan_of(&[&case], 0)
-                    .and_then(|plan| registry.resolve(&plan).map(|_| plan))
+                    .and_then(|plan| registry.resolve(plan.clone()).map(|_| plan))
                 {
                     Ok(plan) => plan,
                     Err(error) => return inapplicable(&case.name, error.message().to_string()),
@@ -542,7 +540,7 @@ impl<'a> Card<'a> {
         card.diagnose(self.entries.iter().enumerate().map(reading).collect());
     }
 
-    fn is_new(&self, plan: &Model, row: &Row, kind: &FindingKind) -> bool {
+    fn is_new(&self, plan: &Plan, row: &Row, kind: &FindingKind) -> bool {
         match row.is_calm {
             true => !self.options.baseline.knows_without_faults(plan, &row.scenario, kind),
             false => !self.options.baseline.knows_in_scenario(plan, &row.scenario, kind),
@@ -550,7 +548,7 @@ impl<'a> Card<'a> {
     }
 
     /// Returns `true` if a row, or a run of several rows, would fail if its finding were confirmed.
-    pub fn has_open_failure(&self, plan: &Model, unconfirmed: &[Unconfirmed]) -> bool {
+    pub fn has_open_failure(&self, plan: &Plan, unconfirmed: &[Unconfirmed]) -> bool {
         let fails = |it: &Unconfirmed| {
             it.is_of_group
                 && it.kind.severity >= self.fails_from
@@ -567,7 +565,7 @@ impl<'a> Card<'a> {
     }
 
     /// Compares the rows with the baseline, and finds their causes.
-    pub fn finish(self, plan: &Model) -> Scorecard {
+    pub fn finish(self, plan: &Plan) -> Scorecard {
         let (baseline, mut card) = (&self.options.baseline, Scorecard::default());
         for (index, entry) in self.entries.iter().enumerate() {
             let (mut row, charges) = (self.row(index), self.charges(index));
@@ -592,7 +590,7 @@ impl<'a> Card<'a> {
             card.rows.push(row);
         }
         card.ended_early = self.ended_early.map(String::from);
-        card.unchecked = splitbrain_report::typed::unchecked_work(plan);
+        card.unchecked = splitbrain_report::unchecked_work(plan);
         self.diagnose(&mut card);
         let mut entries = self.entries.iter();
         (card.rows).retain(|row| entries.next().is_some_and(|entry| entry.has_own_row(row)));

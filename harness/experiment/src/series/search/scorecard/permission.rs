@@ -1,8 +1,7 @@
 //! Decides which faults a search may inject.
 use splitbrain_core::fault::Target;
-use splitbrain_core::model::Model;
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Environment, FaultKind};
+use splitbrain_core::{Environment, FaultKind, Plan};
 
 /// The faults that the user permits.
 #[derive(Clone, Default)]
@@ -16,7 +15,7 @@ pub struct Permission {
 
 impl Permission {
     /// Reads the plan as the user has written it.
-    pub fn of(plan: &Model) -> Permission {
+    pub fn of(plan: &Plan) -> Permission {
         let has_own_clocks = matches!(plan.environment, Environment::Ssh | Environment::Vagrant);
         let risky = [
             (FaultKind::Clock, has_own_clocks),
@@ -39,12 +38,16 @@ impl Permission {
 
     /// Returns why `fault` may not be injected.
     pub fn objection(&self, fault: &ScheduledFault) -> Option<String> {
-        let (kind, target) = (fault.fault, fault.target.unwrap_or(Target::One));
+        let kind = fault.fault.family();
+        let target = match fault.cut {
+            Some(_) => Target::All,
+            None => fault.target.clone().unwrap_or(Target::One),
+        };
         let has_several = matches!(
             target,
             Target::All | Target::Role(_) | Target::Majority | Target::Minority
         );
-        let is_one = fault.cut().is_some() || !(has_several || target == Target::standbys() || fault.hosts.len() > 1);
+        let is_one = fault.cut().is_some() || !(has_several || target == Target::Standbys || fault.hosts.len() > 1);
         let is_aimed = self.targets.contains(&target) || (is_one && self.targets.contains(&Target::One));
         if self.risky.contains(&kind) {
             Some(format!(

@@ -2,11 +2,11 @@
 use super::Card;
 use splitbrain_analysis::steps::Learned;
 use splitbrain_core::Plan;
-use splitbrain_core::added::WriteProtocol;
+use splitbrain_core::writes::WriteProtocol;
 
 /// Returns the protocols of which the first fault of `plan` needs one, and their names.
 fn needed_protocols(plan: &Plan) -> Option<(&'static [WriteProtocol], &'static str)> {
-    let requests = plan.script.first()?.connection?.failing_requests()?;
+    let requests = plan.script.first()?.failing_requests()?;
     Some(match requests.answer.http_status() {
         Some(_) => (&[WriteProtocol::Http], "HTTP/1"),
         None => (&[WriteProtocol::Redis, WriteProtocol::Postgres], "Redis or PostgreSQL"),

@@ -47,8 +47,8 @@ impl Charges<'_> {
 
 /// Says why a fault that was injected had no effect.
 fn explain_idle(fault: &ScheduledFault) -> String {
-    let requests = fault.connection.and_then(|it| it.failing_requests());
-    let why = match (fault.fault, requests.map(|it| it.answer.http_status())) {
+    let requests = fault.failing_requests();
+    let why = match (fault.fault.family(), requests.map(|it| it.answer.http_status())) {
         _ if fault.step_fault().is_some() => return "not reached".into(),
         _ if fault.write_fault().is_some() => "the target sent no write that the fault could catch",
         (_, Some(Some(_))) => "the target sent no such request of HTTP/1",
@@ -76,8 +76,11 @@ impl Attempt {
         {
             return Err(run.why_unknown.clone());
         }
-        let missed = plan.script.iter().find(|fault| !run.effects.contains_key(&fault.fault));
-        let missed = missed.map(|fault| format!("the {} found no target", fault.fault.display_name()));
+        let missed = plan
+            .script
+            .iter()
+            .find(|fault| !run.effects.contains_key(&fault.fault.family()));
+        let missed = missed.map(|fault| format!("the {} found no target", fault.fault.family().display_name()));
         let unknown = (seen.validity == Validity::Unknown).then(|| run.why_unknown.clone());
         Ok(Attempt {
             findings: seen.findings.iter().filter(is_own).filter(counts).cloned().collect(),

@@ -12,9 +12,9 @@ use crate::runs::judge::Run;
 use crate::series::executor::{FinishedRun, remarks};
 use crate::series::search::repeats::{RowAction, RowFact, Standing};
 use crate::series::search::scenarios::Setting;
-use splitbrain_core::added::WriteFault;
 use splitbrain_core::event::RunPhase;
 use splitbrain_core::fault::Target;
+use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{Body, Event, FaultKind, History, HostRole, Kind, Nanos, Plan, Process, Validity, seed};
 use splitbrain_report::causes::{Reading, Sketch};
 use splitbrain_search::Observation;
@@ -60,9 +60,9 @@ impl Family {
     pub fn of(plan: &Plan, stage: &Stage) -> Family {
         let side = plan.script.last().map(|fault| match fault.target {
             Some(Target::RaftLeader | Target::Follower | Target::Role(HostRole::Server)) => Side::Servers,
-            Some(target) if [Target::standby(), Target::standbys()].contains(&target) => Side::Standbys,
+            Some(Target::Standby | Target::Standbys) => Side::Standbys,
             Some(Target::Host(host)) if !stage.candidates.contains(&host) => Side::Servers,
-            _ if fault.hosts.iter().any(|host| !stage.candidates.contains(host)) => Side::Servers,
+            _ if fault.named_hosts().iter().any(|host| !stage.candidates.contains(host)) => Side::Servers,
             _ => Side::Leader,
         });
         Family {
@@ -268,7 +268,7 @@ pub fn split(harness: &Harness, plan: &Plan, run: &FinishedRun, members: &[Membe
         judged.verdicts.iter_mut().for_each(|verdict| verdict.anomalies.clear());
         part.reading = judged.render(Reading::of);
         part.reading.sketch.iter_mut().for_each(Sketch::cut_setup);
-        part.effects = alone.script.iter().map(|fault| (fault.fault, true)).collect();
+        part.effects = alone.script.iter().map(|fault| (fault.fault.family(), true)).collect();
         (part.duration, part.speed) = (run.duration / members.len() as u32, run.speed.clone());
         Some(part)
     };

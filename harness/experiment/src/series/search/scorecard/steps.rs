@@ -72,7 +72,7 @@ impl Card<'_> {
     /// A leader shows its routine in each run, so its trials do not wait for the run without faults, which is the
     /// longest teacher. The trials come before the other rows, unless a time limit could then cost one of these.
     pub(super) fn queue_trials(&mut self, setting: &Setting) {
-        let has_leaders = setting.header.plan.shape.has_leaders();
+        let has_leaders = setting.header.plan.shape().has_leaders();
         let is_awaited = |Entry { row, .. }: &Entry| row.is_pending && row.runs == 0 && !(row.is_calm && has_leaders);
         let awaits_teacher = (0..self.entries.len()).any(|it| self.teaches(it) && is_awaited(&self.entries[it]));
         let Some(steps) = self.steps.as_ref().filter(|_| !awaits_teacher) else {

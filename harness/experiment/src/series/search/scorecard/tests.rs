@@ -9,11 +9,11 @@ const PLAN: &str = "name = 'mine'\n[deploy]\nfailure-timeout = '2s'\nserver.comm
                     candidate = { command = 'true', observe = { elected = 'won', work = 'did' } }\n\
                     promises.exclusive-work = 'unless pause'";
 
-fn setting(text: &str) -> (Harness, Setting, Model, Permission) {
+fn setting(text: &str) -> (Harness, Setting, Plan, Permission) {
     let (harness, written) = (Harness::new("unused"), plan_file::plan_from_text(text).unwrap());
     let plan = harness.prepare_series(&written, true).unwrap();
     let setting = Setting::new(&plan, &*harness.registry.system_of(&plan).unwrap());
-    (harness, setting, plan, Permission::of(&Model::of(&written)))
+    (harness, setting, plan, Permission::of(&written))
 }
 
 /// What a run of a scenario shows.
@@ -39,7 +39,7 @@ fn run(plan: &Plan, shows: Shows) -> FinishedRun {
     run.observation.validity = Validity::Valid;
     let has_effect = !matches!(shows, Shows::NoEffect);
     run.effects
-        .extend(plan.script.iter().map(|fault| (fault.fault, has_effect)));
+        .extend(plan.script.iter().map(|fault| (fault.fault.family(), has_effect)));
     match shows {
         Shows::Failover(seconds) => _ = run.figures.insert("failover max".into(), seconds),
         Shows::Violation(checker) => run.observation.findings.push(Finding {
@@ -279,7 +279,7 @@ fn the_faults_of_the_plan_limit_the_scenarios_unless_they_are_selected() {
 
 #[test]
 fn only_its_name_lets_a_scenario_set_the_clock_of_a_machine() {
-    let permission = Permission::of(&Model::new("etcd", Environment::Ssh));
+    let permission = Permission::of(&Plan::new("etcd", Environment::Ssh));
     let clock = ScheduledFault::new(FaultKind::Clock, Nanos::ZERO, Nanos::secs(1));
     let is_refused = |name: &str| {
         permission
@@ -340,7 +340,7 @@ fn a_run_that_doubts_the_step_down_line_is_repeated_after_a_scenario_that_shows_
     let repeated = harness.scenario_plan(
         &Plan {
             seed: last.seed,
-            ..plan.into_released()
+            ..plan
         },
         &Scenarios::default(),
         names,
@@ -454,7 +454,7 @@ fn errors_of_http_do_not_apply_to_redis() {
 }
 
 /// Calls `test` with the whole scorecard of a search at real speed.
-fn with_whole_card(test: impl FnOnce(Card, &Setting, &Model)) {
+fn with_whole_card(test: impl FnOnce(Card, &Setting, &Plan)) {
     let ((harness, setting, plan, permission), options) = (setting(PLAN), ScorecardOptions::default());
     let (registry, fails_from) = (&harness.registry, Severity::Violation);
     let card = Card::new(
@@ -501,7 +501,7 @@ fn the_telling_rows_are_first_and_the_deep_ones_are_last_and_optional() {
 
 #[test]
 fn a_row_whose_protocol_the_program_never_uses_costs_no_run() {
-    use splitbrain_core::added::WriteProtocol::{Http, Postgres};
+    use splitbrain_core::writes::WriteProtocol::{Http, Postgres};
     let (errors, read_only) = ("lock-server-returns-errors", "lock-server-is-read-only");
     for (protocols, has_unread, dropped) in [
         (vec![Postgres], false, vec![errors]),

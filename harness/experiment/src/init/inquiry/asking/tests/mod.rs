@@ -8,10 +8,9 @@ use crate::init::inquiry::{Hints, Inquiry, Member, Setting, Step, Told};
 use crate::init::plan::drafted;
 use crate::plan_file::parse;
 use regex::Regex;
-use splitbrain_core::added::{AddedEvent, SampledRequest, WriteChange, WriteOutcome, WriteProtocol};
-use splitbrain_core::deploy::Sighting;
-use splitbrain_core::model::{Model, Observe, TypedEvent};
-use splitbrain_core::{Body, FaultKind, Nanos, Validity};
+use splitbrain_core::deploy::{Observe, Sighting};
+use splitbrain_core::writes::{SampledRequest, WriteChange, WriteOutcome, WriteProtocol};
+use splitbrain_core::{Body, FaultKind, Nanos, Plan, UnsolicitedEvent, Validity};
 use splitbrain_systems::definitions::probe;
 
 const LEASE: u64 = 3;
@@ -62,14 +61,14 @@ fn body(host: usize, line: String) -> Body {
     };
     let kind = Vec::from_iter(line.split(' ').take(words)).join(" ");
     let (to, outcome) = (None, WriteOutcome::Ok);
-    AddedEvent::Sampled(SampledRequest {
+    UnsolicitedEvent::Sampled(Box::new(SampledRequest {
         line,
         kind,
         protocol,
         to,
         outcome,
         change: Some(change),
-    })
+    }))
     .into_body(name(host))
 }
 
@@ -101,10 +100,10 @@ fn inquire(hints: Hints, draft: &str, program: impl Fn(&Turn) -> Vec<String>) ->
         "[deploy]\nservers = 'redis'\n[deploy.candidate]\ncommand = 'app'\n{draft}"
     ))
     .unwrap();
-    inquire_into(&Model::decode(&draft).unwrap(), hints, program)
+    inquire_into(&draft, hints, program)
 }
 
-fn inquire_into(draft: &Model, hints: Hints, program: impl Fn(&Turn) -> Vec<String>) -> Seen {
+fn inquire_into(draft: &Plan, hints: Hints, program: impl Fn(&Turn) -> Vec<String>) -> Seen {
     let member = |host| Member {
         host: name(host),
         name: "app".into(),
@@ -152,10 +151,10 @@ fn inquire_into(draft: &Model, hints: Hints, program: impl Fn(&Turn) -> Vec<Stri
             );
         }
         for event in bodies.drain(..).map(|it| event(second * 10, it)) {
-            inquiry.apply_event(&TypedEvent::of(&event));
+            inquiry.apply_event(&event);
             calm.extend(is_calm.then_some(event));
         }
-        inquiry.apply_event(&TypedEvent::of(&event(second * 10 + 5, Body::Episode { number: 1 })));
+        inquiry.apply_event(&event(second * 10 + 5, Body::Episode { number: 1 }));
         for step in inquiry.advance() {
             match step {
                 Step::Inject(kind, host) => {
@@ -178,7 +177,7 @@ fn inquire_into(draft: &Model, hints: Hints, program: impl Fn(&Turn) -> Vec<Stri
                 Step::Say(_) => {}
                 Step::Finish => {
                     let discovery = Discovery::judged(inquiry.into_findings().remove(0), draft, draft, &calm);
-                    let text = discovery.plan_text_for(draft, "".as_ref());
+                    let text = discovery.plan_text(draft, "".as_ref());
                     let observe = drafted(&discovery.plan(draft));
                     return Seen {
                         discovery,

@@ -43,7 +43,7 @@ fn values() -> impl Strategy<Value = (i16, String)> {
     (prop_oneof![-9..0i16, any::<i16>()], "[a-zA-Z][a-z0-9 ,.()*#-]{0,12}")
 }
 
-fn draft(keys: &[&str], command: &str, setup: Option<&str>, timeout: Option<u64>) -> Model {
+fn draft(keys: &[&str], command: &str, setup: Option<&str>, timeout: Option<u64>) -> Plan {
     let mut written = WrittenPlan::parse(&format!("system = 'candidate'\n{}", keys.join("\n"))).unwrap();
     written.scale_times();
     let program = Program {
@@ -88,8 +88,8 @@ proptest! {
         prop_assert!(!own.is_empty(), "{choices:?}");
         let answers = seen.discovery.answers().iter().map(|(pick, it)| (own.contains(&pick.choice), it));
         for (is_own, found) in answers.chain([(seen.discovery.is_complete(), &seen.discovery)]) {
-            let text = found.plan_text_for(&draft, "".as_ref());
-            let plan = Model::decode(&parse(&text).expect(&text)).unwrap();
+            let text = found.plan_text(&draft, "".as_ref());
+            let plan = parse(&text).expect(&text);
             let (written, given) = (&plan.deploy.candidate, &draft.deploy.candidate);
             prop_assert_eq!((&written.command, &written.setup), (&given.command, &given.setup));
             prop_assert_eq!(&written.env, &given.env);

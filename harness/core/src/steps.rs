@@ -1,0 +1,168 @@
+//! The steps of a lock, and the faults that catch one request.
+use crate::named::named_enum;
+use crate::writes::{WriteFault, WriteOutcome, WriteProtocol};
+use crate::{FaultKind, Name, Nanos, is_default};
+use serde::{Deserialize, Serialize};
+
+named_enum! {
+    /// What happens to a caught request.
+    pub enum Disturbance: "disturbance" {
+        /// Its sender dies, and it never arrives.
+        Crash = "crash-at-step",
+        /// It waits in the network.
+        LateRequest = "request-is-late",
+        /// It takes effect, and its answer waits in the network.
+        LateAnswer = "answer-is-late",
+        /// It takes effect, and its connection breaks.
+        NoAnswer = "step-is-unanswered",
+    }
+}
+
+impl Disturbance {
+    /// Returns the kind of the fault that disturbs a step in this way.
+    pub fn kind(self) -> FaultKind {
+        match self {
+            Disturbance::Crash => FaultKind::CrashAtStep,
+            Disturbance::LateRequest => FaultKind::RequestIsLate,
+            Disturbance::LateAnswer => FaultKind::AnswerIsLate,
+            Disturbance::NoAnswer => FaultKind::StepIsUnanswered,
+        }
+    }
+
+    /// Returns `true` if something waits in the network until the healing.
+    pub fn is_hold(self) -> bool {
+        matches!(self, Disturbance::LateRequest | Disturbance::LateAnswer)
+    }
+
+    /// Returns `true` if the request passes.
+    pub fn is_of_answer(self) -> bool {
+        matches!(self, Disturbance::LateAnswer | Disturbance::NoAnswer)
+    }
+}
+
+/// A fault that disturbs the next request of a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepFault {
+    /// What happens to the request.
+    pub disturbance: Disturbance,
+    /// Name of the step. The letter case does not matter.
+    pub step: String,
+    /// Whether a hold goes on after a rival has passed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub long: bool,
+    /// The kill, the pause or the termination that hits the sender while its answer waits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub then: Option<FaultKind>,
+}
+
+impl StepFault {
+    /// Returns the fault that hits the sender of the caught request.
+    pub fn stop(&self) -> Option<FaultKind> {
+        self.then
+            .or((self.disturbance == Disturbance::Crash).then_some(FaultKind::Kill))
+    }
+}
+
+/// The requests that a [`Trap`] waits for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Prey {
+    /// One that matches `writes`. In a transaction, its commit.
+    Write,
+    /// The same, if it has a job.
+    JobWrite,
+    /// One with this name.
+    Step(String),
+}
+
+/// What a host needs to know about a fault that catches one request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trap {
+    /// Which request is caught.
+    pub prey: Prey,
+    /// What happens to it.
+    pub disturbance: Disturbance,
+    /// Whether all other traffic of the host is dropped while its request waits.
+    pub isolates: bool,
+}
+
+impl From<WriteFault> for Trap {
+    fn from(fault: WriteFault) -> Trap {
+        let (prey, disturbance) = match fault {
+            WriteFault::Late => (Prey::Write, Disturbance::LateRequest),
+            WriteFault::LostAnswer => (Prey::JobWrite, Disturbance::NoAnswer),
+        };
+        Trap {
+            prey,
+            disturbance,
+            isolates: fault == WriteFault::Late,
+        }
+    }
+}
+
+impl From<&StepFault> for Trap {
+    fn from(fault: &StepFault) -> Trap {
+        Trap {
+            prey: Prey::Step(fault.step.clone()),
+            disturbance: fault.disturbance,
+            isolates: false,
+        }
+    }
+}
+
+/// A request without its values. The host of the event is the sender. The tap leaves out some requests of a step that
+/// is very frequent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepEvent {
+    /// The command and its object, such as `DEL lease`.
+    pub step: String,
+    /// Protocol of the connection.
+    pub protocol: WriteProtocol,
+    /// The receiver, if it is a host of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<Name>,
+    /// What the receiver answered.
+    pub outcome: WriteOutcome,
+    /// Whether the request looks as if it changed no data.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reads: bool,
+    /// Whether it matches `writes`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_work: bool,
+    /// Whether it takes effect only with a later commit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub in_transaction: bool,
+    /// Time of the sending. Unlike that of a write, it is an estimate, and no bound.
+    pub sent: Nanos,
+    /// Time at which the receiver had answered, or at which the tap stopped waiting.
+    pub ended: Nanos,
+    /// Id of the [`StepFault`] that has caught the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<u32>,
+}
+
+impl StepEvent {
+    /// Returns the key, table or path: the first word after the command that is no keyword.
+    pub fn object(&self) -> &str {
+        let is_keyword = |word: &&str| ["FROM", "INTO", "INSERT", "UPDATE", "DELETE"].contains(word);
+        self.words().skip(1).find(|it| !is_keyword(it)).unwrap_or_default()
+    }
+
+    /// Returns the command, or for a commit that of its last change.
+    pub fn command(&self) -> &str {
+        self.words().next().unwrap_or_default()
+    }
+
+    fn words(&self) -> impl Iterator<Item = &str> {
+        self.step.split(' ').skip(if self.is_commit() { 2 } else { 0 })
+    }
+
+    /// Returns `true` for a commit, which is named after the last change of its transaction.
+    pub fn is_commit(&self) -> bool {
+        self.step.split(' ').nth(1) == Some("of")
+    }
+
+    /// Returns `true` unless the request is a read, or was refused.
+    pub fn may_change(&self) -> bool {
+        !self.reads && self.outcome != WriteOutcome::Fail
+    }
+}
