@@ -1,4 +1,7 @@
 //! Tests of the readers with files of other tools and with malformed files.
+mod common;
+
+use common::Pieces;
 use splitbrain_linear::formats::{Format, OpEvent, Process, Reader, detect_format};
 
 /// Returns all events of a file, and the reason if the file is truncated.
@@ -6,9 +9,9 @@ fn read(format: Format, file: &[u8]) -> Result<(Vec<OpEvent>, Option<&'static st
     let mut reader = Reader::new(file, format);
     let events: Result<Vec<_>, _> = reader.by_ref().collect();
     let events = events.map_err(|e| e.to_string())?;
-    // The reader must return the same events with small buffers.
-    for buffer in [1, 2, 7] {
-        let input = std::io::BufReader::with_capacity(buffer, file);
+    // The reader must return the same events if the input arrives in small pieces.
+    for size in [1, 2, 7] {
+        let input = Pieces { rest: file, size };
         let again: Vec<_> = Reader::new(input, format).map(Result::unwrap).collect();
         assert_eq!(again, events);
     }
@@ -407,10 +410,7 @@ fn json_lines_with_keys_in_any_order() {
 #[test]
 fn malformed_json_lines() {
     for (text, expected) in [
-        (
-            "{\"process\":0",
-            "line 1: expected ',' or '}', found the end of the file",
-        ),
+        ("{\"process\":0", "line 1: the file ends within the event"),
         ("{}\n", "line 1: missing field 'process'"),
         ("\n7\n", "line 2: expected '{' at byte 1"),
         ("[[]]", "line 1: expected '{' at byte 2"),
@@ -419,38 +419,73 @@ fn malformed_json_lines() {
             r#"[{"process":0,"type":"ok","f":"x"} {}]"#,
             "expected ',' or ']' at byte 36",
         ),
-        ("[\n{\n\"f\":\n ?}]", "line 2: expected a value at byte 2 of line 4"),
+        ("[\n{\n\"f\":\n ?}]", "line 2: expected value at byte 2 of line 4"),
         (
             "{\"process\":0\n{}\n",
-            "line 1: expected ',' or '}' at byte 1 of line 2",
+            "line 1: expected `,` or `}` at byte 1 of line 2",
         ),
         (
             r#"{"ClientId":0,"Input":{"Type":"range"},"Call":3,"Output":{},"Return":8}"#,
             "etcd robustness",
         ),
         ("{\n \"Request\": {},\n \"Responses\": []\n}", "etcd robustness"),
-        (
-            r#"{"process":01,"type":"ok","f":"x"}"#,
-            "expected ',' or '}' at byte 13",
-        ),
-        (r#"{"process":1.,"type":"ok","f":"x"}"#, "expected a digit"),
+        (r#"{"process":01,"type":"ok","f":"x"}"#, "invalid number at byte 13"),
+        (r#"{"process":1.,"type":"ok","f":"x"}"#, "invalid number at byte 14"),
         (
             r#"{"process":0,"type":"ok","f":"x"} x"#,
             "expected the end of the line at byte 35",
         ),
         (r#"{"process":0,"type":"ok","f":"x","f":"y"}"#, "duplicate field 'f'"),
-        (
-            "{\"process\":0,\"type\":\"ok\",\"f\":\"x\ty\"}",
-            "expected the end of the string",
-        ),
+        ("{\"process\":0,\"type\":\"ok\",\"f\":\"x\ty\"}", "control character"),
         (r#"{"process":0,"type":"ok","f":"\ud83e"}"#, "surrogate"),
-        (r#"{"process":0,"type":"ok","f":nul}"#, "expected a value at byte 30"),
+        (r#"{"process":0,"type":"ok","f":nul}"#, "expected ident at byte 33"),
     ] {
         check_error(Format::JsonLines, text, expected);
     }
-    for nesting in ["[", "{\"x\":"] {
-        let text = format!("{{\"x\":{}", nesting.repeat(200_000));
+    for (open, close) in [("[", "]"), ("{\"x\":", "}")] {
+        let text = format!("{{\"x\":{}", open.repeat(200_000));
+        check_error(Format::JsonLines, &text, "the file ends within the event");
+        let text = format!("{text}0{}}}", close.repeat(200_000));
         check_error(Format::JsonLines, &text, "nested deeper than 100");
+    }
+}
+
+/// One event of each format. `~` is a character of its value.
+const ONE_EVENT: [(Format, &str); 3] = [
+    (Format::Edn, "{:process 0 :type :ok :f :x :value \"~\"}\n"),
+    (Format::JepsenLog, "INFO x - 0\t:ok\t:x\t\"~\"\n"),
+    (
+        Format::JsonLines,
+        "{\"process\":0,\"type\":\"ok\",\"f\":\"x\",\"value\":\"~\"}\n",
+    ),
+];
+
+#[test]
+fn a_byte_order_mark_selects_the_encoding() {
+    for (format, event) in ONE_EVENT {
+        let text = format!("\u{feff}{}", event.replace('~', "é🦀"));
+        let little_endian = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big_endian = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for file in [text.into_bytes(), little_endian, big_endian] {
+            assert_eq!(detect_format(&file), Some(format));
+            let (events, _) = read(format, &file).unwrap();
+            assert_eq!(events.iter().map(line).collect::<Vec<_>>(), ["1 0 ok x \"é🦀\""]);
+        }
+    }
+}
+
+#[test]
+fn bytes_that_are_not_utf8_are_refused_with_and_without_a_byte_order_mark() {
+    for (format, event) in ONE_EVENT {
+        for mark in ["", "\u{feff}"] {
+            let text = format!("{mark}\n{event}");
+            let file: Vec<u8> = text
+                .bytes()
+                .map(|byte| if byte == b'~' { 0xe9 } else { byte })
+                .collect();
+            let error = read(format, &file).unwrap_err();
+            assert!(error.starts_with("line 2: ") && error.contains("not UTF-8"), "{error}");
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! is `all`, the test uses all formats.
 mod common;
 
-use common::{damage, pick};
+use common::{Pieces, damage, pick};
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 use splitbrain_linear::formats::{Format, OutputFormat, Reader, Writer, detect_format};
@@ -101,7 +101,10 @@ fn insert_nesting(rng: &mut ChaCha8Rng, file: &mut Vec<u8>) {
 
 /// Returns the number of events before the first error.
 fn read(format: Format, file: &[u8], buffer: usize) -> u64 {
-    let input = std::io::BufReader::with_capacity(buffer, file);
+    let input = Pieces {
+        rest: file,
+        size: buffer,
+    };
     let events = Reader::new(input, format).map_while(Result::ok);
     events
         .inspect(|event| assert!(event.line as usize <= file.len() + 1))
@@ -122,7 +125,8 @@ fn test_file(rng: &mut ChaCha8Rng, format: Format) -> (u64, usize) {
     MAXIMUM.store(before, Relaxed);
     let events = read(format, &file, 64 << 10);
     let memory = MAXIMUM.load(Relaxed) - before;
-    let limit = (64 << 10) + 4096 + 96 * file.len();
+    // The buffers of a reader have 40 KiB.
+    let limit = (40 << 10) + 4096 + 96 * file.len();
     assert!(
         memory <= limit,
         "{memory} bytes for a file of {} bytes: {shown}",

@@ -186,8 +186,9 @@ fn the_json_reader_agrees_with_serde_json() {
             // Valid JSON may still be an invalid event.
             (Some(Err(e)), Ok(_)) => {
                 let e = e.to_string();
-                let is_json_error =
-                    e.contains("expected") && !e.contains("expected '{'") && !e.contains("unknown type");
+                let is_json_error = (e.contains("expected") || e.contains("at byte") || e.contains("the file ends"))
+                    && !e.contains("expected '{'")
+                    && !e.contains("unknown type");
                 assert!(!is_json_error, "{e}: {shown}");
             }
             (Some(Err(_)), Err(_)) => {}

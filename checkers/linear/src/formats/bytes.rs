@@ -143,16 +143,6 @@ impl<R: BufRead> Bytes<R> {
         self.at += 1;
     }
 
-    pub(super) fn skip_byte_order_mark(&mut self) -> Result<(), ReadError> {
-        for byte in *b"\xef\xbb\xbf" {
-            if self.peek()? != Some(byte) {
-                break;
-            }
-            self.bump();
-        }
-        Ok(())
-    }
-
     /// Skips the rest of the line without storing it.
     pub(super) fn skip_line(&mut self) -> Result<(), ReadError> {
         while let Some(byte) = self.peek()? {

@@ -86,9 +86,6 @@ impl<R: BufRead> Reader<R> {
     }
 
     pub(super) fn next_event(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
-        if self.position == Position::Start {
-            self.bytes.skip_byte_order_mark()?;
-        }
         loop {
             self.bytes.start_event();
             self.skip_blank(0)?;

@@ -8,11 +8,10 @@
 //! expects them. An object may span several lines. Keys may be in any order. Unknown keys are ignored. The field
 //! `process` is a number or a name. If the last object is incomplete, the reader returns an error.
 use super::fields::{Field, Fields, IndexedEvent};
-use super::json::Cursor;
+use super::json_object::{Members, ObjectText};
 use super::lines::{LineCounter, MAX_LINE, ReadError, is_line_end};
 use std::io::BufRead;
 
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Keys of the objects in the files `operations.json` and `watch.json` of etcd's robustness tests. The first list is
 /// also the form of an operation in porcupine.
 const ETCD_KEYS: [&[&str]; 2] = [&["Input", "Call", "Output", "Return"], &["Request", "Responses"]];
@@ -54,14 +53,6 @@ impl<R: BufRead> Reader<R> {
     }
 
     pub(super) fn next_event(&mut self) -> Result<Option<IndexedEvent>, ReadError> {
-        if self.position == Position::Start && self.chunk()?.starts_with(&BYTE_ORDER_MARK[..1]) {
-            for byte in BYTE_ORDER_MARK {
-                if self.chunk()?.first() != Some(byte) {
-                    return Err(self.expected("'{'"));
-                }
-                self.input.consume(1);
-            }
-        }
         while let Some(byte) = self.skip_while(|byte| byte == b' ' || byte == b'\t' || is_line_end(byte))? {
             self.position = match (self.position, byte) {
                 (Position::Start | Position::NoArray, b'{') => {
@@ -162,28 +153,26 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// Parses the object at the start of `text`. Returns the event and the length of the object.
-fn parse(text: &[u8], start: LineCounter) -> Result<(IndexedEvent, usize), String> {
+/// Parses the object at the start of `bytes`. Returns the event and the length of the object.
+fn parse(bytes: &[u8], start: LineCounter) -> Result<(IndexedEvent, usize), String> {
+    let text = ObjectText { bytes, start };
+    let (Members(members), length) = text.members()?;
     let mut fields = Fields::default();
-    let (mut error, mut other_keys) = ("", Vec::<&str>::new());
-    let mut cursor = Cursor::new(text, start);
-    cursor.object(|cursor, key| {
-        let start = cursor.at();
-        let value = cursor.value()?;
+    let mut error = "";
+    let mut other_keys = Vec::<&str>::new();
+    for (key, raw) in members {
+        let key = text.string(key)?;
+        let value = text.value(raw, 0)?;
         let Some(field) = Field::named(&key) else {
-            other_keys.extend(
-                ETCD_KEYS
-                    .into_iter()
-                    .flatten()
-                    .find(|known| known.eq_ignore_ascii_case(&key)),
-            );
-            return Ok(());
+            let mut etcd_keys = ETCD_KEYS.into_iter().flatten();
+            other_keys.extend(etcd_keys.find(|known| known.eq_ignore_ascii_case(&key)));
+            continue;
         };
         if field == Field::Error {
-            error = std::str::from_utf8(&text[start..cursor.at()]).unwrap_or_default();
+            error = raw.get();
         }
-        fields.put(field, value)
-    })?;
+        fields.put(field, value)?;
+    }
     let has_all = |keys: &&[&str]| keys.iter().all(|key| other_keys.contains(key));
     if !fields.has(Field::Process) && ETCD_KEYS.iter().any(has_all) {
         return Err(
@@ -193,5 +182,5 @@ fn parse(text: &[u8], start: LineCounter) -> Result<(IndexedEvent, usize), Strin
                 .to_string(),
         );
     }
-    Ok((fields.event(start.line, |_| error.into())?, cursor.at()))
+    Ok((fields.event(start.line, |_| error.into())?, length))
 }

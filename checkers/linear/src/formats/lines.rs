@@ -108,7 +108,7 @@ impl<R: BufRead> Lines<R> {
         }
     }
 
-    /// Returns the next line and its number. The line end (LF, CR LF or CR) and the byte order mark are removed.
+    /// Returns the next line and its number. The line end (LF, CR LF or CR) is removed.
     pub(super) fn next_line(&mut self) -> Result<Option<(u64, &[u8])>, ReadError> {
         self.buffer.clear();
         self.number += 1;
@@ -139,10 +139,6 @@ impl<R: BufRead> Lines<R> {
                 break;
             }
         }
-        let mut text = self.buffer.as_slice();
-        if line == 1 {
-            text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        }
-        Ok(Some((line, text)))
+        Ok(Some((line, &self.buffer)))
     }
 }

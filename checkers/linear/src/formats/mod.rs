@@ -9,13 +9,14 @@
 //! Readers accept a truncated file only if the file ends between two events. After the last event of a truncated file,
 //! [`Reader::truncation_reason`] describes what is missing.
 mod bytes;
+mod decoding;
 mod edn;
 mod edn_tags;
 mod edn_writer;
 mod fields;
 mod jepsen_log;
-mod json;
 mod json_lines;
+mod json_object;
 mod json_writer;
 mod lines;
 mod numbers;
@@ -24,6 +25,7 @@ mod reader;
 mod trace_writer;
 mod writer;
 
+pub use decoding::decode_text;
 pub use lines::ReadError;
 pub use order::{OrderBy, OrderedReader};
 pub use reader::{Format, Reader, detect_format};

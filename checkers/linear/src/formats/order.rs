@@ -6,7 +6,7 @@ use super::fields::OrderKeys;
 use super::lines::ReadError;
 use super::reader::Reader;
 use super::{EventKind, OpEvent};
-use std::io::BufRead;
+use std::io::Read;
 use std::str::FromStr;
 
 /// Source of the real-time order of events.
@@ -44,7 +44,7 @@ pub struct OrderedReader<R> {
     sorted: Option<std::vec::IntoIter<(i128, OpEvent)>>,
 }
 
-impl<R: BufRead> OrderedReader<R> {
+impl<R: Read> OrderedReader<R> {
     /// Creates a reader. If `order` is `None`, the reader keeps the order of the lines, and returns an error if the
     /// field `index` or `time` contradicts this order.
     pub fn new(reader: Reader<R>, order: Option<OrderBy>) -> OrderedReader<R> {
@@ -119,7 +119,7 @@ impl<R: BufRead> OrderedReader<R> {
     }
 }
 
-impl<R: BufRead> Iterator for OrderedReader<R> {
+impl<R: Read> Iterator for OrderedReader<R> {
     type Item = Result<OpEvent, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -1,9 +1,10 @@
 //! Reader for all input formats, and format detection.
+use super::decoding::{Decoded, decode};
 use super::fields::IndexedEvent;
 use super::lines::ReadError;
 use super::{OpEvent, edn, jepsen_log, json_lines};
 use std::fmt;
-use std::io::BufRead;
+use std::io::Read;
 use std::str::FromStr;
 
 /// Input format of a [`Reader`].
@@ -53,7 +54,9 @@ impl FromStr for Format {
 
 /// Detects the format of a file from its first few thousand bytes. Returns `None` if the format is unknown.
 pub fn detect_format(start: &[u8]) -> Option<Format> {
-    let start = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start).trim_ascii_start();
+    let mut text = Vec::new();
+    decode(start).read_to_end(&mut text).ok()?;
+    let start = text.trim_ascii_start();
     let rest = start.get(1..).unwrap_or_default().trim_ascii_start();
     let second = rest.first();
     match start.first()? {
@@ -108,11 +111,13 @@ enum Inner<R> {
 /// assert!(reader.next().is_none());
 /// # Ok::<(), splitbrain_linear::formats::ReadError>(())
 /// ```
-pub struct Reader<R>(Inner<R>);
+pub struct Reader<R>(Inner<Decoded<R>>);
 
-impl<R: BufRead> Reader<R> {
-    /// Creates a reader for an input in this format.
+impl<R: Read> Reader<R> {
+    /// Creates a reader for an input in this format. The text is UTF-8, or UTF-16 with a byte order mark. The reader
+    /// buffers the input.
     pub fn new(input: R, format: Format) -> Reader<R> {
+        let input = decode(input);
         Reader(match format {
             Format::Edn => Inner::Edn(edn::Reader::new(input)),
             Format::JepsenLog => Inner::JepsenLog(jepsen_log::Reader::new(input)),
@@ -142,7 +147,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-impl<R: BufRead> Iterator for Reader<R> {
+impl<R: Read> Iterator for Reader<R> {
     type Item = Result<OpEvent, ReadError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -1,8 +1,21 @@
-//! Random events and damaged files for the tests.
+//! Random events, damaged files and slow inputs for the tests.
 #![allow(dead_code, reason = "each test uses a part")]
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use splitbrain_linear::formats::{EventKind, OpEvent, Process, Value};
+
+/// Input that returns at most `size` bytes for each read.
+pub struct Pieces<'a> {
+    pub rest: &'a [u8],
+    pub size: usize,
+}
+
+impl std::io::Read for Pieces<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let size = self.size.min(buffer.len());
+        self.rest.read(&mut buffer[..size])
+    }
+}
 
 /// Creates a random generator, and prints its seed. The seed is `SPLITBRAIN_SEED`, or 1 by default.
 pub fn rng(test: &str) -> ChaCha8Rng {

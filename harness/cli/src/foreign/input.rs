@@ -34,7 +34,7 @@ impl Reader {
             true => run_store::find_history_file(path).or_else(|error| jepsen_file().ok_or(error))?,
             false => path.to_path_buf(),
         };
-        let mut input = run_store::open_decompressed_with_limit(&file, memory)?;
+        let mut input = formats::decode_text(run_store::open_decompressed_with_limit(&file, memory)?);
         let mut start = Vec::new();
         input
             .by_ref()
@@ -43,23 +43,11 @@ impl Reader {
             .map_err(|e| malformed_file_error(path, &e.to_string()))?;
         match start[..] {
             [] => return Err(malformed_file_error(path, "the file is empty")),
-            [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-                return Err(malformed_file_error(
-                    path,
-                    "the file is UTF-32: convert it with `iconv -f UTF-32 -t UTF-8`",
-                ));
-            }
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, 1..=127, 0, ..] | [0, 1..=127, 0, 1..=127, ..] => {
-                return Err(malformed_file_error(
-                    path,
-                    "the file is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`",
-                ));
-            }
             _ if choice != FormatChoice::Auto => {}
             _ if is_native(&start) => choice = FormatChoice::Native,
             _ => choice = formats::detect_format(&start).map_or(FormatChoice::Auto, FormatChoice::Foreign),
         }
-        input = Box::new(std::io::Cursor::new(start).chain(input));
+        let mut input: Box<dyn BufRead> = Box::new(std::io::Cursor::new(start).chain(input));
         if matches!(order, Some(OrderBy::Index | OrderBy::Time)) {
             input = run_store::size_limited_reader(input, memory);
         }
@@ -105,9 +93,8 @@ impl Iterator for Reader {
     }
 }
 
-/// Also recognises a history that another program has saved again, with a byte order mark or with sorted keys.
+/// Also recognises a history that another program has saved again with sorted keys.
 fn is_native(start: &[u8]) -> bool {
-    let start = start.strip_prefix(b"\xef\xbb\xbf").unwrap_or(start);
     let first = serde_json::Deserializer::from_slice(start)
         .into_iter::<serde_json::Value>()
         .next();

@@ -199,7 +199,7 @@ fn bad_files_are_named_and_the_others_are_judged() {
     );
     for error in [
         "empty: the file is empty",
-        "wide: the file is UTF-16",
+        "wide: set --format",
         "late: line 2: the time decreases",
         "list-append",
     ] {
@@ -547,8 +547,10 @@ fn own_history_that_was_saved_again_is_read_or_the_cause_is_named() {
         .encode_utf16()
         .chain(text.encode_utf16())
         .flat_map(u16::to_le_bytes);
+    let [own, with_model] = check(&utf16.collect::<Vec<u8>>());
+    assert!(own.exits(2).err.contains("UTF-16"));
+    with_model.exits(0);
     for (bytes, cause) in [
-        (utf16.collect(), "UTF-16"),
         (text.replace('\n', "\r").into_bytes(), "end with CR"),
         ([text.as_bytes(), b"{\"f\":\"\xe9\"}\n"].concat(), "not UTF-8"),
         (rewrite(|value| format!("{value:#}")).into_bytes(), "one line"),
