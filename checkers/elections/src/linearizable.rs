@@ -47,10 +47,11 @@ const MAX_LISTED: usize = 4;
 
 /// Limits of the check that runs while the history is recorded. For each completed operation, the search may take up to
 /// `Limits::steps` steps. Once a limit is reached, violations are not reported until the history is complete.
-const ONLINE_LIMITS: Limits<'static> = Limits {
-    memory: 16 << 20,
-    steps: 5_000,
-    should_stop: &|| false,
+const ONLINE_LIMITS: Limits<'static> = {
+    let mut limits = Limits::DEFAULT;
+    limits.memory = 16 << 20;
+    limits.steps = 5_000;
+    limits
 };
 
 #[derive(Clone, Copy)]

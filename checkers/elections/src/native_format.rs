@@ -56,26 +56,23 @@ impl<R: BufRead> Iterator for Reader<R> {
 
 fn operation(event: &Event, line: u64) -> OpEvent {
     let (f, value) = operation_value(&event.body).unwrap_or_else(|| other_value(&event.body));
-    OpEvent {
-        line,
-        time: Some(event.time.0),
-        process: match event.process {
-            Process::Client(n) => formats::Process::Client(i64::from(n)),
-            Process::Host(name) => formats::Process::Other(name.as_str().into()),
-            Process::Nemesis => formats::Process::Other("nemesis".into()),
-            Process::Control => formats::Process::Other("control".into()),
-        },
-        kind: match event.kind {
-            Kind::Invoke => EventKind::Invoke,
-            Kind::Ok => EventKind::Ok,
-            Kind::Fail => EventKind::Fail,
-            Kind::Info => EventKind::Info,
-        },
-        f: f.into(),
-        key: None,
-        value,
-        error: event.error.as_deref().map(Box::from),
-    }
+    let process = match event.process {
+        Process::Client(n) => formats::Process::Client(i64::from(n)),
+        Process::Host(name) => formats::Process::Other(name.as_str().into()),
+        Process::Nemesis => formats::Process::Other("nemesis".into()),
+        Process::Control => formats::Process::Other("control".into()),
+    };
+    let kind = match event.kind {
+        Kind::Invoke => EventKind::Invoke,
+        Kind::Ok => EventKind::Ok,
+        Kind::Fail => EventKind::Fail,
+        Kind::Info => EventKind::Info,
+    };
+    let mut operation = OpEvent::new(process, kind, f, value);
+    operation.line = line;
+    operation.time = Some(event.time.0);
+    operation.error = event.error.as_deref().map(Box::from);
+    operation
 }
 
 /// A number above `i64::MAX` becomes text.

@@ -33,16 +33,7 @@ fn generate() -> Vec<OpEvent> {
     while events.len() < EVENTS {
         let client = &mut clients[rng.random_range(0..10)];
         let mut record = |kind, f: &str, value| {
-            events.push(OpEvent {
-                line: 0,
-                time: None,
-                process: Process::Client(client.0),
-                kind,
-                f: f.into(),
-                key: None,
-                value,
-                error: None,
-            });
+            events.push(OpEvent::new(Process::Client(client.0), kind, f, value));
         };
         client.1 = match client.1 {
             Client::Idle => {

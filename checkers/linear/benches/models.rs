@@ -21,16 +21,7 @@ fn generate(kind: ModelKind, operations: usize, mut next: impl FnMut(&mut ChaCha
     let mut rng = ChaCha8Rng::seed_from_u64(0);
     let mut builder = HistoryBuilder::new(kind, &Options::default());
     let mut push = |client: usize, kind, f: &str, value: Value| {
-        let event = OpEvent {
-            line: 0,
-            time: None,
-            process: Process::Client(client as i64),
-            kind,
-            f: f.into(),
-            key: None,
-            value,
-            error: None,
-        };
+        let event = OpEvent::new(Process::Client(client as i64), kind, f, value);
         builder.add_event(event).expect("a well-formed history");
     };
     // Each operation takes effect at its invocation, but its completion is recorded later.

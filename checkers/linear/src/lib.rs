@@ -11,7 +11,7 @@ pub mod models;
 
 pub use engine::{
     Call, CheckResult, Counterexample, Limits, Model, NEVER_COMPLETED, OnlineChecker, Outcome, UnplacedCall,
-    check_linearizability, find_conflicting_calls, find_counterexample, find_valid_order, verify_linearization,
+    check_linearizability, find_counterexample, find_valid_order,
 };
 
 /// Returns the value of the environment variable `name`, which configures a test.

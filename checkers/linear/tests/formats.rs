@@ -508,6 +508,7 @@ fn the_length_of_a_line_is_limited() {
             Format::Edn => b"{:process ",
             Format::JsonLines => b"{\"process\":\"",
             Format::JepsenLog => b"",
+            other => panic!("the test lacks the format {other}"),
         };
         let endless = std::io::BufReader::new(Endless(0));
         let mut reader = Reader::new(std::io::Read::chain(start, endless), format);

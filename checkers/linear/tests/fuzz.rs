@@ -43,6 +43,7 @@ fn valid_file(rng: &mut ChaCha8Rng, format: Format) -> Vec<u8> {
         Format::Edn => OutputFormat::Edn,
         Format::JsonLines => OutputFormat::JsonLines,
         Format::JepsenLog => return jepsen_log(rng, events),
+        other => panic!("the test lacks the format {other}"),
     };
     let mut writer = Writer::new(Vec::new(), output);
     for line in 1..=events {

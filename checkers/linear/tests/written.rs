@@ -44,16 +44,9 @@ fn written_files_read_back() {
 }
 
 fn event(process: Process, kind: EventKind, f: &str, value: Value, time: u64) -> OpEvent {
-    OpEvent {
-        line: 0,
-        time: Some(time),
-        process,
-        kind,
-        f: f.into(),
-        key: None,
-        value,
-        error: None,
-    }
+    let mut event = OpEvent::new(process, kind, f, value);
+    event.time = Some(time);
+    event
 }
 
 fn text(text: &str) -> Value {
@@ -149,8 +142,12 @@ fn a_trace_is_valid_json() {
 
 #[test]
 fn output_formats_have_names() {
-    for format in OutputFormat::ALL {
-        assert_eq!(format.name().parse(), Ok(format));
+    for (name, format) in [
+        ("edn", OutputFormat::Edn),
+        ("jsonl", OutputFormat::JsonLines),
+        ("chrome-trace", OutputFormat::ChromeTrace),
+    ] {
+        assert_eq!(name.parse(), Ok(format));
     }
     let error = "toml".parse::<OutputFormat>().unwrap_err();
     assert!(error.contains("edn, jsonl, chrome-trace"), "{error}");

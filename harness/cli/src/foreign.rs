@@ -184,11 +184,11 @@ fn check_file(args: &CheckArgs, kind: ModelKind, path: &Path) -> Result<Checked,
 }
 
 fn limits<'a>(args: &CheckArgs, stop: &'a dyn Fn() -> bool) -> Limits<'a> {
-    Limits {
-        memory: (args.memory as usize) << 20,
-        steps: u64::MAX,
-        should_stop: stop,
-    }
+    let mut limits: Limits<'a> = Limits::DEFAULT;
+    limits.memory = (args.memory as usize) << 20;
+    limits.steps = u64::MAX;
+    limits.should_stop = stop;
+    limits
 }
 
 fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<PartitionVerdict> {
@@ -197,13 +197,9 @@ fn check_partitions(args: &CheckArgs, history: &History, start: Instant) -> Vec<
     let check = |partition, steps| {
         // After a violation, later keys cannot change the verdict.
         let stop = || steps == 0 || first_invalid.load(Ordering::Relaxed) < partition || start.elapsed() > timeout;
-        let verdict = history.check_partition(
-            partition,
-            &Limits {
-                steps,
-                ..limits(args, &stop)
-            },
-        );
+        let mut limits = limits(args, &stop);
+        limits.steps = steps;
+        let verdict = history.check_partition(partition, &limits);
         if verdict.validity == models::Validity::Invalid {
             first_invalid.fetch_min(partition, Ordering::Relaxed);
         }

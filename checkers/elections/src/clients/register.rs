@@ -66,24 +66,19 @@ fn history(log: &ClientLog, completed: &[&Operation]) -> Result<History, String>
     events.sort_unstable();
     let mut builder = HistoryBuilder::new(ModelKind::Register, &Options::default());
     for (time, is_completion, process, is_write, value) in events {
-        let event = OpEvent {
-            line: 0,
-            time: Some(time.0),
-            process: Process::Client(process),
-            kind: if is_completion {
-                EventKind::Ok
-            } else {
-                EventKind::Invoke
-            },
-            f: if is_write { "write" } else { "read" }.into(),
-            key: None,
-            value: if value == 0 {
-                Value::Nil
-            } else {
-                Value::Int(value as i64)
-            },
-            error: None,
+        let kind = if is_completion {
+            EventKind::Ok
+        } else {
+            EventKind::Invoke
         };
+        let f = if is_write { "write" } else { "read" };
+        let value = if value == 0 {
+            Value::Nil
+        } else {
+            Value::Int(value as i64)
+        };
+        let mut event = OpEvent::new(Process::Client(process), kind, f, value);
+        event.time = Some(time.0);
         builder.add_event(event).map_err(|error| error.to_string())?;
     }
     Ok(builder.finish())

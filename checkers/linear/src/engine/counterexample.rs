@@ -21,6 +21,7 @@ const MAX_ATTEMPTS: u32 = 400;
 
 /// First violation of linearizability in a history. Calls are identified by their indices.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Counterexample {
     /// Call whose completion violates linearizability. The history before this completion is linearizable.
     pub violating_call: u32,
@@ -35,6 +36,7 @@ pub struct Counterexample {
 
 /// A call that is in progress when the violation occurs, and that is not listed in [`Counterexample::valid_order`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct UnplacedCall {
     /// Index of the call.
     pub call: u32,
@@ -108,7 +110,7 @@ fn bisect<M: Model>(model: &M, calls: &[Call<M::Op>], limits: &Limits) -> Option
 }
 
 /// Finds a small set of calls that is not linearizable. The argument `at` must be [`Counterexample::violating_call`].
-pub fn find_conflicting_calls<M: Model>(model: &M, calls: &[Call<M::Op>], at: u32, limits: &Limits) -> Vec<u32> {
+pub(crate) fn find_conflicting_calls<M: Model>(model: &M, calls: &[Call<M::Op>], at: u32, limits: &Limits) -> Vec<u32> {
     let (indices, calls) = prefix(model, calls, calls[at as usize].end);
     let attempt = Limits {
         memory: ATTEMPT_MEMORY,

@@ -37,10 +37,11 @@ mod tried;
 #[cfg(test)]
 pub(crate) use check::{Engine, check_with};
 pub use check::{check_linearizability, find_valid_order};
-pub use counterexample::{Counterexample, UnplacedCall, find_conflicting_calls, find_counterexample};
+pub(crate) use counterexample::find_conflicting_calls;
+pub use counterexample::{Counterexample, UnplacedCall, find_counterexample};
 pub use model::{Call, Model, NEVER_COMPLETED};
 pub use online::OnlineChecker;
-pub use replay::verify_linearization;
+pub(crate) use replay::verify_linearization;
 
 /// Outcome of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +61,7 @@ pub enum Outcome {
 
 /// Outcome of a check and its cost.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CheckResult {
     /// Name of the engine that found the outcome, either `breadth-first` or `depth-first`. If no engine found an
     /// outcome, the name is `both engines`.
@@ -77,7 +79,13 @@ impl CheckResult {
 }
 
 /// Limits of a check. If a limit is reached, the outcome is [`Outcome::Unknown`].
+///
+/// ```
+/// let mut limits = splitbrain_linear::Limits::default();
+/// limits.memory = 64 << 20;
+/// ```
 #[derive(Clone, Copy)]
+#[non_exhaustive]
 pub struct Limits<'a> {
     /// Approximate maximum memory of the engines, in bytes.
     pub memory: usize,

@@ -102,7 +102,8 @@ impl<'a, M: Model> OnlineChecker<'a, M> {
     }
 
     /// Returns the number of buffered events.
-    pub fn buffered_events(&self) -> usize {
+    #[cfg(test)]
+    pub(super) fn buffered_events(&self) -> usize {
         self.buffer.len()
     }
 

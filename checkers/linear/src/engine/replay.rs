@@ -3,7 +3,7 @@ use super::model::{Call, Model};
 
 /// Executes the calls in the given order. `order` contains the indices of the calls. Returns an error if the order is
 /// not a valid linearization.
-pub fn verify_linearization<M: Model>(model: &M, calls: &[Call<M::Op>], order: &[u32]) -> Result<(), String> {
+pub(crate) fn verify_linearization<M: Model>(model: &M, calls: &[Call<M::Op>], order: &[u32]) -> Result<(), String> {
     let mut placed = vec![false; calls.len()];
     let mut state = model.initial_state();
     let mut latest = 0;

@@ -59,6 +59,7 @@ pub(super) fn is_line_end(byte: u8) -> bool {
 
 /// Error while reading a history.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum ReadError {
     /// The input could not be read.
     Io {

@@ -39,6 +39,7 @@ pub use writer::{OutputFormat, Writer};
 ///
 /// The `Display` implementation formats the value as EDN.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Value {
     /// No value, written as `nil` in EDN and as `null` in JSON.
     #[default]
@@ -67,19 +68,19 @@ pub enum Value {
 
 impl Value {
     /// Creates a set from elements in any order.
-    pub fn set_from_elements(mut elements: Vec<Value>) -> Value {
+    fn set_from_elements(mut elements: Vec<Value>) -> Value {
         elements.sort_unstable();
         Value::Set(elements.into())
     }
 
     /// Creates a map from entries in any order.
-    pub fn map_from_entries(mut entries: Vec<(Value, Value)>) -> Value {
+    fn map_from_entries(mut entries: Vec<(Value, Value)>) -> Value {
         entries.sort_unstable();
         Value::Map(entries.into())
     }
 
     /// Returns the elements of a list or set.
-    pub fn elements(&self) -> Option<&[Value]> {
+    pub(crate) fn elements(&self) -> Option<&[Value]> {
         match self {
             Value::List(elements) => Some(elements),
             Value::Set(elements) => Some(elements),
@@ -156,6 +157,7 @@ impl EventKind {
 
 /// Invocation or completion of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct OpEvent {
     /// Line number of the event in the file, counted from 1. The number is 0 if the event was not read from a file.
     pub line: u64,
@@ -174,4 +176,20 @@ pub struct OpEvent {
     pub value: Value,
     /// Reason for the outcome `fail` or `info`.
     pub error: Option<Box<str>>,
+}
+
+impl OpEvent {
+    /// Creates an event that has no line, time, key or error.
+    pub fn new(process: Process, kind: EventKind, f: &str, value: Value) -> OpEvent {
+        OpEvent {
+            line: 0,
+            time: None,
+            process,
+            kind,
+            f: f.into(),
+            key: None,
+            value,
+            error: None,
+        }
+    }
 }

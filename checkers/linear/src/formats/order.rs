@@ -11,6 +11,7 @@ use std::str::FromStr;
 
 /// Source of the real-time order of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OrderBy {
     /// The order of the lines. The fields `index` and `time` are ignored.
     Line,

@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 /// Input format of a [`Reader`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Format {
     /// EDN maps: Jepsen's `history.edn`, Knossos' examples, and the key-value logs of porcupine.
     Edn,

@@ -1,12 +1,12 @@
 //! Writer for all output formats.
 use super::trace_writer::Trace;
 use super::{OpEvent, edn_writer, json_writer};
-use std::fmt;
 use std::io::{self, Write};
 use std::str::FromStr;
 
 /// Output format of a [`Writer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OutputFormat {
     /// Vector of EDN maps, for Jepsen, Knossos and Elle.
     Edn,
@@ -18,21 +18,15 @@ pub enum OutputFormat {
 
 impl OutputFormat {
     /// All output formats.
-    pub const ALL: [OutputFormat; 3] = [OutputFormat::Edn, OutputFormat::JsonLines, OutputFormat::ChromeTrace];
+    const ALL: [OutputFormat; 3] = [OutputFormat::Edn, OutputFormat::JsonLines, OutputFormat::ChromeTrace];
 
     /// Returns the name that selects this output format on the command line, for example `edn`.
-    pub fn name(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             OutputFormat::Edn => "edn",
             OutputFormat::JsonLines => "jsonl",
             OutputFormat::ChromeTrace => "chrome-trace",
         }
-    }
-}
-
-impl fmt::Display for OutputFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
     }
 }
 

@@ -3,10 +3,9 @@ use super::decide;
 use super::encoder::{Encoder, OpOf};
 use super::options::Observation;
 use super::verdict::{PartitionVerdict, Validity, Verdict};
+use crate::engine::{find_conflicting_calls, verify_linearization};
 use crate::formats::{Process, Value};
-use crate::{
-    Call, Limits, Outcome, find_conflicting_calls, find_counterexample, find_valid_order, verify_linearization,
-};
+use crate::{Call, Limits, Outcome, find_counterexample, find_valid_order};
 
 /// Recorded history, split into one partition per object. In each partition, the calls are numbered from 0.
 pub struct History {
@@ -20,6 +19,7 @@ pub struct History {
 
 /// Describes where a call was recorded: its process and its lines in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct CallLocation {
     /// Numeric ID of the process that invoked the operation. If the file has names instead of numbers,
     /// [`History::invoking_process`] returns the name.
@@ -33,6 +33,7 @@ pub struct CallLocation {
 
 /// Explains why the history of one object is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Explanation {
     /// Index of the call whose completion violates linearizability. The history before this completion is linearizable.
     pub violating_call: u32,

@@ -8,6 +8,7 @@ macro_rules! models {
     ($($kind:ident $name:literal $description:literal $encoder:expr;)*) => {
         /// Kind of object that a history describes, for example a register or a queue.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
         pub enum ModelKind {
             $(#[doc = concat!("`", $name, "`: ", $description, ".")] $kind,)*
         }

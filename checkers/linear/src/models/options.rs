@@ -2,6 +2,7 @@
 
 /// Meaning of a failed compare-and-set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum FailedCasMeaning {
     /// A failed compare-and-set shows that the register did not hold the expected value. This rule applies if the
     /// failure has the reason `mismatch` or no reason. Other failures give no information.
@@ -23,6 +24,7 @@ pub enum Observation {
 
 /// Options of the models.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Options {
     /// Meaning of a failed compare-and-set.
     pub failed_cas: FailedCasMeaning,

@@ -15,6 +15,7 @@ pub enum Validity {
 
 /// Result of the linearizability check for one partition: the operations on one object, for example one register.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct PartitionVerdict {
     /// Key of the object. `None` if the object has no key.
     pub key: Option<Value>,
@@ -34,6 +35,7 @@ pub struct PartitionVerdict {
 
 /// Result of the linearizability check for a whole history.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Verdict {
     /// Result of the check.
     pub validity: Validity,

@@ -79,7 +79,7 @@ fn value(rng: &mut ChaCha8Rng, depth: u32) -> Value {
         1 => Value::Bool(rng.random()),
         2 => Value::Int(integer(rng)),
         3 | 4 => Value::Text(text(rng).into()),
-        5 => Value::map_from_entries(vec![(Value::Text(text(rng).into()), value(rng, depth - 1))]),
+        5 => Value::Map([(Value::Text(text(rng).into()), value(rng, depth - 1))].into()),
         _ => Value::List((0..rng.random_range(0..4)).map(|_| value(rng, depth - 1)).collect()),
     }
 }
@@ -95,19 +95,18 @@ pub fn event(rng: &mut ChaCha8Rng, line: u64) -> OpEvent {
         0 => text(rng),
         _ => pick(rng, &["read", "write", "cas", "a/b"]).to_string(),
     };
-    OpEvent {
-        line,
-        time: maybe(rng, |rng| rng.random::<u64>() >> 1),
-        process,
-        kind: pick(
-            rng,
-            &[EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info],
-        ),
-        f: f.into(),
-        key: maybe(rng, |rng| value(rng, 2)).filter(|key| *key != Value::Nil),
-        value: value(rng, 4),
-        error: maybe(rng, |rng| text(rng).into()),
-    }
+    let time = maybe(rng, |rng| rng.random::<u64>() >> 1);
+    let kind = pick(
+        rng,
+        &[EventKind::Invoke, EventKind::Ok, EventKind::Fail, EventKind::Info],
+    );
+    let key = maybe(rng, |rng| value(rng, 2)).filter(|key| *key != Value::Nil);
+    let mut event = OpEvent::new(process, kind, &f, value(rng, 4));
+    event.line = line;
+    event.time = time;
+    event.key = key;
+    event.error = maybe(rng, |rng| text(rng).into());
+    event
 }
 
 /// Removes, copies, replaces or inserts some random bytes.

@@ -52,15 +52,14 @@ pub struct Loaded {
 /// Reads all events of `reader`.
 pub fn read_history(args: &CheckArgs, kind: ModelKind, reader: &mut Reader) -> Result<Loaded, String> {
     let is_native = matches!(reader, Reader::Native(_));
-    let options = Options {
-        failed_cas: args.failed_cas,
-        permits: args.permits,
-        max_reentrancy: args.depth,
-        values_have_keys: args.keyed,
-        ignore_nil_reads: args.ignore_nil_reads,
-        // Histories of Splitbrain also contain operations that the model does not support.
-        skip_unsupported_ops: args.skip_others || is_native,
-    };
+    let mut options = Options::default();
+    options.failed_cas = args.failed_cas;
+    options.permits = args.permits;
+    options.max_reentrancy = args.depth;
+    options.values_have_keys = args.keyed;
+    options.ignore_nil_reads = args.ignore_nil_reads;
+    // Histories of Splitbrain also contain operations that the model does not support.
+    options.skip_unsupported_ops = args.skip_others || is_native;
     let is_settled = args.keyed || args.no_keyed || is_native || matches!(kind, ModelKind::RegisterMap | ModelKind::Kv);
     let mut readings = Readings::new(kind, &options, !is_settled);
     let first: Vec<OpEvent> = reader.by_ref().take(2).collect::<Result<_, _>>()?;
@@ -103,10 +102,8 @@ struct Readings {
 
 impl Readings {
     fn new(kind: ModelKind, options: &Options, may_have_keys: bool) -> Readings {
-        let with_keys = Options {
-            values_have_keys: true,
-            ..options.clone()
-        };
+        let mut with_keys = options.clone();
+        with_keys.values_have_keys = true;
         Readings {
             chosen: HistoryBuilder::new(kind, options),
             per_key: may_have_keys.then(|| HistoryBuilder::new(kind, &with_keys)),

@@ -8,7 +8,7 @@ mod failed_cas;
 mod model;
 mod zones;
 
-pub use model::{NIL, Register, RegisterOp, UNOBSERVED_VALUE, merge_unobserved_values};
+pub use model::{NIL, Register, RegisterOp, merge_unobserved_values};
 
 use super::encoder::{Completion, Encoder, FastResult, Place};
 use super::interner::Interner;

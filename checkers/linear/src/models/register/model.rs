@@ -4,7 +4,7 @@ use crate::{Call, Model};
 /// Number that represents nil, the initial value of the register.
 pub const NIL: u32 = 0;
 /// Placeholder for any written value that is never observed by a read or a compare-and-set.
-pub const UNOBSERVED_VALUE: u32 = u32::MAX;
+const UNOBSERVED_VALUE: u32 = u32::MAX;
 
 /// Operation on a register, with its result. Each value is represented by a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +68,7 @@ impl Model for Register {
     }
 }
 
-/// Replaces a written value by [`UNOBSERVED_VALUE`] if no read returns the value and no `cas` expects it. The
+/// Replaces a written value by `u32::MAX` if no read returns the value and no `cas` expects it. The
 /// replacement does not affect whether the history is linearizable.
 ///
 /// After a fault, many writes never complete. Giving all unobserved writes the same value makes the linearizability
