@@ -18,7 +18,7 @@ use std::time::Duration;
 use url::{Origin, Position, Url};
 
 /// Size limit of a response, unless the caller sets a lower one.
-const MAX_RESPONSE: usize = 256 << 20;
+pub(crate) const MAX_RESPONSE: usize = 256 << 20;
 
 pub(crate) type Message = hyper::Request<Full<Bytes>>;
 

@@ -13,6 +13,7 @@
 mod client;
 mod clients;
 mod connection;
+pub mod etcd;
 mod final_read;
 mod grpc;
 mod http;

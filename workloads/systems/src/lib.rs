@@ -10,8 +10,7 @@
 //! - [`defined`]: systems that a file describes, such as `mongodb`;
 //! - `services`: the servers that `clients` and [`custom`] can use;
 //! - [`variations`]: the options that a search varies;
-//! - [`versions`]: the version in `--system NAME@VERSION`;
-//! - [`etcd_json`]: a client for the JSON gateway of etcd.
+//! - [`versions`]: the version in `--system NAME@VERSION`.
 //!
 //! The crate `splitbrain-frame` contains the common code of all systems, and the trait [`System`].
 //!
@@ -28,7 +27,6 @@ mod declared;
 pub mod defined;
 pub mod definitions;
 pub mod etcd;
-pub mod etcd_json;
 pub mod etcd_recipes;
 mod hazelcast;
 mod kafka;

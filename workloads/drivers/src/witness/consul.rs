@@ -25,7 +25,7 @@ impl Consul {
 
 /// Waits until the index of `path` differs from `known`, and returns it. A prefix without keys has an index too.
 async fn next_index(api: &Api, path: &str, known: u64) -> Option<u64> {
-    let response = api.open(&format!("{path}&index={known}"), None).await?;
+    let response = api.open(&format!("{path}&index={known}")).await?;
     let index = response.headers.get("x-consul-index")?.to_str().ok()?.parse().ok();
     response.bytes().await.ok().and(index)
 }
@@ -37,12 +37,8 @@ impl Listing for Consul {
     /// The end of a session releases or deletes its keys under each prefix, and deletes its prepared queries.
     async fn end(&mut self, lock: &Held<String>) -> Result<(), Failure> {
         let unlisted = |why| refused(format!("the rest of its session is unknown: {why}"));
-        let entries = self
-            .api
-            .ask("/v1/kv/?recurse&consistent", None)
-            .await
-            .map_err(unlisted)?;
-        let queries = self.api.ask("/v1/query?consistent", None).await.map_err(unlisted)?;
+        let entries = self.api.ask("/v1/kv/?recurse&consistent").await.map_err(unlisted)?;
+        let queries = self.api.ask("/v1/query?consistent").await.map_err(unlisted)?;
         let is_of_session = |it: &&Value| it["Session"] == lock.handle;
         let keys = Vec::from_iter(items(&entries).filter(is_of_session).map(|it| text(&it["Key"])));
         let queries = items(&queries).filter(is_of_session).map(|it| text(&it["Name"]));
@@ -68,11 +64,8 @@ impl Listing for Consul {
 
     async fn list(&mut self) -> Result<Vec<Held<String>>, Failure> {
         let prefix = utf8_percent_encode(self.scope.prefix(), NON_ALPHANUMERIC);
-        let entries = self
-            .api
-            .ask(&format!("/v1/kv/{prefix}?recurse&consistent"), None)
-            .await?;
-        let sessions = self.api.ask("/v1/session/list?consistent", None).await?;
+        let entries = self.api.ask(&format!("/v1/kv/{prefix}?recurse&consistent")).await?;
+        let sessions = self.api.ask("/v1/session/list?consistent").await?;
         let held = |entry: &Value| {
             let id = entry["Session"].as_str()?;
             let session = items(&sessions).find(|session| session["ID"] == id)?;

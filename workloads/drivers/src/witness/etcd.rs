@@ -5,22 +5,27 @@
 //! fails on a member without a quorum.
 use super::polled::{Held, Listing, MAX_LOCKS, too_many};
 use super::watch::{Notices, parts_of};
-use super::web::{Api, decoded, items, text};
+use super::web::{MAX_BYTES, NEEDS_ACCOUNT, account, decoded, items, text};
 use super::{CHANGED, Scope, refused, require_no_others};
 use crate::connection::Failure;
+use crate::etcd::{CallError, EtcdClient};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use splitbrain_core::witness::is_lock_name;
 use splitbrain_core::{Name, Nanos};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Each lock costs a request for its remaining time.
 const MAX_LEASES: usize = 100;
 /// Keys in one request for their values. A server allows 128 operations in a transaction.
 const BATCH: usize = 64;
+/// The gRPC codes with which etcd refuses a missing or wrong account: invalid argument, permission denied and
+/// unauthenticated.
+const ACCOUNT_CODES: [i64; 3] = [3, 7, 16];
 
 pub(super) struct Etcd {
-    api: Api,
+    client: EtcdClient,
     scope: Scope,
     /// The lease, and the host that the value names, for each key and the revision of its last write.
     details: BTreeMap<(String, i64), (i64, Option<Name>)>,
@@ -47,8 +52,13 @@ fn version(entry: &Value) -> (String, i64) {
 
 impl Etcd {
     pub async fn open(url: &str, scope: Scope) -> Result<Etcd, Failure> {
-        let (api, details) = (Api::of_etcd(url).await?, BTreeMap::new());
-        Ok(Etcd { api, scope, details })
+        let url = url::Url::parse(url).map_err(refused)?;
+        let mut client = EtcdClient::of_server(url.origin().ascii_serialization(), MAX_BYTES);
+        if let Some((name, password)) = account(&url) {
+            client.log_in(&name, &password).await;
+        }
+        let details = BTreeMap::new();
+        Ok(Etcd { client, scope, details })
     }
 
     /// Returns the first key and the end of the range of the prefix.
@@ -60,8 +70,17 @@ impl Etcd {
         .map(|key| BASE64_STANDARD.encode(key))
     }
 
-    async fn range(&self, request: Value) -> Result<Value, Failure> {
-        self.api.ask("/v3/kv/range", Some(request)).await
+    /// Sets no timeout, because the witness limits the time of a whole read.
+    async fn call(&self, path: &str, request: Value) -> Result<Value, Failure> {
+        let reply = self.client.call_without_timeout(path, &request).await;
+        reply.map_err(|error| match error {
+            CallError::NotSent(why) => Failure::NotDone(why),
+            CallError::Lost(why) => Failure::Unknown(why),
+            CallError::Refused { code, .. } if ACCOUNT_CODES.contains(&code) => {
+                refused(format!("{error}: {NEEDS_ACCOUNT}"))
+            }
+            CallError::Refused { .. } => refused(error),
+        })
     }
 
     /// Reads the keys that have changed, at the revision of their list. Since 3.7, a list of keys has no leases.
@@ -75,7 +94,7 @@ impl Etcd {
         let reads = Vec::from_iter(unread.map(|it| json!({"request_range": {"key": it["key"], "revision": revision}})));
         let mut batches = Vec::from_iter(reads.chunks(BATCH));
         while let Some(batch) = batches.pop() {
-            let reply = match self.api.ask("/v3/kv/txn", Some(json!({"success": batch}))).await {
+            let reply = match self.call("/v3/kv/txn", json!({"success": batch})).await {
                 // The values together can exceed the limit of a reply.
                 Err(_) if batch.len() > 1 => {
                     batches.extend(batch.chunks(1));
@@ -105,37 +124,35 @@ impl Listing for Etcd {
                 "compare": [{"key": key, "target": "MOD", "mod_revision": revision.to_string()}],
                 "success": [{"request_delete_range": {"key": key}}],
             });
-            let reply = self.api.ask("/v3/kv/txn", Some(request)).await?;
+            let reply = self.call("/v3/kv/txn", request).await?;
             return (reply["succeeded"] == true)
                 .then_some(())
                 .ok_or_else(|| refused(CHANGED));
         }
         let id = lease.to_string();
-        let lease = (self
-            .api
-            .ask("/v3/lease/timetolive", Some(json!({"ID": id, "keys": true}))))
-        .await?;
+        let lease = self
+            .call("/v3/lease/timetolive", json!({"ID": id, "keys": true}))
+            .await?;
         require_no_others("lease", items(&lease["keys"]).filter(|it| text(it) != key).map(decoded))?;
         items(&lease["keys"]).next().ok_or_else(|| refused(CHANGED))?;
-        self.api
-            .ask("/v3/lease/revoke", Some(json!({"ID": id})))
-            .await
-            .map(drop)
+        self.call("/v3/lease/revoke", json!({"ID": id})).await.map(drop)
     }
 
     /// The renewal of a lease is no event, so only the heartbeat shows it.
     async fn watch(&self) -> Option<Notices> {
         let [from, to] = self.bounds();
         let request = json!({"create_request": {"key": from, "range_end": to}});
-        let mut response = self.api.open("/v3/watch", Some(request)).await?;
-        let first: Value = serde_json::from_slice(&response.chunk().await.ok()??).ok()?;
-        (first["result"]["created"] == true && first["result"]["canceled"] != true).then(|| parts_of(response))
+        let opened = self.client.open_stream("/v3/watch", &request, Duration::MAX).await;
+        let mut replies = opened.ok()?;
+        let first = replies.next().await.ok()??;
+        let is_created = first["result"]["created"] == true && first["result"]["canceled"] != true;
+        is_created.then(|| parts_of(replies.response))
     }
 
     async fn list(&mut self) -> Result<Vec<Held<Entry>>, Failure> {
         let [from, to] = self.bounds();
         let all = json!({"key": from, "range_end": to, "keys_only": true, "limit": MAX_LOCKS});
-        let reply = self.range(all).await?;
+        let reply = self.call("/v3/kv/range", all).await?;
         if reply["more"] == true {
             return Err(too_many("keys"));
         }
@@ -169,10 +186,9 @@ impl Listing for Etcd {
             };
             let mut times = Value::Null;
             if lease != 0 {
-                times = (self
-                    .api
-                    .ask("/v3/lease/timetolive", Some(json!({"ID": lease.to_string()}))))
-                .await?;
+                times = self
+                    .call("/v3/lease/timetolive", json!({"ID": lease.to_string()}))
+                    .await?;
             }
             // The remaining time is rounded down to seconds, and is -1 if the lease has just ended.
             let seconds = |field| u32::try_from(number(&times[field])).ok().filter(|_| lease != 0);
@@ -195,5 +211,49 @@ impl Listing for Etcd {
             }
         }
         Ok(locks)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+
+    /// etcd 3.4 takes no scheme before its token.
+    #[tokio::test]
+    async fn etcd_gets_the_password_once_and_then_its_own_token() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://root:p%40ss@{}", listener.local_addr().unwrap());
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            [(); 2].map(|()| {
+                let (mut request, mut byte) = (String::new(), [0]);
+                while !request.ends_with('}') {
+                    stream.read_exact(&mut byte).unwrap();
+                    request.push(byte[0].into());
+                }
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\ncontent-length: 15\r\n\r\n{{\"token\":\"t.1\"}}"
+                )
+                .unwrap();
+                request
+            })
+        });
+        let scope = Scope {
+            keys: Default::default(),
+            host_of: std::rc::Rc::new(|_| None),
+        };
+        let etcd = Etcd::open(&url, scope).await.unwrap();
+        etcd.call("/v3/kv/range", json!({})).await.unwrap();
+        let [login, range] = server.join().unwrap();
+        assert!(
+            login.contains(r#""password":"p@ss""#) && !login.contains("authorization"),
+            "{login}"
+        );
+        assert!(
+            range.contains("authorization: t.1\r\n") && !range.contains("p@ss"),
+            "{range}"
+        );
     }
 }

@@ -37,12 +37,12 @@ impl Listing for Leases {
     }
 
     async fn watch(&self) -> Option<Notices> {
-        let response = self.api.open(&format!("{PATH}&watch=true"), None).await?;
+        let response = self.api.open(&format!("{PATH}&watch=true")).await?;
         response.is_success().then(|| parts_of(response))
     }
 
     async fn list(&mut self) -> Result<Vec<Held<Value>>, Failure> {
-        let list = self.api.ask(PATH, None).await?;
+        let list = self.api.ask(PATH).await?;
         let held = |lease: &Value| {
             let (about, spec) = (&lease["metadata"], &lease["spec"]);
             let key = format!("{}/{}", text(&about["namespace"]), text(&about["name"]));

@@ -2,9 +2,9 @@
 //!
 //! etcd refuses to add a member until all members have been connected for 5 s. The runner repeats refused requests.
 use super::server::peer_url;
-use crate::etcd_json::{AccessMode, CallError, EtcdClient, encode_base64, outcome_from_error};
 use serde_json::{Value, json};
 use splitbrain_core::{Answer, Outcome};
+use splitbrain_drivers::etcd::{AccessMode, CallError, EtcdClient, encode_base64, outcome_from_error};
 use std::net::IpAddr;
 use std::time::Duration;
 

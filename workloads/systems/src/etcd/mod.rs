@@ -19,7 +19,6 @@ pub(crate) mod server;
 mod traffic;
 
 use crate::background::{self, Background};
-use crate::etcd_json::{AccessMode, EtcdClient, outcome_from_error, parse_u64};
 use anyhow::Result;
 use futures::future::join_all;
 use serde::Deserialize;
@@ -27,6 +26,7 @@ use serde_json::json;
 use splitbrain_core::{
     ClusterLayout, Epoch, Guarantee, Holds, Name, Nanos, Op, Outcome, Plan, ProcessSpec, Promise, Role,
 };
+use splitbrain_drivers::etcd::{AccessMode, EtcdClient, outcome_from_error, parse_u64};
 use splitbrain_frame::helper::unsupported_op_failure;
 use splitbrain_frame::log_observer::{self, LogSource};
 use splitbrain_frame::observed::{ObservedSystem, ObserverSettings};

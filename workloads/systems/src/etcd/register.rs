@@ -4,9 +4,9 @@
 //! The operation `get` sends a range request, which is linearizable by default. The operation `cas` sends one
 //! transaction. The client never repeats a request. If a write request has no reply, the outcome of the operation is
 //! `info`.
-use crate::etcd_json::{AccessMode, CallError, EtcdClient, decode_base64, encode_base64, outcome_from_error};
 use serde_json::{Value, json};
 use splitbrain_core::{Answer, Outcome};
+use splitbrain_drivers::etcd::{AccessMode, CallError, EtcdClient, decode_base64, encode_base64, outcome_from_error};
 use std::time::Duration;
 
 const KEY: &str = "splitbrain/register";

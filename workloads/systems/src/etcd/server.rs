@@ -2,11 +2,11 @@
 //!
 //! The heartbeat interval and the election timeout have the default values of etcd. The flag `--logger` selects the
 //! logger zap, which is not the default in etcd 3.4. Versions before etcd 3.4 reject the flag `--logger`.
-use crate::etcd_json::parse_u64;
 use anyhow::{Context, Result};
 use splitbrain_core::script::Trigger;
 use splitbrain_core::{ClusterLayout, FaultKind, Guarantee, Holds, Name, Nanos, Plan, ProcessSpec, Promise};
 use splitbrain_drivers::HttpClient;
+use splitbrain_drivers::etcd::parse_u64;
 use splitbrain_frame::log_pipe;
 use splitbrain_frame::options;
 use splitbrain_frame::processes::{installed_program_spec, path_to_string, wipe_data_if_replaced};

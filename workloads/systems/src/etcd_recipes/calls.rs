@@ -5,8 +5,8 @@
 //!
 //! HTTP/1.1 has no pings, so a watch cannot detect a dead endpoint. If a lease keepalive fails, the client opens all
 //! watches again at another endpoint.
-use crate::etcd_json::{CallError, ENDPOINT_CHECK, EtcdClient, ReplyStream, encode_base64, parse_u64};
 use serde_json::{Value, json};
+use splitbrain_drivers::etcd::{CallError, ENDPOINT_CHECK, EtcdClient, ReplyStream, encode_base64, parse_u64};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 

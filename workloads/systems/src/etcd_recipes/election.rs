@@ -8,8 +8,8 @@
 //! checks its position again. Like the Go client, the candidate does not check whether its own key still exists. A
 //! candidate can therefore become the leader even if its own key was deleted.
 use super::calls::{self, Held, TIMEOUT, missing};
-use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 use serde_json::json;
+use splitbrain_drivers::etcd::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 
 const PREFIX: &str = "splitbrain/election/";
 

@@ -18,10 +18,10 @@
 //! **Caveat.** The guarded storage protects only data in etcd. A leader that writes to another system cannot check its
 //! key and write the data in one transaction.
 use super::calls::{TIMEOUT, missing};
-use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use splitbrain_core::{Name, Token};
+use splitbrain_drivers::etcd::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 use splitbrain_frame::candidate_runtime::StorageClient;
 use splitbrain_frame::node::protocols::storage::{StoreOp, StoreResult};
 use std::cell::RefCell;

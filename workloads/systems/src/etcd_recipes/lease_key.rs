@@ -8,7 +8,7 @@
 //! A candidate may find that the key already exists with the candidate's own lease. This means that one of its earlier
 //! attempts has succeeded. The candidate leads as soon as it knows the create revision of its key.
 use super::calls::{self, Held};
-use crate::etcd_json::{CallError, EtcdClient};
+use splitbrain_drivers::etcd::{CallError, EtcdClient};
 
 const KEY: &str = "splitbrain/leader";
 

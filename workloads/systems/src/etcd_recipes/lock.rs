@@ -19,8 +19,8 @@
 //! the lock. With the option `lost-call = new-lease`, the candidate does not repeat a lost request, but starts a new
 //! session with a new key.
 use super::calls::{self, Held, TIMEOUT, missing};
-use crate::etcd_json::{CallError, EtcdClient, decode_base64, encode_base64};
 use serde_json::json;
+use splitbrain_drivers::etcd::{CallError, EtcdClient, decode_base64, encode_base64};
 
 const NAME: &str = "splitbrain/lock";
 
@@ -45,9 +45,14 @@ pub(super) async fn unlock(client: &EtcdClient, held: &Held) -> Result<(), CallE
 }
 
 #[cfg(test)]
+#[allow(dead_code)] // these tests need only replies
+#[path = "../../../drivers/src/etcd/test_server.rs"]
+mod test_server;
+
+#[cfg(test)]
 mod tests {
+    use super::test_server::{Reaction, server};
     use super::*;
-    use crate::etcd_json::tests::{Reaction, server};
 
     /// Requests the lock from a test server. The test server sends `reply` to the lock request and to the read of the
     /// key.

@@ -13,12 +13,12 @@
 //! switches to another server if the read fails, or if the watch has missed a write.
 use super::calls::{RETRY, TIMEOUT, missing};
 use super::guarded::{DATA, parse_write};
-use crate::etcd_json::{CallError, EtcdClient, ReplyStream, encode_base64, parse_u64};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use splitbrain_core::UnsolicitedEvent;
 use splitbrain_core::wire::Request;
+use splitbrain_drivers::etcd::{CallError, EtcdClient, ReplyStream, encode_base64, parse_u64};
 use splitbrain_frame::Helper;
 use splitbrain_frame::helper::{self, answer_requests, unsupported_op_failure};
 use splitbrain_frame::protocol_writer::ProtocolWriter;

@@ -33,10 +33,10 @@ mod mirror;
 mod promises;
 
 use crate::etcd::server;
-use crate::etcd_json::CallError;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::plan::Storage;
 use splitbrain_core::{ClusterLayout, HostRole, HostSpec, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_drivers::etcd::CallError;
 use splitbrain_frame::candidate_runtime::CommonSettings;
 use splitbrain_frame::client_system::{self, WORK_DURATION_OPTION};
 use splitbrain_frame::options;

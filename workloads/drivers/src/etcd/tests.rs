@@ -1,6 +1,5 @@
+use super::test_server::{Reaction, server};
 use super::*;
-use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 const SOON: Duration = Duration::from_secs(10);
@@ -114,39 +113,6 @@ fn numbers_and_bytes_are_parsed() {
     assert_eq!(decode_base64(&json!(encode_base64("a/b"))), Some("a/b".to_string()));
     assert_eq!(decode_base64(&Value::Null), Some(String::new()));
     assert_eq!(decode_base64(&json!("%")), None);
-}
-
-/// Reaction of a test server to a request.
-pub(crate) enum Reaction {
-    Reply(&'static str),
-    Wait,
-    Close,
-}
-
-/// Starts a test server and returns its URL.
-pub(crate) async fn server(reaction: Reaction) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        let mut kept = Vec::new();
-        loop {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let mut buffer = [0; 4096];
-            assert_ne!(stream.read(&mut buffer).await.unwrap(), 0);
-            match reaction {
-                Reaction::Reply(body) => {
-                    let head = format!(
-                        "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
-                        body.len()
-                    );
-                    stream.write_all((head + body).as_bytes()).await.unwrap();
-                }
-                Reaction::Wait => kept.push(stream),
-                Reaction::Close => drop(stream),
-            }
-        }
-    });
-    format!("http://{address}")
 }
 
 /// Returns a URL at which no server listens.

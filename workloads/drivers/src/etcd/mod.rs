@@ -10,11 +10,12 @@
 //!
 //! **Errors.** The function [`outcome_from_error`] converts each error to `fail` (the operation definitely did not
 //! happen) or `info` (the outcome is unknown).
+use crate::connection::Failure;
+use crate::http_client::{HttpClient, MAX_RESPONSE, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use serde_json::Value;
+use serde_json::{Value, json};
 use splitbrain_core::Outcome;
-use splitbrain_drivers::{Failure, HttpClient, Response};
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -22,7 +23,7 @@ use tokio::time::timeout;
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a request without a timeout checks whether the client has switched to another endpoint.
-pub(crate) const ENDPOINT_CHECK: Duration = Duration::from_millis(500);
+pub const ENDPOINT_CHECK: Duration = Duration::from_millis(500);
 
 /// Reason why a request has no valid reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,6 +104,7 @@ pub struct EtcdClient {
     http: HttpClient,
     endpoints: Vec<String>,
     current: Cell<usize>,
+    max_reply_bytes: usize,
 }
 
 impl EtcdClient {
@@ -111,15 +113,36 @@ impl EtcdClient {
     ///
     /// # Errors
     /// Returns an error if `endpoints` is empty.
-    pub fn new(endpoints: Vec<String>) -> anyhow::Result<EtcdClient> {
-        anyhow::ensure!(!endpoints.is_empty(), "failed to create an etcd client: no endpoints");
+    pub fn new(endpoints: Vec<String>) -> Result<EtcdClient, Failure> {
+        if endpoints.is_empty() {
+            return Err(Failure::NotDone("failed to create an etcd client: no endpoints".into()));
+        }
         let mut http = HttpClient::default();
         http.connect_timeout = Some(CONNECT_TIMEOUT);
         Ok(EtcdClient {
             http,
             endpoints,
             current: Cell::new(0),
+            max_reply_bytes: MAX_RESPONSE,
         })
+    }
+
+    /// Creates a client for one server. Its connections have no timeout, because there is no other endpoint to try.
+    pub(crate) fn of_server(endpoint: String, max_reply_bytes: usize) -> EtcdClient {
+        EtcdClient {
+            http: HttpClient::default(),
+            endpoints: vec![endpoint],
+            current: Cell::new(0),
+            max_reply_bytes,
+        }
+    }
+
+    /// Exchanges an account for a token, which all later requests carry. The requests stay anonymous if the server
+    /// refuses this, as it does until its authentication is enabled.
+    pub(crate) async fn log_in(&mut self, name: &str, password: &str) {
+        let request = json!({"name": name, "password": password});
+        let reply = self.call_without_timeout("/v3/auth/authenticate", &request).await;
+        self.http.authorization = reply.ok().and_then(|reply| reply["token"].as_str().map(String::from));
     }
 
     /// Sets the index of the endpoint that receives the first request.
@@ -170,7 +193,10 @@ impl EtcdClient {
     async fn read_reply(&self, path: &str, body: &Value, at: &Cell<usize>) -> Result<Value, CallError> {
         let response = self.send(path, body, at).await?;
         let (status, is_success) = (response.status, response.is_success());
-        let bytes = response.bytes().await.map_err(CallError::lost)?;
+        let bytes = response
+            .bytes_up_to(self.max_reply_bytes)
+            .await
+            .map_err(CallError::lost)?;
         let value = serde_json::from_slice(&bytes).map_err(|_| {
             CallError::lost(format!(
                 "the reply is not valid JSON (status {status}): {reply:?}",
@@ -244,7 +270,7 @@ impl EtcdClient {
 pub struct ReplyStream {
     /// Index of the endpoint that sends the stream.
     pub endpoint_index: usize,
-    response: Response,
+    pub(crate) response: Response,
     received: Vec<u8>,
 }
 
@@ -317,5 +343,6 @@ pub fn decode_base64(value: &Value) -> Option<String> {
 }
 
 #[cfg(test)]
-#[path = "etcd_json_tests.rs"]
-pub(crate) mod tests;
+mod test_server;
+#[cfg(test)]
+mod tests;
