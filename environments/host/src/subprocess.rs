@@ -8,16 +8,15 @@
 //! The child's standard input is a file that the parent has locked (`flock`). The child thus shares the lock, which is
 //! held until both processes have exited. The lock prevents a new run from starting while the child is still healing
 //! the hosts.
-use crate::processes::tree::pidfd_open;
+use crate::linux::child::{WaitEnd, wait_for_exit};
 use anyhow::{Context, Result};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, getppid};
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
 use std::marker::PhantomData;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -88,7 +87,6 @@ pub struct StdioFiles {
 #[derive(Debug)]
 pub struct Subprocess {
     child: Child,
-    pidfd: OwnedFd,
     exited: Option<ExitStatus>,
     /// Makes the type `!Send`, because the child receives SIGTERM when the thread that started the child ends.
     not_send: PhantomData<*const ()>,
@@ -141,10 +139,8 @@ impl Subprocess {
         let child = command
             .spawn()
             .with_context(|| format!("failed to start {program}", program = program.display()))?;
-        let pidfd = pidfd_open(child.id()).context("failed to open the pidfd of the child process")?;
         Ok(Subprocess {
             child,
-            pidfd,
             exited: None,
             not_send: PhantomData,
         })
@@ -152,30 +148,16 @@ impl Subprocess {
 
     /// Waits until the child exits, the token is cancelled, or the timeout expires.
     pub fn wait(&mut self, cancel: Option<&CancelToken>, timeout: Duration) -> Result<WaitResult> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            if let Some(status) = self.child.try_wait().context("failed to wait for the child process")? {
-                self.exited = Some(status);
-                return Ok(WaitResult::Exited(status));
-            }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Ok(WaitResult::TimedOut);
-            }
-            let mut sources = vec![PollFd::new(self.pidfd.as_fd(), PollFlags::POLLIN)];
-            sources.extend(cancel.map(|token| PollFd::new(token.reader.as_fd(), PollFlags::POLLIN)));
-            // The timeout is rounded up, because a timeout of 0 ms would cause a busy loop.
-            let millis = i32::try_from(left.as_millis() + 1).unwrap_or(i32::MAX);
-            let timeout = PollTimeout::try_from(millis).unwrap_or(PollTimeout::MAX);
-            match poll(&mut sources, timeout) {
-                Ok(_) | Err(nix::errno::Errno::EINTR) => {}
-                Err(error) => return Err(error).context("failed to wait for the child process"),
-            }
-            let ready = |source: Option<&PollFd>| source.and_then(PollFd::any).unwrap_or(false);
-            if ready(sources.get(1)) && !ready(sources.first()) {
-                return Ok(WaitResult::Cancelled);
-            }
+        if let Some(status) = self.exited {
+            return Ok(WaitResult::Exited(status));
         }
+        let cancel = cancel.map(|token| token.reader.as_fd());
+        let end = wait_for_exit(self.child.id(), Instant::now() + timeout, cancel);
+        Ok(match end.context("failed to wait for the child process")? {
+            WaitEnd::Exited => WaitResult::Exited(self.reap()?),
+            WaitEnd::Cancelled => WaitResult::Cancelled,
+            WaitEnd::TimedOut => WaitResult::TimedOut,
+        })
     }
 
     /// Sends a signal to the child. Does nothing if the child has exited.
@@ -200,6 +182,10 @@ impl Subprocess {
             return Ok(status);
         }
         self.child.kill().context("failed to kill the child process")?;
+        self.reap()
+    }
+
+    fn reap(&mut self) -> Result<ExitStatus> {
         let status = self.child.wait().context("failed to wait for the child process")?;
         self.exited = Some(status);
         Ok(status)

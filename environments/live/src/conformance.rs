@@ -8,6 +8,7 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use splitbrain_core::ProcessSpec;
 use splitbrain_core::wire::MAX_LINE_BYTES;
+use splitbrain_host::linux::child::wait_for_exit;
 use splitbrain_host::linux::threads::spawn_named;
 use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
@@ -15,13 +16,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 /// Capacity of the output queue, in lines.
 const QUEUED_LINES: usize = 1024;
-/// Interval at which [`Candidate::wait_exit`] checks whether the candidate has exited.
-const EXIT_POLL: Duration = Duration::from_millis(10);
 
 /// Result of [`Candidate::read`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,16 +120,13 @@ impl Candidate {
     /// Waits for the exit of the candidate. Returns the exit status, or `None` if the candidate still runs at
     /// `deadline`.
     pub fn wait_exit(&mut self, deadline: Instant) -> Option<ExitStatus> {
-        loop {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                self.kill_group();
-                return Some(status);
-            }
-            if Instant::now() >= deadline {
-                return None;
-            }
-            sleep(EXIT_POLL);
+        // Without a group, the candidate is already reaped.
+        if self.group.is_some() {
+            wait_for_exit(self.child.id(), deadline, None).ok()?;
         }
+        let status = self.child.try_wait().ok()??;
+        self.kill_group();
+        Some(status)
     }
 
     /// Only the first call sends a signal, because the kernel can later reuse the ID of the group.

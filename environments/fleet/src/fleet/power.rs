@@ -5,6 +5,7 @@
 use super::{Fleet, Host};
 use anyhow::{Context, Result, bail, ensure};
 use splitbrain_core::{Name, Proof};
+use splitbrain_host::linux::child::wait_for_exit;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
@@ -134,14 +135,18 @@ impl Fleet {
 
     /// Lets the machine of `name` boot, and waits for the end of its command.
     fn boot(&self, name: Name) -> Result<()> {
-        let deadline = Instant::now() + BOOT_TIMEOUT;
-        self.power()?.running().get_mut(&name).map(|child| child.stdin.take());
-        while !self.has_command_ended(name)? {
+        let pid = self.power()?.running().get_mut(&name).map(|child| {
+            drop(child.stdin.take());
+            child.id()
+        });
+        if let Some(pid) = pid
+            && !self.has_command_ended(name)?
+        {
+            wait_for_exit(pid, Instant::now() + BOOT_TIMEOUT, None)?;
             ensure!(
-                Instant::now() < deadline,
+                self.has_command_ended(name)?,
                 "{name} has not booted within {BOOT_TIMEOUT:?}"
             );
-            std::thread::sleep(POLL);
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use splitbrain_core::{Name, Proof, TrafficShape};
+use splitbrain_host::linux::child::{WaitEnd, wait_for_exit};
 use splitbrain_host::proto::AgentCommand;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
@@ -20,6 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const RESET_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time between two checks whether the run has ended.
+const POLL: Duration = Duration::from_millis(50);
 
 impl Fleet {
     pub(super) fn reset_machine(&self, name: Name, command: &str) -> Result<Vec<Proof>, String> {
@@ -45,20 +48,21 @@ impl Fleet {
             .stdout(output.try_clone()?)
             .stderr(output)
             .spawn()?;
-        while Instant::now() < deadline {
-            if let Some(status) = child.try_wait()? {
-                ensure!(
-                    status.success(),
-                    "{status}: {}",
-                    log.tail(start).unwrap_or_else(|| "no output".into())
-                );
-                return Ok(());
+        while wait_for_exit(child.id(), Instant::now() + POLL, None)? == WaitEnd::TimedOut {
+            self.sleep(Duration::ZERO).map_err(anyhow::Error::msg)?;
+            if Instant::now() >= deadline {
+                killpg(Pid::from_raw(child.id().try_into()?), Signal::SIGKILL)?;
+                child.wait()?;
+                bail!("the command did not end within {RESET_TIMEOUT:?}");
             }
-            self.sleep(Duration::from_millis(50)).map_err(anyhow::Error::msg)?;
         }
-        killpg(Pid::from_raw(child.id().try_into()?), Signal::SIGKILL)?;
-        child.wait()?;
-        bail!("the command did not end within {RESET_TIMEOUT:?}")
+        let status = child.wait()?;
+        ensure!(
+            status.success(),
+            "{status}: {}",
+            log.tail(start).unwrap_or_else(|| "no output".into())
+        );
+        Ok(())
     }
 
     pub(super) fn reconnect(&self, name: Name, old: &Host) -> Result<()> {

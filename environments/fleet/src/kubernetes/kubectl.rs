@@ -8,11 +8,9 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use splitbrain_core::environment::Kubernetes;
-use splitbrain_host::linux::threads::spawn_named;
-use std::io::Write;
+use splitbrain_host::linux::child::output_within;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
 /// Time limit of a read-only `kubectl` command.
@@ -65,20 +63,15 @@ impl Kubectl {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let mut child = command.spawn().context(MISSING)?;
-        let (group, input, (sender, ended)) = (Pid::from_raw(child.id().try_into()?), input.to_string(), channel());
-        spawn_named("kubectl", move || {
-            // If kubectl ends early, its error message is more useful than the error of this write.
-            let _ = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
-            let _ = sender.send(child.wait_with_output());
-        })?;
+        let child = command.spawn().context(MISSING)?;
+        let group = Pid::from_raw(child.id().try_into()?);
         // The flag --request-timeout would disable the credentials that kubectl finds inside a pod.
         let timeout = if ["create", "delete"].contains(&args[0]) {
             4 * TIMEOUT
         } else {
             TIMEOUT
         };
-        let Ok(output) = ended.recv_timeout(timeout) else {
+        let Some(output) = output_within(child, input.into(), timeout)? else {
             let _ = killpg(group, Signal::SIGKILL);
             bail!(
                 "`kubectl {}` failed: {}",
@@ -86,7 +79,6 @@ impl Kubectl {
                 explain(&format!("no answer within {timeout:?}"))
             );
         };
-        let output = output?;
         let (out, errors) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),

@@ -15,6 +15,7 @@
 use super::state::{Lock, StateDir};
 use super::watchdog_message::Message;
 use super::{heal, serve};
+use crate::linux::child;
 use crate::proto::UnitSettings;
 use crate::stderr_note;
 use nix::errno::Errno;
@@ -25,7 +26,7 @@ use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, recv, socketpair};
 use nix::sys::stat::Mode;
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::sys::wait::WaitPidFlag;
 use nix::unistd::{ForkResult, Pid, dup2_stdin, dup2_stdout, fork};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -215,15 +216,7 @@ impl Watchdog {
     }
 
     fn reap(&self, flags: Option<WaitPidFlag>) -> End {
-        loop {
-            return match waitpid(self.agent, flags) {
-                Ok(WaitStatus::Exited(_, code)) => End::Agent(code),
-                Ok(WaitStatus::Signaled(_, signal, _)) => End::Agent(128 + signal as i32),
-                Ok(WaitStatus::StillAlive) => End::Error(Errno::EAGAIN.into()),
-                Ok(_) | Err(Errno::EINTR) => continue,
-                Err(error) => End::Error(error.into()),
-            };
-        }
+        child::reap(self.agent, flags).map_or_else(|error| End::Error(error.into()), End::Agent)
     }
 
     fn end_agent(&self) {

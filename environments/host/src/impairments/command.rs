@@ -3,6 +3,7 @@
 //! A command has the working directory, the variables and the isolation of the host's processes. A plan therefore gains
 //! no rights through a command.
 use crate::backend::PREFLIGHT_INCARNATION;
+use crate::linux::child::{WaitEnd, wait_for_exit};
 use crate::processes::{ProcessTable, SpawnSpec};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
@@ -150,11 +151,8 @@ impl CommandUndo {
             "/".into()
         });
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let (mut child, deadline) = (command.process_group(0).spawn()?, Instant::now() + TIMEOUT);
-        while child.try_wait()?.is_none() && Instant::now() < deadline {
-            std::thread::sleep(POLL);
-        }
-        if child.try_wait()?.is_none() {
+        let mut child = command.process_group(0).spawn()?;
+        if wait_for_exit(child.id(), Instant::now() + TIMEOUT, None)? == WaitEnd::TimedOut {
             let _ = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
             child.wait()?;
             return Err(std::io::ErrorKind::TimedOut.into());

@@ -1,10 +1,12 @@
 //! Wraps the Linux interfaces that the crates for process, network, clock and disk faults share.
 //!
 //! - [`tree`]: reads the process table, and sends signals without the risk of a reused pid;
+//! - [`child`]: waits for a child process;
 //! - [`threads`]: starts threads that receive no signals;
 //! - [`untrusted`]: reads and writes files that a tested process may have replaced;
 //! - [`stderr_note!`]: prints a message, even if standard error is closed.
 
+pub mod child;
 mod stderr_note;
 pub mod threads;
 pub mod tree;

@@ -4,15 +4,12 @@
 //! the shell itself is not used, because another thread of the agent may reap the shell. Input and output are files in
 //! memory, because a full pipe would block the command.
 use super::commands::Command;
-use crate::linux::tree::pidfd_open;
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use crate::linux::child::{WaitEnd, wait_for_exit};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process;
 use std::time::{Duration, Instant};
@@ -107,7 +104,7 @@ fn execute(command: &Command) -> io::Result<(Option<i32>, String, String)> {
         .stderr(err.try_clone()?)
         .process_group(0)
         .spawn()?;
-    let ended = ended(child.id())?;
+    let ended = wait_for_exit(child.id(), Instant::now() + PATIENCE, None)? == WaitEnd::Exited;
     if !ended {
         // The shell and its child processes are in the same process group.
         let _ = killpg(Pid::from_raw(child.id().cast_signed()), Signal::SIGKILL);
@@ -121,27 +118,6 @@ fn execute(command: &Command) -> io::Result<(Option<i32>, String, String)> {
         return Err(io::Error::other("the command was killed by another process"));
     }
     Ok((status, printed.to_string(), text(err)?))
-}
-
-/// Waits for a process to exit. Returns `false` if the process still runs after the time limit.
-fn ended(pid: u32) -> io::Result<bool> {
-    let fd = match pidfd_open(pid) {
-        Ok(fd) => fd,
-        // The process has ended and was already reaped.
-        Err(error) if error.raw_os_error() == Some(libc::ESRCH) => return Ok(true),
-        Err(error) => return Err(error),
-    };
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let timeout = PollTimeout::try_from(left).unwrap_or(PollTimeout::MAX);
-        match poll(&mut [PollFd::new(fd.as_fd(), PollFlags::POLLIN)], timeout) {
-            Ok(0) => return Ok(false),
-            Ok(_) => return Ok(true),
-            Err(Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
 }
 
 fn memory() -> io::Result<File> {

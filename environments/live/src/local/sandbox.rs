@@ -16,8 +16,8 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl, open};
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use nix::sys::stat::Mode;
-use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::{ForkResult, dup2_stdin, fork, getppid, pipe2, setsid};
+use splitbrain_host::linux::child::reap;
 use splitbrain_host::processes::tree::{own_pid_namespace, process_start_time};
 use std::io;
 use std::os::fd::{FromRawFd, OwnedFd};
@@ -80,7 +80,7 @@ pub fn main(args: &[String]) -> i32 {
     match start(args, &socket) {
         Ok(Stage::Parent { init }) => {
             drop(socket);
-            wait_for(init)
+            reap(init, None).unwrap_or(1)
         }
         Ok(Stage::Init { parent }) => init::run(socket, parent),
         Err(why) => {
@@ -143,17 +143,6 @@ fn take_socket() -> io::Result<OwnedFd> {
     let null = open("/dev/null", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
     dup2_stdin(&null)?;
     Ok(socket)
-}
-
-fn wait_for(init: nix::unistd::Pid) -> i32 {
-    loop {
-        match waitpid(init, None) {
-            Ok(WaitStatus::Exited(_, code)) => return code,
-            Ok(WaitStatus::Signaled(_, signal, _)) => return 128 + signal as i32,
-            Ok(_) | Err(nix::errno::Errno::EINTR) => {}
-            Err(_) => return 1,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -3,13 +3,12 @@ use super::files;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use splitbrain_core::compose::Compose;
-use splitbrain_host::linux::threads::spawn_named;
+use splitbrain_host::linux::child::output_within;
 use splitbrain_host::processes::tree::ProcStat;
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::OnceLock;
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
 pub(super) const REMEDY: &str = "install the plugin `docker compose`, or put the program docker-compose in PATH";
@@ -96,7 +95,7 @@ impl<'a> ComposeCommand<'a> {
         // If Compose ends without reading its input, its exit status tells why.
         let _ = child.stdin.take().expect("the stream is piped").write_all(input);
         let output = match arguments[0] {
-            "up" => output_within(child, UP_PATIENCE)?,
+            "up" => output_of_up(child)?,
             _ => child
                 .wait_with_output()
                 .context("failed to read the output of Docker Compose")?,
@@ -115,13 +114,12 @@ impl<'a> ComposeCommand<'a> {
     }
 }
 
-fn output_within(child: Child, patience: Duration) -> Result<Output> {
+fn output_of_up(child: Child) -> Result<Output> {
     let process = ProcStat::from_pid(child.id().cast_signed())?.process_identity();
-    let (sender, output) = channel();
-    spawn_named("compose", move || drop(sender.send(child.wait_with_output())))?;
-    let Ok(output) = output.recv_timeout(patience) else {
+    let output = output_within(child, Vec::new(), UP_PATIENCE);
+    let Some(output) = output.context("failed to read the output of Docker Compose")? else {
         process.signal(nix::sys::signal::SIGKILL)?;
-        bail!("a service has waited for its dependencies for {patience:?}: check the project with Compose alone");
+        bail!("a service has waited for its dependencies for {UP_PATIENCE:?}: check the project with Compose alone");
     };
-    output.context("failed to read the output of Docker Compose")
+    Ok(output)
 }
