@@ -5,6 +5,7 @@
 //!
 //! If the runner is killed, its history can still be read up to the last complete line. The reader ignores an
 //! incomplete last line. Blank lines are skipped. Any other complete line that cannot be parsed is an error.
+use crate::encoding::{Utf8Reader, utf8_reader};
 use crate::event::{Body, Event, RunPhase};
 use crate::host::HostSpec;
 use crate::name::Name;
@@ -13,7 +14,7 @@ use crate::promise::Promise;
 use crate::time::Nanos;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read};
 
 /// Version of the history format that this build writes and reads.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -21,6 +22,8 @@ pub const SCHEMA_VERSION: u32 = 1;
 pub const MAX_LINE_BYTES: u64 = 16 << 20;
 /// Maximum number of hosts. Some checkers compare all pairs of hosts.
 const MAX_HOSTS: usize = 1024;
+/// Size of the buffer for the decoded text.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// First line of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -136,7 +139,7 @@ pub struct Reader<R> {
     /// Length of the incomplete last line in bytes. The value is valid after [`Reader::next_event`] has returned
     /// `None`.
     pub partial_line_bytes: usize,
-    input: R,
+    input: BufReader<Utf8Reader<R>>,
     hosts: Vec<Name>,
     line: u64,
     next_index: u64,
@@ -146,19 +149,20 @@ pub struct Reader<R> {
 
 impl<R: BufRead> Reader<R> {
     /// Creates a reader and reads the header line.
-    pub fn new(mut input: R) -> Result<Reader<R>, ReadError> {
+    pub fn new(input: R) -> Result<Reader<R>, ReadError> {
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, utf8_reader(input));
         let (mut buffer, mut line) = (Vec::new(), 1);
         read_nonblank_line(&mut input, &mut buffer, &mut line)?;
-        if let Some(why) = unreadable_form(&buffer) {
+        if buffer.trim_ascii().contains(&b'\r') {
             return Err(ReadError::Malformed {
                 line: 1,
-                why: why.into(),
+                why: "the lines end with CR: convert them with `tr '\\r' '\\n'`".into(),
             });
         }
         if buffer.pop() != Some(b'\n') {
             return Err(ReadError::Empty);
         }
-        let header = Header::parse(buffer.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&buffer))?;
+        let header = Header::parse(&buffer)?;
         Ok(Reader {
             hosts: header.hosts.iter().map(|host| host.name).collect(),
             header,
@@ -250,19 +254,6 @@ fn read_nonblank_line(input: &mut impl BufRead, buffer: &mut Vec<u8>, line: &mut
             return Ok(());
         }
         *line += 1;
-    }
-}
-
-/// Recognises a file whose lines cannot be split, because another program has saved it in another form.
-fn unreadable_form(first_line: &[u8]) -> Option<&'static str> {
-    match first_line {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{', 0, ..] | [0, b'{', ..] => {
-            Some("the file is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`")
-        }
-        _ if first_line.trim_ascii().contains(&b'\r') => {
-            Some("the lines end with CR: convert them with `tr '\\r' '\\n'`")
-        }
-        _ => None,
     }
 }
 
@@ -373,6 +364,20 @@ mod tests {
         for cut in 1..second.len() {
             let history = History::read((whole.clone() + &second[..cut]).as_bytes()).unwrap();
             assert_eq!((history.events.len(), history.partial_line_bytes), (1, cut));
+        }
+    }
+
+    #[test]
+    fn byte_order_marks_and_line_ends_make_no_difference() {
+        let clean = header() + EVENT + "\n";
+        let saved = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
+        let little_endian: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big_endian: Vec<u8> = saved.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in [saved.into_bytes(), little_endian, big_endian] {
+            assert_eq!(
+                History::read(&bytes[..]).unwrap(),
+                History::read(clean.as_bytes()).unwrap()
+            );
         }
     }
 

@@ -35,6 +35,7 @@ pub mod definition;
 pub mod deploy;
 pub mod disk;
 pub mod effects;
+pub mod encoding;
 pub mod environment;
 pub mod escape;
 pub mod event;

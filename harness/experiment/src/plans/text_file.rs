@@ -1,8 +1,9 @@
 //! Reads the text files that users write, such as plans and baselines.
+use splitbrain_core::encoding::utf8_reader;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// Reads a UTF-8 file of at most `max_megabytes`. Removes a byte order mark, and accepts CR as a line end.
+/// Reads a file of at most `max_megabytes`, in UTF-8 or in UTF-16 with a byte order mark. Accepts CR as a line end.
 pub fn read(path: &Path, max_megabytes: u64) -> Result<String, String> {
     let mut bytes = Vec::new();
     let file = std::fs::File::open(path);
@@ -13,14 +14,12 @@ pub fn read(path: &Path, max_megabytes: u64) -> Result<String, String> {
     decode(&bytes)
 }
 
-fn decode(bytes: &[u8]) -> Result<String, String> {
-    if matches!(
-        bytes,
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, ..] | [1..=255, 0, ..]
-    ) {
-        return Err("line 1 is not UTF-8, but probably UTF-16: save the file as UTF-8".to_string());
-    }
-    let text = std::str::from_utf8(bytes).map_err(|error| {
+fn decode(saved: &[u8]) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    utf8_reader(saved)
+        .read_to_end(&mut bytes)
+        .map_err(|error| error.to_string())?;
+    let text = std::str::from_utf8(&bytes).map_err(|error| {
         let (valid, rest) = bytes.split_at(error.valid_up_to());
         let line = with_line_feeds(&String::from_utf8_lossy(valid)).split('\n').count();
         format!(
@@ -28,7 +27,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
             rest[0]
         )
     })?;
-    Ok(with_line_feeds(text.trim_start_matches('\u{feff}')))
+    Ok(with_line_feeds(text))
 }
 
 fn with_line_feeds(text: &str) -> String {
@@ -49,7 +48,14 @@ mod tests {
 
     #[test]
     fn line_ends_and_byte_order_marks_make_no_difference() {
-        for bytes in [&b"a\nb\n"[..], b"a\r\nb\r\n", b"a\rb\r", b"\xef\xbb\xbfa\nb\n"] {
+        for bytes in [
+            &b"a\nb\n"[..],
+            b"a\r\nb\r\n",
+            b"a\rb\r",
+            b"\xef\xbb\xbfa\nb\n",
+            b"\xff\xfea\0\r\0\n\0b\0\n\0",
+            b"\xfe\xff\0a\0\n\0b\0\n",
+        ] {
             assert_eq!(decode(bytes).unwrap(), "a\nb\n");
         }
     }
@@ -58,9 +64,7 @@ mod tests {
     fn another_encoding_gets_its_line_and_a_remedy() {
         let latin = decode(b"a\r\n# Jos\xe9\n").unwrap_err();
         assert_eq!(latin, "line 2 is not UTF-8 (byte 0xe9): save the file as UTF-8");
-        for bytes in [&b"\xff\xfea\0"[..], b"\xfe\xff\0a", b"a\0b\0", b"\0a\0b"] {
-            assert!(decode(bytes).unwrap_err().contains("UTF-16"));
-        }
+        assert_eq!(decode(b"\xef\xbb\xbfa\r\n# Jos\xe9\n").unwrap_err(), latin);
     }
 
     #[test]

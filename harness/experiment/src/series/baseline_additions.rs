@@ -49,6 +49,13 @@ impl Harness {
                 path.display()
             )));
         }
+        // The new entries are UTF-8, and would make a file in UTF-16 unreadable.
+        if std::fs::read(path).is_ok_and(|bytes| std::str::from_utf8(&bytes).is_err()) {
+            return Err(Error::usage_error(format!(
+                "failed to extend {}: the file is UTF-16, so save it as UTF-8",
+                path.display()
+            )));
+        }
         let file = File::options().create(true).append(true).open(path);
         let mut file = file.map_err(|e| Error::usage_error(format!("failed to open {}: {e}", path.display())))?;
         let written = file.write_all(text.as_bytes());
