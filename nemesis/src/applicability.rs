@@ -61,6 +61,32 @@ impl FaultScope {
         }
     }
 
+    /// Returns the scope of a fault that needs state on the disk of its target.
+    pub(crate) const fn of_disks(kind: FaultKind) -> FaultScope {
+        FaultScope {
+            roles: &[HostRole::Member, HostRole::Server],
+            requirement: "a member or a server, which keep state on their disks",
+            excluded: &[
+                (HostRole::Storage, "the storage keeps its state only in memory"),
+                (
+                    HostRole::Candidate,
+                    "a candidate keeps no state on its disk; use a server",
+                ),
+            ],
+            ..FaultScope::of_hosts(kind)
+        }
+    }
+
+    /// Returns the scope of a fault that has one target, by default the leader.
+    pub(crate) const fn of_leader(kind: FaultKind) -> FaultScope {
+        FaultScope {
+            has_one_target: true,
+            targets: &[Target::Leader],
+            default_target: &Target::Leader,
+            ..FaultScope::of_hosts(kind)
+        }
+    }
+
     pub(crate) const fn of_links(kind: FaultKind) -> FaultScope {
         FaultScope {
             exclusive: false,

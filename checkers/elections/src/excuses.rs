@@ -204,13 +204,26 @@ fn may_need_each_server(state: &State, guarantee: Guarantee) -> bool {
     is_named(state, guarantee, FaultKind::Partition)
 }
 
+/// An overlap, and the guarantee for which it needs an excuse.
+#[derive(Clone, Copy)]
+struct Breach<'a> {
+    state: &'a State,
+    guarantee: Guarantee,
+    rivals: &'a Rivals,
+}
+
 /// Explains an overlap piece by piece.
 fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next: NextProof) -> Excuse<'a> {
+    let breach = Breach {
+        state,
+        guarantee,
+        rivals,
+    };
     let mut unused = Vec::from_iter(candidates(state, guarantee));
     let (mut excuse, mut explained) = (Excuse::default(), Nanos::ZERO);
     while let Some((earliest, latest)) = next(explained) {
         let begun = unused.iter().enumerate().filter(|(_, fault)| fault.from <= latest);
-        let ends = begun.filter_map(|(n, fault)| Some((explained_until(state, guarantee, fault, rivals, latest)?, n)));
+        let ends = begun.filter_map(|(n, fault)| Some((explained_until(breach, fault, latest)?, n)));
         let Some((until, n)) = ends.max().filter(|(until, _)| *until >= earliest) else {
             excuse.unexplained = Some(explained.max(rivals.began));
             break;
@@ -223,13 +236,8 @@ fn of_overlap<'a>(state: &'a State, guarantee: Guarantee, rivals: &Rivals, next:
 }
 
 /// Returns the time until which `fault` explains an overlap that is unexplained from `now` on.
-fn explained_until(
-    state: &State,
-    guarantee: Guarantee,
-    fault: &LoggedFault,
-    rivals: &Rivals,
-    now: Nanos,
-) -> Option<Nanos> {
+fn explained_until(breach: Breach, fault: &LoggedFault, now: Nanos) -> Option<Nanos> {
+    let Breach { state, rivals, .. } = breach;
     let notice = notice_time(state);
     let is_on_network = is_of_network(&fault.action);
     if !touches(state, fault, &rivals.hosts) {
@@ -252,7 +260,7 @@ fn explained_until(
     }
     let misled_until = match fault.action.hosts().iter().any(|host| is_server(state, *host)) {
         _ if is_on_network => fault.to + aftermath(fault),
-        true => misled_by_servers(state, guarantee, fault, rivals, now)?,
+        true => misled_by_servers(breach, fault, now)?,
         false if fault.kind == FaultKind::Clock => fault.to.min(rivals.began),
         false => return None,
     };
@@ -262,15 +270,10 @@ fn explained_until(
 }
 
 /// Returns the time until which a fault on the hosts of servers can have kept the old leader from knowing its loss.
-fn misled_by_servers(
-    state: &State,
-    guarantee: Guarantee,
-    fault: &LoggedFault,
-    rivals: &Rivals,
-    now: Nanos,
-) -> Option<Nanos> {
+fn misled_by_servers(breach: Breach, fault: &LoggedFault, now: Nanos) -> Option<Nanos> {
+    let Breach { state, rivals, .. } = breach;
     let has_replicas = lock_servers::peers(state, fault).len() > 1;
-    let is_cut_off = may_need_each_server(state, guarantee);
+    let is_cut_off = may_need_each_server(state, breach.guarantee);
     let has_given_back = |host: &Name| lock_servers::has_given_back(state, fault, *host, rivals.began);
     if (!is_cut_off && lock_servers::keep_locks(state, fault, &rivals.stale, now))
         || (!has_replicas && were_elected_after_pause(state, rivals, fault))

@@ -13,7 +13,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 struct Rig {
@@ -164,6 +164,19 @@ fn orders_act_and_are_taken_back() {
     file.sync_all().unwrap();
 }
 
+/// Starts `script` on the disk, and waits until `file` has at least `bytes` bytes.
+fn start_writer(rig: &Rig, script: &str, file: &str, bytes: usize) -> Child {
+    let child = Command::new("sh")
+        .args(["-c", script])
+        .current_dir(rig.at())
+        .stdin(Stdio::null())
+        .spawn();
+    while child.is_ok() && fs::read(rig.at().join(file)).unwrap_or_default().len() < bytes {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    child.unwrap()
+}
+
 #[test]
 fn a_power_cut_ends_the_writer_and_takes_back_what_it_had_not_synced() {
     for (cut, tail) in [(UnsyncedWrites::Lost, ""), (UnsyncedWrites::Torn, "")] {
@@ -171,15 +184,7 @@ fn a_power_cut_ends_the_writer_and_takes_back_what_it_had_not_synced() {
         let file = rig.at().join("log");
         // The script writes one line and syncs it. Then the script writes lines without syncing them.
         let script = "printf 'synced\\n' > log; sync log; while printf 'unsynced\\n' >> log; do :; done";
-        let mut child = Command::new("sh")
-            .args(["-c", script])
-            .current_dir(rig.at())
-            .stdin(Stdio::null())
-            .spawn()
-            .unwrap();
-        while fs::read(&file).unwrap_or_default().len() < 100 {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        let mut child = start_writer(&rig, script, "log", 100);
         let saw = rig.order(Disk::default(), cut).unwrap();
         assert!(saw.contains("unsynced bytes lost"), "{saw}");
         assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));
@@ -201,15 +206,7 @@ fn a_power_cut_ends_the_writer_and_takes_back_what_it_had_not_synced() {
 fn who_writes_nothing_is_ended_all_the_same() {
     let mut rig = Rig::new(false);
     let script = "exec 3> held; printf unsynced >&3; exec sleep 1000";
-    let mut child = Command::new("sh")
-        .args(["-c", script])
-        .current_dir(rig.at())
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap();
-    while fs::read(rig.at().join("held")).unwrap_or_default().len() < 8 {
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    let mut child = start_writer(&rig, script, "held", 8);
     let saw = rig.order(Disk::default(), UnsyncedWrites::Lost).unwrap();
     assert_eq!(saw, "8 unsynced bytes lost, no write in progress");
     assert_eq!(child.wait().unwrap().signal(), Some(libc::SIGKILL));

@@ -9,9 +9,7 @@ use crate::shape_check::{self, MIN_PROBES};
 use crate::world::SimWorld;
 use rand::RngExt;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::{
-    Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape, WorldEvent,
-};
+use splitbrain_core::{Action, FaultBypass, FaultKind, HostRole, Link, LinkSet, Name, Proof, Skew, TrafficShape};
 use std::borrow::Cow;
 
 impl SimWorld {
@@ -185,14 +183,7 @@ impl SimWorld {
         };
         self.end_process(name, kept);
         let how = format!("{}: signal 15 (SIGTERM)", self.hosts[&name].role.name());
-        self.report(
-            name,
-            WorldEvent::Exited {
-                host: name,
-                how,
-                crash: true,
-            },
-        );
+        self.report_crash(name, how);
         Ok("the process has exited, inputs are lost")
     }
 

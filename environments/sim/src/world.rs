@@ -248,14 +248,7 @@ impl SimWorld {
             }
             Err(why) => {
                 let how = format!("{}: {why}", role.name());
-                self.report(
-                    name,
-                    WorldEvent::Exited {
-                        host: name,
-                        how,
-                        crash: true,
-                    },
-                );
+                self.report_crash(name, how);
                 Err(why)
             }
         }
@@ -353,6 +346,11 @@ impl SimWorld {
 
     pub(crate) fn report(&mut self, name: Name, event: WorldEvent) {
         self.report_from(self.hosts.index_of(&name), event);
+    }
+
+    /// Tells the runner that the process of `host` has exited by itself.
+    pub(crate) fn report_crash(&mut self, host: Name, how: String) {
+        self.report(host, WorldEvent::Exited { host, how, crash: true });
     }
 
     /// Sends an event from a host to the runner. The event arrives after all earlier events of the same host.

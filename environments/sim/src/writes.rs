@@ -10,7 +10,7 @@ use crate::host::{ProcessState, Write};
 use crate::world::{ScheduledEvent, SimWorld};
 use rand::RngExt;
 use splitbrain_core::disk::MAX_POWER_CUT_DELAY;
-use splitbrain_core::{Disk, FaultBypass, FaultKind, HostRole, Name, Nanos, Proof, UnsyncedWrites, WorldEvent};
+use splitbrain_core::{Disk, FaultBypass, FaultKind, HostRole, Name, Nanos, Proof, UnsyncedWrites};
 use std::collections::BTreeSet;
 
 /// Maximum delay before a process retries its write once the disk is no longer full, in nanoseconds.
@@ -74,14 +74,7 @@ impl SimWorld {
         self.end_process(name, kept);
         let role = self.hosts[&name].role.name();
         let how = format!("{role}: fdatasync: input/output error");
-        self.report(
-            name,
-            WorldEvent::Exited {
-                host: name,
-                how,
-                crash: true,
-            },
-        );
+        self.report_crash(name, how);
     }
 
     /// Ends the process of a host. Only the first `kept` records of the current write are stored. Returns the number of

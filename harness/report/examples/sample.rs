@@ -11,14 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let path = std::env::args().nth(1).unwrap_or_else(|| "report.html".into());
     let every: Nanos = std::env::args().nth(2).as_deref().unwrap_or("60ms").parse()?;
     let made = synthetic::run(every);
-    let run = Run {
-        header: &made.header,
-        events: &made.events,
-        verdicts: &made.verdicts,
-        replay_command: synthetic::REPLAY,
-        title: "raft-unfenced",
-        partial_line_bytes: 0,
-    };
+    let run = made.to_run();
     std::fs::write(
         &path,
         render_html_report(&run, &splitbrain_report::Attachments::new(&run)),

@@ -19,12 +19,8 @@ use synthetic::Synthetic;
 
 fn run_of(made: &Synthetic, torn: usize) -> Run<'_> {
     Run {
-        header: &made.header,
-        events: &made.events,
-        verdicts: &made.verdicts,
-        replay_command: synthetic::REPLAY,
-        title: "raft-unfenced",
         partial_line_bytes: torn,
+        ..made.to_run()
     }
 }
 

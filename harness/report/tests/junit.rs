@@ -8,17 +8,7 @@ use splitbrain_report::{Run, render_junit_xml};
 fn xml(edit: impl Fn(&mut synthetic::Synthetic)) -> String {
     let mut made = synthetic::run(Nanos::millis(200));
     edit(&mut made);
-    render_junit_xml(
-        &Run {
-            header: &made.header,
-            events: &made.events,
-            verdicts: &made.verdicts,
-            replay_command: synthetic::REPLAY,
-            title: "raft-unfenced",
-            partial_line_bytes: 0,
-        },
-        Severity::Violation,
-    )
+    render_junit_xml(&made.to_run(), Severity::Violation)
 }
 
 #[test]

@@ -6,10 +6,10 @@ use super::{Fault, HostSupport, InjectionSupport, Platform, Streams, Strike, imp
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use rand::RngExt;
+use splitbrain_core::Action;
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::impairment::{Corruption, FileDamage, Impairment};
 use splitbrain_core::script::ScheduledFault;
-use splitbrain_core::{Action, HostRole};
 
 #[derive(Default)]
 pub(super) struct Corrupt(Corruption);
@@ -17,17 +17,8 @@ pub(super) struct Corrupt(Corruption);
 impl Fault for Corrupt {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
         vec![FaultScope {
-            roles: &[HostRole::Member, HostRole::Server],
-            requirement: "a member or a server, which keep state on their disks",
-            excluded: &[
-                (HostRole::Storage, "the storage keeps its state only in memory"),
-                (
-                    HostRole::Candidate,
-                    "a candidate keeps no state on its disk; use a server",
-                ),
-            ],
             targets: &[Target::Leader, Target::One, Target::NonLeader],
-            ..FaultScope::of_hosts(FaultKind::Corrupt)
+            ..FaultScope::of_disks(FaultKind::Corrupt)
         }]
     }
 

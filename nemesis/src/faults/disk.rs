@@ -11,7 +11,7 @@ use rand::RngExt;
 use splitbrain_core::fault::{FaultKind, Grudge};
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::Rng;
-use splitbrain_core::{Action, HostRole, Nanos, UnsyncedWrites};
+use splitbrain_core::{Action, Nanos, UnsyncedWrites};
 
 pub(super) enum Disk {
     /// The disk is full or slow, or it returns errors, until the fault is healed.
@@ -28,18 +28,7 @@ impl Default for Disk {
 
 impl Fault for Disk {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
-        vec![FaultScope {
-            roles: &[HostRole::Member, HostRole::Server],
-            requirement: "a member or a server, which keep state on their disks",
-            excluded: &[
-                (HostRole::Storage, "the storage keeps its state only in memory"),
-                (
-                    HostRole::Candidate,
-                    "a candidate keeps no state on its disk; use a server",
-                ),
-            ],
-            ..FaultScope::of_hosts(FaultKind::Disk)
-        }]
+        vec![FaultScope::of_disks(FaultKind::Disk)]
     }
 
     fn randomize(&mut self, streams: &mut Streams) {

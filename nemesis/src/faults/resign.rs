@@ -6,7 +6,7 @@ use super::{Fault, HostSupport, InjectionSupport, Platform, Strike};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::action::Reconfiguration;
-use splitbrain_core::fault::{FaultKind, Grudge, Target};
+use splitbrain_core::fault::{FaultKind, Grudge};
 use splitbrain_core::{Action, HostRole};
 
 pub(super) struct Resign;
@@ -16,10 +16,7 @@ impl Fault for Resign {
         vec![FaultScope {
             roles: &[HostRole::Member, HostRole::Candidate],
             min_hosts: 2,
-            has_one_target: true,
-            targets: &[Target::Leader],
-            default_target: &Target::Leader,
-            ..FaultScope::of_hosts(FaultKind::Resign)
+            ..FaultScope::of_leader(FaultKind::Resign)
         }]
     }
 

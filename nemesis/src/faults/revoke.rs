@@ -6,19 +6,14 @@ use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_core::FaultKind;
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::Grudge;
 use splitbrain_core::impairment::Impairment;
 
 pub(super) struct Revoke;
 
 impl Fault for Revoke {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
-        vec![FaultScope {
-            has_one_target: true,
-            targets: &[Target::Leader],
-            default_target: &Target::Leader,
-            ..FaultScope::of_hosts(FaultKind::Connection)
-        }]
+        vec![FaultScope::of_leader(FaultKind::Connection)]
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {

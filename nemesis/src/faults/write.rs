@@ -4,7 +4,7 @@ use super::{Fault, InjectionSupport, Platform, Strike, impair, on_real_hosts};
 use crate::applicability::FaultScope;
 use crate::ledger::OpenEffect;
 use splitbrain_analysis::caught_writes::Catch;
-use splitbrain_core::fault::{Grudge, Target};
+use splitbrain_core::fault::Grudge;
 use splitbrain_core::impairment::Impairment;
 use splitbrain_core::writes::WriteFault;
 use splitbrain_core::{FaultKind, Nanos};
@@ -14,12 +14,7 @@ const AWAITED_GAPS: u64 = 5;
 
 impl Fault for WriteFault {
     fn possible_targets(&self, _: &[Grudge]) -> Vec<FaultScope> {
-        vec![FaultScope {
-            has_one_target: true,
-            targets: &[Target::Leader],
-            default_target: &Target::Leader,
-            ..FaultScope::of_hosts(FaultKind::Connection)
-        }]
+        vec![FaultScope::of_leader(FaultKind::Connection)]
     }
 
     fn create_effect(&self, strike: Strike) -> Option<OpenEffect> {

@@ -79,7 +79,12 @@ fn wait_for<T>(what: &str, mut there: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Writes a disk request, but does not wait until the node has applied it.
-fn give(dir: &Path, order: DiskRequest) {
+fn give(dir: &Path, request_number: u64, disk: Disk, power_cut: UnsyncedWrites) {
+    let order = DiskRequest {
+        request_number,
+        disk,
+        power_cut,
+    };
     wait_for("the layer", || {
         disk::disk_layer_file(dir, DISK_LAYER_READY_FILE).exists().then_some(())
     });
@@ -98,14 +103,7 @@ fn proof(dir: &Path, generation: u64) -> Result<String, String> {
 
 fn order(dir: &Path, generation: u64, disk: Disk) -> String {
     let cut = UnsyncedWrites::Kept;
-    give(
-        dir,
-        DiskRequest {
-            request_number: generation,
-            disk,
-            power_cut: cut,
-        },
-    );
+    give(dir, generation, disk, cut);
     proof(dir, generation).unwrap()
 }
 
@@ -182,15 +180,7 @@ fn a_node_exits_when_a_sync_fails() {
     let error = format!("{:#}", ended.unwrap_err());
     assert!(error.contains("(fdatasync): Input/output error"), "{error}");
     // The test removes the disk fault while the node is not running.
-    let (generation, disk, cut) = (2, Disk::default(), UnsyncedWrites::Kept);
-    give(
-        dir.path(),
-        DiskRequest {
-            request_number: generation,
-            disk,
-            power_cut: cut,
-        },
-    );
+    give(dir.path(), 2, Disk::default(), UnsyncedWrites::Kept);
     let mut child = start(dir.path());
     assert_eq!(
         proof(dir.path(), 2).as_deref(),
@@ -228,15 +218,7 @@ fn a_power_cut_kills_the_process_during_a_write() {
         wait_for("the first record", || {
             std::fs::metadata(&log).is_ok_and(|m| m.len() > 0).then_some(())
         });
-        let (generation, disk) = (1, Disk::default());
-        give(
-            dir.path(),
-            DiskRequest {
-                request_number: generation,
-                disk,
-                power_cut: cut,
-            },
-        );
+        give(dir.path(), 1, Disk::default(), cut);
         let saw = proof(dir.path(), 1).unwrap();
         assert!(saw.ends_with(" of 16 unsynced bytes were lost"), "{saw}");
         let status = process.wait().unwrap();

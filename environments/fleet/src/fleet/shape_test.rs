@@ -33,8 +33,7 @@ use super::clock_bounds::{NanosRange, to_i64};
 use super::observations::LinkProbes;
 use splitbrain_core::{Nanos, TrafficShape};
 use splitbrain_host::network::sample_size::{
-    MAX_PROBE_PAYLOAD_BYTES, MAX_PROBES, MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION,
-    effect_probabilities, probes_needed,
+    MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, effect_probabilities, max_probes, probes_for_rate, probes_needed,
 };
 use std::time::Duration;
 
@@ -92,19 +91,9 @@ impl ShapeTest {
             0 if shape.corrupt_ppm + old.corrupt_ppm > 0 => (CORRUPT_PAYLOAD, 1),
             0 => (MIN_PROBE_PAYLOAD_BYTES, 1),
             _ if random(&shape) || random(&old) => (MIN_PROBE_PAYLOAD_BYTES, 3),
-            rate => {
-                let bytes = (u128::from(rate) * u128::from(RATE_TEST_DURATION.0) / 1_000_000_000) as usize;
-                let payload = bytes
-                    .saturating_sub(HEADERS)
-                    .clamp(MIN_PROBE_PAYLOAD_BYTES, MAX_PROBE_PAYLOAD_BYTES);
-                (payload, (bytes / (payload + HEADERS)).clamp(3, 64) as u32)
-            }
+            rate => probes_for_rate(rate, HEADERS, 3),
         };
-        // Too many test packets would occupy a slow link for a long time.
-        let max_probes = match shape.max_bytes_per_second {
-            0 => MAX_PROBES,
-            rate => (rate / 4 / (payload + HEADERS) as u64).clamp(u64::from(rate_probes), u64::from(MAX_PROBES)) as u32,
-        };
+        let max_probes = max_probes(&shape, payload + HEADERS, rate_probes);
         let mut test = ShapeTest {
             shape,
             old,

@@ -1,7 +1,7 @@
 //! Tests the start and the end of a fleet, and the errors for hosts that cannot be used.
 use crate::rig::Network;
 use crate::world::{host, link};
-use splitbrain_core::{Action, Answer, Op};
+use splitbrain_core::Action;
 use splitbrain_fleet::{Fleet, heal_host};
 use splitbrain_host::backend::{HostBackend, HostFile};
 use std::fs::File;
@@ -14,13 +14,7 @@ pub fn candidates_reach_each_other() {
         fleet.cluster_layout().host_locations[&host(2)].ip.to_string(),
         "10.9.0.2"
     );
-    for n in 1..=3 {
-        rig.started(n, 1);
-        assert!(matches!(rig.ask(n, Op::Observe), Answer::Status(_)));
-    }
-    rig.hears(1, 2);
-    rig.hears(2, 3);
-    rig.hears(3, 1);
+    rig.all_answer_and_hear_each_other();
     assert_eq!(network.log("n1-toy"), "toy is ready\n");
 }
 

@@ -18,7 +18,25 @@ pub const MIN_PROBE_PAYLOAD_BYTES: usize = 16;
 /// Maximum payload of a probe, in bytes.
 pub const MAX_PROBE_PAYLOAD_BYTES: usize = 1_400;
 /// How long the test of a rate limit should keep the link busy.
-pub const RATE_TEST_DURATION: Nanos = Nanos::millis(20);
+const RATE_TEST_DURATION: Nanos = Nanos::millis(20);
+
+/// Returns the payload and the number of the probes that measure a limit of `rate` bytes per second. The limit also
+/// counts `header_bytes` for each probe.
+pub fn probes_for_rate(rate: u64, header_bytes: usize, min_probes: usize) -> (usize, u32) {
+    let bytes = (u128::from(rate) * u128::from(RATE_TEST_DURATION.0) / 1_000_000_000) as usize;
+    let payload = bytes
+        .saturating_sub(header_bytes)
+        .clamp(MIN_PROBE_PAYLOAD_BYTES, MAX_PROBE_PAYLOAD_BYTES);
+    (payload, (bytes / (payload + header_bytes)).clamp(min_probes, 64) as u32)
+}
+
+/// Returns the most probes of `probe_bytes` for a link. More probes would occupy a slow link for a long time.
+pub fn max_probes(shape: &TrafficShape, probe_bytes: usize, min_probes: u32) -> u32 {
+    match shape.max_bytes_per_second {
+        0 => MAX_PROBES,
+        rate => (rate / 4 / probe_bytes as u64).clamp(min_probes.into(), MAX_PROBES.into()) as u32,
+    }
+}
 
 /// Effect of a link on a probe (test packet).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -99,17 +99,7 @@ fn proof(host: Name, ended: &[KilledProcess], strays: &BTreeSet<(Name, nix::unis
 }
 
 fn still_there(members: &ProcessTable, hosts: &[Name], left: &[(Name, nix::unistd::Pid)]) -> String {
-    let mut names: Vec<String> = members
-        .direct_children_on(hosts)
-        .map(|member| {
-            format!(
-                "{process} on {host} (pid {pid})",
-                process = member.process,
-                host = member.host,
-                pid = member.pid
-            )
-        })
-        .collect();
+    let mut names: Vec<String> = members.direct_children_on(hosts).map(ToString::to_string).collect();
     names.extend(left.iter().map(|(host, pid)| format!("pid {pid} on {host}")));
     format!("still running after SIGKILL: {processes}", processes = names.join(", "))
 }

@@ -41,6 +41,12 @@ pub struct ChildProcess {
     pub stopped: bool,
 }
 
+impl std::fmt::Display for ChildProcess {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} on {} (pid {})", self.process, self.host, self.pid)
+    }
+}
+
 /// Process that was ended by a kill command.
 pub struct KilledProcess {
     pub member: ChildProcess,

@@ -117,14 +117,7 @@ fn change(
         let mut wrong: Vec<String> = members
             .direct_children_on(hosts)
             .filter(|member| member.stopped != change.stopped)
-            .map(|member| {
-                format!(
-                    "{process} on {host} (pid {pid})",
-                    process = member.process,
-                    host = member.host,
-                    pid = member.pid
-                )
-            })
+            .map(ToString::to_string)
             .collect();
         let strays = everything.iter().filter(|(_, pid)| {
             let (stopped, moving) = threads(*pid);

@@ -83,6 +83,13 @@ fn the_next_life_gets_the_order() {
     assert_eq!(ordered(&place).request_number, 2);
 }
 
+/// Returns the number of exits that the agent has reported after a few more rounds.
+fn count_exits(agent: &mut Agent) -> usize {
+    agent.rounds(3);
+    let is_exit = |message: &&FromHost| matches!(message, FromHost::Exited { .. });
+    agent.seen.iter().filter(is_exit).count()
+}
+
 fn who_ends_on_a_bad_disk_is_healed_all_the_same() {
     let place = Place::new();
     let mut agent = Agent::new(&place);
@@ -91,13 +98,8 @@ fn who_ends_on_a_bad_disk_is_healed_all_the_same() {
         agent.done(HostCommand::Disk(Disk::default())),
         "toy: ended because of its disk fault; its next start uses a healthy disk"
     );
-    agent.rounds(3);
-    let exits = agent
-        .seen
-        .iter()
-        .filter(|message| matches!(message, FromHost::Exited { .. }));
     assert_eq!(
-        exits.count(),
+        count_exits(&mut agent),
         1,
         "the runner must receive one exit message: {:?}",
         agent.seen
@@ -114,13 +116,8 @@ fn a_cut_ends_in_mid_write() {
     let ended = format!("(pid {pid}) ended by signal 9 (SIGKILL)");
     assert!(saw.starts_with("toy: full, Torn, ") && saw.contains(&ended), "{saw}");
     assert!(!runs(pid) && !runs(bystander));
-    agent.rounds(3);
-    let exits = agent
-        .seen
-        .iter()
-        .filter(|message| matches!(message, FromHost::Exited { .. }));
     assert_eq!(
-        exits.count(),
+        count_exits(&mut agent),
         0,
         "a requested kill must not be reported as an exit: {:?}",
         agent.seen

@@ -29,6 +29,15 @@ fn shaped(net: &Net, wire: &mut NetworkFaults, at: usize, from: usize, shape: Tr
     net.hosts[at].inside(|| wire.shape_traffic_from(&[name], shape).expect("a shape"));
 }
 
+/// Lets n2 delay the packets from n1.
+fn delay_at_n2(net: &Net, n2: &mut NetworkFaults, delay: Nanos) {
+    let shape = TrafficShape {
+        delay,
+        ..TrafficShape::default()
+    };
+    shaped(net, n2, 1, 0, shape);
+}
+
 fn pair() -> (Net, NetworkFaults, NetworkFaults) {
     let net = Net::new(2);
     let (n1, n2) = (net.wire(0, None), net.wire(1, None));
@@ -301,16 +310,7 @@ fn tcp_fast() {
 fn block() {
     let (net, mut n1, mut n2) = pair();
     let name = net.hosts[0].name;
-    shaped(
-        &net,
-        &mut n2,
-        1,
-        0,
-        TrafficShape {
-            delay: Nanos::secs(3600),
-            ..TrafficShape::default()
-        },
-    );
+    delay_at_n2(&net, &mut n2, Nanos::secs(3600));
     net.hosts[0].inside(|| n1.send_probes(&[burst(net.hosts[1].name, 20, 16)]).unwrap());
     net.hosts[1].inside(|| n2.block(&[name]).unwrap());
     let ends = Ends {
@@ -320,16 +320,7 @@ fn block() {
     };
     let (seen, _) = ends.until(&mut n1, &mut n2, |seen| seen.dropped_packets.get(&name) > Some(&0));
     assert!(seen.arrived_probes.is_empty());
-    shaped(
-        &net,
-        &mut n2,
-        1,
-        0,
-        TrafficShape {
-            delay: millis(5),
-            ..TrafficShape::default()
-        },
-    );
+    delay_at_n2(&net, &mut n2, millis(5));
     net.hosts[1].inside(|| n2.unblock(&[name]).unwrap());
     // The block has dropped all older packets, so the first probe that arrives was sent after the block.
     let (sent, seen) = wave(&net, (&mut n1, &mut n2), (1, 16), |seen| {
@@ -344,16 +335,7 @@ fn block() {
 
 fn healed() {
     let (net, mut n1, mut n2) = pair();
-    shaped(
-        &net,
-        &mut n2,
-        1,
-        0,
-        TrafficShape {
-            delay: Nanos::secs(3600),
-            ..TrafficShape::default()
-        },
-    );
+    delay_at_n2(&net, &mut n2, Nanos::secs(3600));
     net.hosts[0].inside(|| n1.send_probes(&[burst(net.hosts[1].name, 20, 16)]).unwrap());
     assert_eq!(
         net.hosts[1].inside(|| n2.take_probe_report().unwrap()).arrived_probes,
@@ -384,16 +366,7 @@ fn sabotage() {
 fn death() {
     let (net, mut n1, mut n2) = pair();
     let name = net.hosts[0].name;
-    shaped(
-        &net,
-        &mut n2,
-        1,
-        0,
-        TrafficShape {
-            delay: millis(1),
-            ..TrafficShape::default()
-        },
-    );
+    delay_at_n2(&net, &mut n2, millis(1));
     wave(&net, (&mut n1, &mut n2), (1, 16), |seen| {
         !seen.arrived_probes.is_empty()
     });
@@ -434,16 +407,7 @@ fn crash() {
     let host = &net.hosts[1];
     host.sh(super::blocks::FIREWALL);
     let before = host.rules();
-    shaped(
-        &net,
-        &mut n2,
-        1,
-        0,
-        TrafficShape {
-            delay: millis(1),
-            ..TrafficShape::default()
-        },
-    );
+    delay_at_n2(&net, &mut n2, millis(1));
     assert_ne!(host.rules(), before);
     drop(n2);
     let found = host.inside(NetworkFaults::list_leftovers).unwrap();

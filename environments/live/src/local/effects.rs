@@ -10,8 +10,7 @@ use super::switch::Counters;
 use splitbrain_core::{Nanos, TrafficShape};
 pub(super) use splitbrain_host::network::sample_size::MAX_PROBE_PAYLOAD_BYTES;
 use splitbrain_host::network::sample_size::{
-    MAX_PROBES, MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, RATE_TEST_DURATION, effect_probabilities,
-    probes_needed,
+    MIN_PROBE_PAYLOAD_BYTES, MIN_PROBES, ProbeEffect, effect_probabilities, max_probes, probes_for_rate, probes_needed,
 };
 use std::time::Duration;
 
@@ -60,19 +59,9 @@ impl LinkTestPlan {
         let (payload, train) = match shape.max_bytes_per_second {
             0 => (MIN_PROBE_PAYLOAD_BYTES, 1),
             _ if chancy => (MIN_PROBE_PAYLOAD_BYTES, 1),
-            rate => {
-                let bytes = (u128::from(rate) * u128::from(RATE_TEST_DURATION.0) / 1_000_000_000) as usize;
-                let payload = bytes
-                    .saturating_sub(HEADERS)
-                    .clamp(MIN_PROBE_PAYLOAD_BYTES, MAX_PROBE_PAYLOAD_BYTES);
-                (payload, (bytes / (payload + HEADERS)).clamp(1, 64) as u32)
-            }
+            rate => probes_for_rate(rate, HEADERS, 1),
         };
-        // Too many probes would occupy a slow link for a long time.
-        let most = match shape.max_bytes_per_second {
-            0 => MAX_PROBES,
-            rate => (rate / 4 / (payload + HEADERS) as u64).clamp(1, u64::from(MAX_PROBES)) as u32,
-        };
+        let most = max_probes(&shape, payload + HEADERS, 1);
         let mut effects = LinkTestPlan {
             shape,
             demanded: Vec::new(),

@@ -1,7 +1,7 @@
 //! Tests each kind of action and its effect on the test candidates.
 use crate::Case;
 use crate::rig::{Rig, config, host, link, toys};
-use splitbrain_core::{Action, Answer, LinkSet, Nanos, Op, TrafficShape, UnsolicitedEvent, World, WorldEvent};
+use splitbrain_core::{Action, LinkSet, Nanos, Op, TrafficShape, UnsolicitedEvent, World, WorldEvent};
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_live::LiveWorld;
 use splitbrain_live::local::LocalCluster;
@@ -36,13 +36,7 @@ fn hosts_answer_and_hear_each_other() {
     let site = Arc::new(LocalCluster::create(config(dir.path(), 3)).expect("make the hosts"));
     let processes = toys(&*site);
     let mut rig = Rig::of(LiveWorld::start(site.clone(), processes).expect("start the toys"), dir);
-    for n in 1..=3 {
-        rig.started(n, 1);
-        assert!(matches!(rig.ask(n, Op::Observe), Answer::Status(_)));
-    }
-    rig.hears(1, 2);
-    rig.hears(2, 3);
-    rig.hears(3, 1);
+    rig.all_answer_and_hear_each_other();
     let traffic = site.read_traffic_counters().expect("counters");
     assert_eq!(traffic.len(), 6);
     assert!(traffic.iter().all(|link| link.packets > 0), "{traffic:?}");

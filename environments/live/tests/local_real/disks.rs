@@ -1,11 +1,11 @@
 //! Tests disk faults of processes, with and without a disk layer for fault injection.
 use crate::Case;
-use crate::rig::{Rig, config, host, own_program, toys};
+use crate::rig::{Rig, config, create_cluster, host, own_program, toys};
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{Action, Disk, Name, Nanos, ProcessSpec, UnsyncedWrites, World, WorldEvent};
 use splitbrain_core::{FaultBypass, FaultKind};
 use splitbrain_live::LiveWorld;
-use splitbrain_live::local::{LocalCluster, LocalConfig};
+use splitbrain_live::local::LocalCluster;
 use std::sync::Arc;
 
 pub const ALL: &[Case] = &[
@@ -19,13 +19,7 @@ pub const ALL: &[Case] = &[
 
 /// Creates three hosts. Each host runs one test program that has a disk layer for fault injection.
 fn layers(sabotage: Option<FaultBypass>) -> Rig {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let config = LocalConfig {
-        use_fault_disks: false,
-        fault_bypass: sabotage,
-        ..config(dir.path(), 3)
-    };
-    let site = LocalCluster::create(config).expect("make the hosts");
+    let (site, dir) = create_cluster(sabotage);
     let layer = |n| ProcessSpec {
         host: host(n),
         name: "toy".into(),

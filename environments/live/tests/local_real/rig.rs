@@ -24,15 +24,19 @@ pub fn config(dir: &Path, hosts: usize) -> LocalConfig {
     }
 }
 
+/// Creates three hosts in a temporary folder.
+pub fn create_cluster(sabotage: Option<FaultBypass>) -> (LocalCluster, tempfile::TempDir) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let config = LocalConfig {
+        fault_bypass: sabotage,
+        ..config(dir.path(), 3)
+    };
+    (LocalCluster::create(config).expect("make the hosts"), dir)
+}
+
 impl Rig {
     pub fn new(sabotage: Option<FaultBypass>) -> Rig {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let config = LocalConfig {
-            use_fault_disks: false,
-            fault_bypass: sabotage,
-            ..config(dir.path(), 3)
-        };
-        let site = LocalCluster::create(config).expect("make the hosts");
+        let (site, dir) = create_cluster(sabotage);
         let toys = toys(&site);
         let world = LiveWorld::start(Arc::new(site), toys).expect("start the toys");
         Rig::of(world, dir)

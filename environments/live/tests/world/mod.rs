@@ -196,6 +196,17 @@ impl Rig {
         }
     }
 
+    /// Checks that three candidates have started, answer, and receive messages from each other.
+    pub fn all_answer_and_hear_each_other(&mut self) {
+        for n in 1..=3 {
+            self.started(n, 1);
+            assert!(matches!(self.ask(n, Op::Observe), Answer::Status(_)));
+        }
+        self.hears(1, 2);
+        self.hears(2, 3);
+        self.hears(3, 1);
+    }
+
     /// Asserts that host `at` receives messages from host `other` but no messages from host `from`. Messages that
     /// were already in the socket of `at` are ignored.
     pub fn deaf(&mut self, at: usize, from: usize, other: usize) {

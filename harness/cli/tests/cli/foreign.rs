@@ -548,7 +548,7 @@ fn own_history_that_was_saved_again_is_read_or_the_cause_is_named() {
         .chain(text.encode_utf16())
         .flat_map(u16::to_le_bytes);
     let [own, with_model] = check(&utf16.collect::<Vec<u8>>());
-    assert!(own.exits(2).err.contains("UTF-16"));
+    assert_eq!(own.out, verdicts.out);
     with_model.exits(0);
     for (bytes, cause) in [
         (text.replace('\n', "\r").into_bytes(), "end with CR"),

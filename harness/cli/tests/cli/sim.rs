@@ -1,4 +1,5 @@
 //! Tests the simulator with Raft and with Raft mutants, and checks that runs are deterministic.
+use crate::common::all_faults::SABOTAGES;
 use crate::common::{Bench, count, elections, faults, history_bytes, verdict};
 use splitbrain_core::event::{Body, Kind};
 use std::process::Child;
@@ -146,14 +147,7 @@ fn seed_determines_the_history() {
 
 #[test]
 fn skipped_fault_fails_the_run() {
-    for (sabotage, fault) in [
-        ("block", "partition"),
-        ("kill", "kill"),
-        ("pause", "pause"),
-        ("shape", "packet"),
-        ("clock", "clock"),
-        ("disk", "disk"),
-    ] {
+    for (sabotage, fault) in SABOTAGES {
         let bench = Bench::new();
         let line = format!("run --env sim --time-limit 20s --faults {fault} --seed 7 --sabotage {sabotage}");
         let ran = bench.run(&line).exits(4);

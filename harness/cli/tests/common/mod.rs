@@ -1,6 +1,7 @@
 //! Helpers for tests that run the program.
 #![allow(dead_code)] // each test target uses only some of the helpers
 
+pub mod all_faults;
 pub mod failovers;
 pub mod lease;
 pub mod ledger;

@@ -1,9 +1,7 @@
 //! Tests of runs in docker containers: faults, faults without effect, and cleanup.
+use crate::common::all_faults::{SCRIPTED_SABOTAGES, assert_all_faults_are_proven, script_of_all_faults};
 use crate::common::machines::{base_image, eventually, labelled, one_docker_run, sh};
 use crate::common::{Bench, Ran, elections, faults, verdict};
-use splitbrain_core::event::{Body, Kind};
-use splitbrain_core::fault::FaultKind;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Returns the containers, networks and images that still exist after a run.
@@ -18,19 +16,7 @@ fn left() -> Vec<String> {
 fn all_faults_work_in_containers() {
     let _one = one_docker_run();
     let bench = Bench::new();
-    let script: String = ["partition", "kill", "pause", "packet", "clock", "disk"]
-        .iter()
-        .enumerate()
-        .map(|(n, fault)| {
-            let at = 2 * n + 1;
-            let more = if *fault == "packet" {
-                "packets = { delay = \"40ms\", duplicate-ppm = 200000 }\n"
-            } else {
-                ""
-            };
-            format!("[[script]]\nat = \"{at}s\"\nlasting = \"1s\"\nfault = \"{fault}\"\ntarget = \"one\"\n{more}")
-        })
-        .collect();
+    let script = script_of_all_faults("delay = \"40ms\", duplicate-ppm = 200000");
     let plan = format!("system = \"raft\"\nenvironment = \"docker\"\ntime-limit = \"14s\"\n{script}");
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     bench
@@ -38,19 +24,7 @@ fn all_faults_work_in_containers() {
         .exits(0);
     let history = bench.history("raft");
     assert!(history.is_complete());
-    let acted: BTreeSet<FaultKind> = history
-        .events
-        .iter()
-        .filter_map(|event| match &event.body {
-            Body::Fault(step) if event.kind == Kind::Ok && !step.proofs.is_empty() => Some(step.kind),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(
-        acted,
-        FaultKind::injected_by_environment().collect(),
-        "each kind acted and was proven"
-    );
+    assert_all_faults_are_proven(&history);
     assert!(elections(&history) >= 1);
     for host in ["n1-member", "storage-storage"] {
         let log = bench.latest("raft").join(format!("logs/{host}.log"));
@@ -83,14 +57,7 @@ fn election_recipe_runs_in_containers() {
 #[ignore = "nightly: six runs; tier 2 has them in the local environment"]
 fn skipped_fault_fails_the_run() {
     let _one = one_docker_run();
-    for (sabotage, fault) in [
-        ("block", "fault = \"partition\""),
-        ("kill", "fault = \"kill\""),
-        ("pause", "fault = \"pause\""),
-        ("shape", "fault = \"packet\"\npackets = { delay = \"50ms\" }"),
-        ("clock", "fault = \"clock\"\nclock = { offset = \"1h\" }"),
-        ("disk", "fault = \"disk\"\ndisk = { full = true }"),
-    ] {
+    for (sabotage, fault) in SCRIPTED_SABOTAGES {
         let bench = Bench::new();
         let plan = format!(
             "system = \"raft\"\nenvironment = \"docker\"\nnodes = 3\ntime-limit = \"8s\"\n[[script]]\nat = \"1s\"\n\

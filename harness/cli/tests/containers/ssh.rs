@@ -1,10 +1,8 @@
 //! Tests of runs over SSH. The hosts are containers with sshd. The tests cover faults, a killed control process, lost
 //! hosts, and invalid input.
+use crate::common::all_faults::{SCRIPTED_SABOTAGES, assert_all_faults_are_proven, script_of_all_faults};
 use crate::common::machines::{SshHosts, eventually, sh};
 use crate::common::{Bench, Ran, elections, faults};
-use splitbrain_core::event::{Body, Kind};
-use splitbrain_core::fault::FaultKind;
-use std::collections::BTreeSet;
 use std::process::Child;
 use std::time::Duration;
 
@@ -27,38 +25,14 @@ fn start_until_fault(bench: &Bench, line: &str) -> Child {
 fn all_faults_work_over_ssh() {
     let hosts = SshHosts::start(4);
     let bench = Bench::new();
-    let script: String = ["partition", "kill", "pause", "packet", "clock", "disk"]
-        .iter()
-        .enumerate()
-        .map(|(n, fault)| {
-            let at = 2 * n + 1;
-            let more = if *fault == "packet" {
-                "packets = { delay = \"40ms\" }\n"
-            } else {
-                ""
-            };
-            format!("[[script]]\nat = \"{at}s\"\nlasting = \"1s\"\nfault = \"{fault}\"\ntarget = \"one\"\n{more}")
-        })
-        .collect();
+    let script = script_of_all_faults("delay = \"40ms\"");
     let plan = format!("system = \"raft\"\nenvironment = \"ssh\"\nnodes = 3\ntime-limit = \"14s\"\n{script}");
     std::fs::write(bench.dir.path().join("plan.toml"), plan).unwrap();
     bench
         .run(&format!("run plan.toml {} --seed 5", hosts.flags(4)))
         .exits(0);
     let history = bench.history("raft");
-    let acted: BTreeSet<FaultKind> = history
-        .events
-        .iter()
-        .filter_map(|event| match &event.body {
-            Body::Fault(step) if event.kind == Kind::Ok && !step.proofs.is_empty() => Some(step.kind),
-            _ => None,
-        })
-        .collect();
-    assert_eq!(
-        acted,
-        FaultKind::injected_by_environment().collect(),
-        "each kind acted and was proven"
-    );
+    assert_all_faults_are_proven(&history);
     assert!(elections(&history) >= 1);
     assert!(bench.latest("raft").join("logs/n1-member.log").is_file());
     hosts.are_clean_within(Duration::from_secs(5));
@@ -84,14 +58,7 @@ fn election_recipe_runs_over_ssh() {
 #[ignore = "nightly: six runs; tier 2 has them in the local environment"]
 fn skipped_fault_fails_the_run() {
     let hosts = SshHosts::start(3);
-    for (sabotage, fault) in [
-        ("block", "fault = \"partition\""),
-        ("shape", "fault = \"packet\"\npackets = { delay = \"50ms\" }"),
-        ("clock", "fault = \"clock\"\nclock = { offset = \"1h\" }"),
-        ("pause", "fault = \"pause\""),
-        ("kill", "fault = \"kill\""),
-        ("disk", "fault = \"disk\"\ndisk = { full = true }"),
-    ] {
+    for (sabotage, fault) in SCRIPTED_SABOTAGES {
         let bench = Bench::new();
         let plan = format!(
             "system = \"raft\"\nenvironment = \"ssh\"\nnodes = 2\ntime-limit = \"8s\"\n[[script]]\nat = \"1s\"\n\

@@ -1,4 +1,5 @@
 //! Tests of runs in the local environment: faults, interrupts, kills of the control process, and cleanup.
+use crate::common::all_faults::SABOTAGES;
 use crate::common::{Bench, PROGRAM, Ran, elections, faults};
 use crate::trials;
 use libtest_mimic::Trial;
@@ -259,14 +260,7 @@ fn kill_of_control_leaves_only_a_readable_history() {
 }
 
 fn skipped_fault_fails_the_run() {
-    for (sabotage, fault) in [
-        ("block", "partition"),
-        ("kill", "kill"),
-        ("pause", "pause"),
-        ("shape", "packet"),
-        ("clock", "clock"),
-        ("disk", "disk"),
-    ] {
+    for (sabotage, fault) in SABOTAGES {
         let bench = Bench::new();
         let line = format!("run --time-limit 20s --every 500ms --faults {fault} --seed 7 --sabotage {sabotage}");
         let ran = bench.run(&line).exits(4);

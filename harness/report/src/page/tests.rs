@@ -7,12 +7,9 @@ use splitbrain_core::{Body, Nanos, Process};
 
 fn page(made: &Synthetic, replay: &str, torn: usize) -> String {
     let run = Run {
-        header: &made.header,
-        events: &made.events,
-        verdicts: &made.verdicts,
         replay_command: replay,
-        title: "raft-unfenced",
         partial_line_bytes: torn,
+        ..made.to_run()
     };
     render_html_report(&run, &Attachments::new(&run))
 }

@@ -6,6 +6,7 @@
 
 mod verdicts;
 
+use crate::Run;
 use splitbrain_core::event::{
     FaultStep, RunPhase,
     TargetMatch::{self, *},
@@ -24,6 +25,20 @@ pub struct Synthetic {
     pub header: Header,
     pub events: Vec<Event>,
     pub verdicts: Vec<Verdict>,
+}
+
+impl Synthetic {
+    /// Returns the input of the reports.
+    pub fn to_run(&self) -> Run<'_> {
+        Run {
+            header: &self.header,
+            events: &self.events,
+            verdicts: &self.verdicts,
+            replay_command: REPLAY,
+            title: "raft-unfenced",
+            partial_line_bytes: 0,
+        }
+    }
 }
 
 pub const REPLAY: &str = "splitbrain run --system raft --env local --nodes 5 --storage unfenced \

@@ -215,7 +215,8 @@ impl Key {
         }
     }
 
-    fn write(&mut self, content: Content, origin: Origin) {
+    fn write(&mut self, value: Vec<u8>, expiry: Option<i64>, origin: Origin) {
+        let content = Content { value, expiry };
         let holder = origin.sender;
         if let Some(old) = self.lock.clone() {
             let is_same_token = old.content.value == content.value && content.value.len() >= TOKEN_BYTES;
@@ -430,13 +431,7 @@ impl Model {
         if !has(if key.is_held() { b"nx" } else { b"xx" }) {
             let kept = key.lock.as_ref().filter(|_| has(b"keepttl"));
             let expiry = expiry.or(kept.and_then(|lock| lock.content.expiry));
-            key.write(
-                Content {
-                    value: value.clone(),
-                    expiry,
-                },
-                origin,
-            );
+            key.write(value.clone(), expiry, origin);
         }
         self.note_sender(value);
     }
@@ -465,13 +460,7 @@ impl Model {
         match field.filter(|_| !key.is_held()) {
             Some((_, value)) => {
                 (key.is_touched, key.is_hash, key.is_exclusive) = (true, true, true);
-                key.write(
-                    Content {
-                        value: value.clone(),
-                        expiry,
-                    },
-                    origin,
-                );
+                key.write(value.clone(), expiry, origin);
                 self.note_sender(value);
             }
             None => key.set_expiry(expiry, origin),
