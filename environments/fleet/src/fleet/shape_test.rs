@@ -17,8 +17,8 @@
 //!
 //! **End of old faults.** When the traffic shape of a link changes, the old faults must end. The test therefore also
 //! checks that no probe shows an old fault, for example loss. A *burst* is a group of probes that are sent together. A
-//! burst has so many probes that an active fault is almost always visible ([`splitbrain_host::network::sample_size`]). A network
-//! can lose packets without an injected fault, so the test repeats a failed burst.
+//! burst has so many probes that an active fault is almost always visible ([`splitbrain_host::network::sample_size`]).
+//! A network can lose packets without an injected fault, so the test repeats a failed burst.
 //!
 //! Caveats:
 //!

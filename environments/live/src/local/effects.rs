@@ -1,9 +1,10 @@
 //! Uses test packets (*probes*) to verify that the faults of a link have taken effect. The settings for delay, loss,
 //! bandwidth and so on are called the *traffic shape* of the link.
 //!
-//! The fewer packets a fault affects, the more probes are needed to observe it ([`splitbrain_host::network::sample_size`]). A
-//! fault that needs too many probes is reported as "not checked". The verification fails if the probes show a fault
-//! that was not requested. Only the lower bound of a delay is checked, because a slow machine can make a delay longer.
+//! The fewer packets a fault affects, the more probes are needed to observe it
+//! ([`splitbrain_host::network::sample_size`]). A fault that needs too many probes is reported as "not checked". The
+//! verification fails if the probes show a fault that was not requested. Only the lower bound of a delay is checked,
+//! because a slow machine can make a delay longer.
 //!
 //! Caveat: the switch's counters also include the traffic of the system under test.
 use super::switch::Counters;

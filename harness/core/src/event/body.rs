@@ -62,11 +62,12 @@ declare_events! {
         },
         /// A server reported that the lease or session of the candidate no longer exists.
         Expired {
-            /// Milliseconds since the candidate sent its last successful renewal request. The candidate measures this time
-            /// with its own clock.
+            /// Milliseconds since the candidate sent its last successful renewal request. The candidate measures this
+            /// time with its own clock.
             age_ms: u64,
         },
-        /// The candidate believed that it had won an election, although its etcd key or ZooKeeper znode no longer existed.
+        /// The candidate believed that it had won an election, although its etcd key or ZooKeeper znode no longer
+        /// existed.
         KeyMissing {
             /// Epoch of the leadership.
             epoch: Epoch,
@@ -260,8 +261,8 @@ declare_events! {
             token: Token,
             /// Value that was written.
             value: u64,
-            /// Sequence number (`seq`) of the latest write that the writer knew about when it sent this write. If `base` is
-            /// lower than `seq - 1`, the writer has overwritten a value that it had not read.
+            /// Sequence number (`seq`) of the latest write that the writer knew about when it sent this write. If
+            /// `base` is lower than `seq - 1`, the writer has overwritten a value that it had not read.
             base: u64,
             /// Host that sent the write.
             by: Name,
@@ -335,8 +336,8 @@ declare_events! {
             /// Value that the operation writes. Each value is unique in a run.
             value: u64,
         },
-        /// Invocation or completion of [`crate::Op::Cas`]. The operation fails with the error `mismatch` if the register
-        /// does not contain the expected value.
+        /// Invocation or completion of [`crate::Op::Cas`]. The operation fails with the error `mismatch` if the
+        /// register does not contain the expected value.
         Cas {
             /// Host that received the operation.
             host: Name,
@@ -353,8 +354,8 @@ declare_events! {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             id: Option<u64>,
         },
-        /// Invocation or completion of [`crate::Op::Run`]. The operation fails with the error `already-ran` if the job has
-        /// already run.
+        /// Invocation or completion of [`crate::Op::Run`]. The operation fails with the error `already-ran` if the job
+        /// has already run.
         Run {
             /// Host that received the operation.
             host: Name,
@@ -417,8 +418,8 @@ declare_events! {
             /// Whether the new configuration contains the server.
             is_member: bool,
         },
-        /// A process logged a line that the nemesis is watching for. Such a line triggers a fault or identifies the target
-        /// of a fault.
+        /// A process logged a line that the nemesis is watching for. Such a line triggers a fault or identifies the
+        /// target of a fault.
         Logged {
             /// Host of the process.
             host: Name,
@@ -456,7 +457,8 @@ declare_events! {
             host: Name,
             /// Name of the process and its exit status.
             how: String,
-            /// `true` if a process of the tested system crashed. `false` if a helper process ended or the host was lost.
+            /// `true` if a process of the tested system crashed. `false` if a helper process ended or the host was
+            /// lost.
             #[serde(default, skip_serializing_if = "std::ops::Not::not")]
             crash: bool,
         },
@@ -490,8 +492,8 @@ declare_events! {
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
             proofs: Vec<Proof>,
         },
-        /// Longest scheduling delay on the control machine since the setup phase. This event is recorded at the end of a
-        /// run on real hosts.
+        /// Longest scheduling delay on the control machine since the setup phase. This event is recorded at the end of
+        /// a run on real hosts.
         SchedulingDelay {
             /// How much later than requested a sleeping thread woke up.
             duration: Nanos,

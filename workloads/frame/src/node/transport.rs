@@ -1,7 +1,7 @@
 //! Messages between nodes over TCP.
 //!
-//! Each node opens one connection to every peer, and uses this connection only to send messages (`crate::node::link`). A
-//! node receives messages on the connections that its peers open. The first frame of a connection is the greeting
+//! Each node opens one connection to every peer, and uses this connection only to send messages (`crate::node::link`).
+//! A node receives messages on the connections that its peers open. The first frame of a connection is the greeting
 //! `splitbrain/1 SENDER RECEIVER`. Each later frame is one message.
 //!
 //! A message may be lost if it waits too long or if its connection is closed. The protocols tolerate lost, late and

@@ -3,9 +3,9 @@
 //! A Raft member that forgets its vote can vote twice in one term, and two leaders may be elected. Raft therefore
 //! requires that "servers update their persistent state before responding to RPCs" (Ongaro's thesis, 3.8).
 //!
-//! The log is one file of frames (see [`crate::node::frame`]). [`Wal::append`] calls `fdatasync` before it returns, so the
-//! new records are durable. [`Wal::replace_all_records`] writes and syncs a new file, and then gives it the name of the
-//! old file. After a crash, the disk contains either the old log or the new log.
+//! The log is one file of frames (see [`crate::node::frame`]). [`Wal::append`] calls `fdatasync` before it returns, so
+//! the new records are durable. [`Wal::replace_all_records`] writes and syncs a new file, and then gives it the name of
+//! the old file. After a crash, the disk contains either the old log or the new log.
 //!
 //! **Torn tail or corruption.** If a process dies during an append, the file may end with an incomplete frame (*torn
 //! tail*). [`Wal::open`] removes a torn tail. The removal is safe: [`Wal::append`] never returned, so no other node

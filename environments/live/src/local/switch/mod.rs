@@ -6,10 +6,10 @@
 //! **Mechanism.** Each host is a network namespace with one veth pair. One end of the pair is the host's `eth0`. The
 //! other end is a switch [`Port`], which the switch accesses through a packet socket ([`open_port`]). One thread reads
 //! frames from all ports, applies the faults of the link and sends the frames to the receiver. The module
-//! `splitbrain_host::network::link_shaper` decides whether a frame is lost, delayed or changed. The module `fabric` contains
-//! the state of the switch, and `engine` connects this state to the sockets. The faults of a link never change while
-//! the switch is processing a frame. After [`Switch::block`] has returned, the switch delivers no more frames of the
-//! blocked link. However, a process can still read older frames from its socket buffers.
+//! `splitbrain_host::network::link_shaper` decides whether a frame is lost, delayed or changed. The module `fabric`
+//! contains the state of the switch, and `engine` connects this state to the sockets. The faults of a link never change
+//! while the switch is processing a frame. After [`Switch::block`] has returned, the switch delivers no more frames of
+//! the blocked link. However, a process can still read older frames from its socket buffers.
 //!
 //! Offloads must be disabled at both ends of each veth pair ([`disable_offloads`]), because frames would otherwise be
 //! too large and have wrong checksums.
