@@ -13,8 +13,6 @@ jobs:
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
-        # .ci/semver reads the source of the latest release.
-        with: { fetch-depth: 0 }
       - uses: actions/setup-go@v6
         with: { go-version: "1.26" }
       - uses: mamba-org/setup-micromamba@v2

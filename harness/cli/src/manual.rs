@@ -29,7 +29,6 @@ const PAGES: &[(&str, &str)] = pages![
     "writes",
     "definitions",
     "faults",
-    "late-writes",
     "steps",
     "turns",
     "calendar",
@@ -50,7 +49,8 @@ const PAGES: &[(&str, &str)] = pages![
 
 /// Returns the names of all topics, and of all causes.
 pub fn topics() -> Vec<&'static str> {
-    PAGES.iter().map(|(topic, _)| *topic).chain(causes::names()).collect()
+    let pages = PAGES.iter().map(|(topic, _)| *topic);
+    pages.chain(["late-writes"]).chain(causes::names()).collect()
 }
 
 /// Returns the page of `topic` as text for the terminal.

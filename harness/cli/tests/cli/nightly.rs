@@ -163,7 +163,7 @@ fn the_flag_color_overrides_the_terminal() {
 
 #[test]
 fn the_examples_of_the_references_are_valid_and_all_stored_keys_are_documented() {
-    let (bench, page) = (Bench::new(), include_str!("../../../docs/plan.md"));
+    let (bench, page) = (Bench::new(), include_str!("../../reference/plan.md"));
     let example = page.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     fs::write(bench.dir.path().join("plan.toml"), example).unwrap();
     bench.run("run plan.toml --dry-run").exits(0);
