@@ -216,6 +216,7 @@ fn checkers_of(header: &Header) -> Vec<CheckerInfo> {
         Ok(Exclusion | StepDown | FinalAgreement | Stability) if shape.follows_writes() => false,
         // An answer waits for the next work line, which can belong to another key.
         Ok(Exclusion | StepDown | FinalAgreement) if shape.is_keyed() && has_only_work(header) => false,
+        Ok(own) if own.family() != own => true,
         Ok(_) => shape.has_leaders() || keys::scope(checker.name).is_none(),
         Err(_) => true,
     };
