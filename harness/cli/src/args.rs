@@ -33,6 +33,8 @@ pub use store::{ListArgs, ListTopic, ReportArgs};
 pub use test_command::TestArgs;
 pub use typed::parse_command_line;
 
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("SPLITBRAIN_COMMIT"), ")");
+
 /// Maximum number of columns of the help.
 const HELP_WIDTH: usize = 110;
 const STYLES: Styles = Styles::styled()
@@ -47,7 +49,7 @@ const STYLES: Styles = Styles::styled()
 /// whether the system elected its leaders correctly. In each epoch (for example, in each Raft term), at most one host
 /// may lead.
 #[derive(Debug, Parser)]
-#[command(name = "splitbrain", version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("SPLITBRAIN_COMMIT"), ")"))]
+#[command(name = "splitbrain", version = VERSION)]
 #[command(styles = STYLES, max_term_width = HELP_WIDTH)]
 #[command(after_help = format!("{FIRST_STEPS}\n\n{SHORT_HELP}"))]
 #[command(after_long_help = format!("{FIRST_STEPS}\n\n{RUN_HELP}"))]

@@ -1,8 +1,8 @@
 //! Implements `splitbrain check --follow`, which checks a history while the run is still active.
 use crate::exit::Failure;
 use crate::output::print;
+use splitbrain_core::Verdict;
 use splitbrain_core::history::{History, Reader};
-use splitbrain_core::{Header, Verdict};
 use splitbrain_elections::Judge;
 use splitbrain_experiment::format_violation;
 use splitbrain_runner::run_store;

@@ -3,9 +3,7 @@
 //! **Values.** The client with the number `c` writes the values `c * VALUES_PER_CLIENT + 1`, `+ 2` and so on. A value
 //! therefore names its writer, also if a kill has prevented the report of the write. All values are below 2^53, so
 //! that a service that stores JSON numbers does not round them.
-mod events;
-
-pub use events::{ClientsStarted, ContentsPart, OperationBatch, OperationGroup};
+pub use crate::event::clients::{ClientsStarted, ContentsPart, OperationBatch, OperationGroup};
 
 use crate::Kind;
 use crate::named::named_enum;

@@ -13,6 +13,7 @@
 //! {"index":6,"time":1300000,"process":"n1","type":"info","f":"elected","value":{"host":"n1",...}}
 //! ```
 mod body;
+pub(crate) mod clients;
 mod declare;
 mod line;
 

@@ -30,8 +30,8 @@ pub fn plan_schema() -> Value {
     // Serde reads this key as an alias of `connection`.
     types["ScriptedFault"]["properties"]["requests"] = json!({
         "$ref": "#/$defs/Connection",
-        "description": "`requests`: [requests that fail](#scriptconnection); a stored plan has this table under the key \
-                        `connection`.",
+        "description": "`requests`: [requests that fail](#scriptconnection); a stored plan has this table under \
+                        the key `connection`.",
     });
     // The schemas of results and histories refer to these entries.
     types.extend([

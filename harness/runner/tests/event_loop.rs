@@ -1,5 +1,4 @@
 //! Tests of the event loop with an environment that follows a script.
-use splitbrain_core::deploy::Sighting;
 use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::world::WorldEvent;

@@ -135,7 +135,7 @@ impl RunFilterArgs {
         RunFilter {
             system: text(&self.system),
             version: text(&self.program_version),
-            fault: self.fault.map_or("", FaultKind::name).to_string(),
+            fault: self.fault.map_or("", |kind| kind.family().name()).to_string(),
             outcome: text(&self.outcome),
             checker: text(&self.checker),
             since: text(&self.since),

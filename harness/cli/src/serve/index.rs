@@ -1,6 +1,6 @@
 //! Summaries of all stored runs, including those created by `splitbrain matrix`.
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use splitbrain_core::{Header, Plan, Promise, Severity, Validity, Verdict};
+use splitbrain_core::{Header, Promise, Severity, Validity, Verdict};
 use splitbrain_report::findings::group_anomalies;
 use splitbrain_report::text::truncate_text;
 use splitbrain_report::{anomaly_count, validity_name};

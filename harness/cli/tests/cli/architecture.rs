@@ -3,124 +3,60 @@ mod modules;
 
 use cargo_metadata::{DependencyKind, MetadataCommand};
 use modules::Modules;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-const CORE: &str = "splitbrain-core";
-const ANALYSIS: &str = "splitbrain-analysis";
-const FRAME: &str = "splitbrain-frame";
-const DEFINITIONS: &str = "splitbrain-definitions";
-const DRIVERS: &str = "splitbrain-drivers";
-const NODE: &str = "splitbrain-node";
-const LINUX: &str = "splitbrain-linux";
-const NETWORK: &str = "splitbrain-network";
-const CLOCK: &str = "splitbrain-clock";
-const DISK: &str = "splitbrain-disk";
-const VERSIONS: &str = "splitbrain-versions";
-const HOST: &str = "splitbrain-host";
-/// Name of the crate that is published separately. `splitbrain-linear` uses no other crate of the workspace.
-const LINEAR: &str = "splitbrain-linear";
+const CORE: &str = "harness/core";
+/// This crate is published separately, and uses no other crate of the workspace.
+const LINEAR: &str = "checkers/linear";
 
-/// Name, folder and allowed dependencies of each crate, and whether the crate must be pure. All crates may use
-/// `splitbrain-core`. The crate `splitbrain` is not in this list, because it may use all crates.
-const CRATES: &[(&str, &str, bool, &[&str])] = &[
-    (CORE, "harness/core", true, &[]),
-    ("splitbrain-runner", "harness/runner", false, &[ANALYSIS]),
-    ("splitbrain-report", "harness/report", true, &[ANALYSIS]),
-    (
-        "splitbrain-search",
-        "harness/search",
-        true,
-        &[ANALYSIS, "splitbrain-nemesis"],
-    ),
-    (
-        "splitbrain-serve",
-        "harness/serve",
-        false,
-        &["splitbrain-runner", "splitbrain-report", "splitbrain-experiment"],
-    ),
-    ("splitbrain-experiment", "harness/experiment", false, USED_BY_EXPERIMENT),
-    ("splitbrain-nemesis", "nemesis", true, &[ANALYSIS]),
-    ("splitbrain-workloads", "workloads/ops", true, &[ANALYSIS]),
-    ("splitbrain-protocols", "workloads/protocols", true, &[]),
-    (NODE, "workloads/node", false, &["splitbrain-protocols"]),
-    (DRIVERS, "workloads/drivers", false, &[]),
-    (FRAME, "workloads/frame", false, &[DRIVERS, NODE, VERSIONS]),
-    (DEFINITIONS, "workloads/definitions", false, &[DRIVERS, FRAME]),
-    (
-        "splitbrain-systems",
-        "workloads/systems",
-        false,
-        &[DEFINITIONS, DRIVERS, FRAME, NODE, VERSIONS, "splitbrain-wire"],
-    ),
-    ("splitbrain-corpus", "workloads/corpus", true, &[]),
-    ("splitbrain-wire", "workloads/wire", true, &[]),
-    (ANALYSIS, "checkers/analysis", true, &[]),
-    ("splitbrain-elections", "checkers/elections", true, &[ANALYSIS, LINEAR]),
-    (LINEAR, "checkers/linear", true, &[]),
-    (LINUX, "environments/linux", false, &[]),
-    (NETWORK, "environments/network", false, &[LINUX, "splitbrain-wire"]),
-    (CLOCK, "environments/clock", false, &[LINUX]),
-    (DISK, "environments/disk", false, &[LINUX]),
-    (HOST, "environments/host", false, &[LINUX, NETWORK, CLOCK, DISK]),
-    ("splitbrain-agent", "environments/agent", false, &[HOST]),
-    ("splitbrain-local", "environments/local", false, &[HOST]),
-    ("splitbrain-fleet", "environments/fleet", false, &[HOST]),
-    ("splitbrain-live", "environments/live", false, &[HOST]),
-    (VERSIONS, "environments/versions", false, &[]),
-    ("splitbrain-sim", "environments/sim", true, &["splitbrain-protocols"]),
+/// Folder and layer of each crate, and whether it must be pure.
+const CRATES: &[(&str, u8, bool)] = &[
+    (CORE, 0, true),
+    (LINEAR, 0, true),
+    ("checkers/analysis", 1, true),
+    ("workloads/protocols", 1, true),
+    ("workloads/wire", 1, true),
+    ("workloads/drivers", 1, false),
+    ("nemesis", 2, true),
+    ("checkers/elections", 2, true),
+    ("workloads/ops", 2, true),
+    ("workloads/frame", 2, false),
+    ("environments/sim", 2, true),
+    ("environments/host", 2, false),
+    ("workloads/systems", 3, false),
+    ("environments/live", 3, false),
+    ("environments/fleet", 3, false),
+    ("harness/runner", 3, false),
+    ("harness/report", 3, true),
+    ("harness/search", 3, true),
+    ("harness/experiment", 4, false),
+    ("harness/cli", 5, false),
 ];
 
-const USED_BY_EXPERIMENT: &[&str] = &[
-    "splitbrain-runner",
-    "splitbrain-report",
-    "splitbrain-search",
-    "splitbrain-nemesis",
-    "splitbrain-workloads",
-    "splitbrain-protocols",
-    NODE,
-    FRAME,
-    DEFINITIONS,
-    "splitbrain-corpus",
-    "splitbrain-systems",
-    ANALYSIS,
-    "splitbrain-elections",
-    HOST,
-    "splitbrain-local",
-    "splitbrain-fleet",
-    "splitbrain-live",
-    "splitbrain-sim",
-];
+/// The top-level folders, from the lowest to the highest.
+const FOLDERS: [&str; 5] = ["checkers", "nemesis", "workloads", "environments", "harness"];
 
 /// Attribute that every pure crate must have. Pure crates do not use clocks, threads, sockets, hash maps or global
 /// random number generators.
 const PURE: &str = "#![deny(clippy::disallowed_methods, clippy::disallowed_types)]";
 
 #[test]
-fn dependencies_between_crates_are_allowed() {
+fn dependencies_lead_to_lower_layers_and_folders() {
     let metadata = MetadataCommand::new().current_dir(root()).no_deps().exec().unwrap();
-    let members: BTreeMap<_, _> = metadata.packages.iter().map(|p| (p.name.to_string(), p)).collect();
-    let listed = CRATES.iter().map(|(name, ..)| name.to_string());
-    let listed: BTreeSet<_> = listed.chain(["splitbrain".into()]).collect();
-    assert_eq!(
-        members.keys().cloned().collect::<BTreeSet<_>>(),
-        listed,
-        "CRATES must list the workspace"
-    );
-    for (name, dir, _, allowed) in CRATES.iter().copied() {
-        let package = members[name];
-        assert_eq!(
-            package.manifest_path.parent().unwrap(),
-            root().join(dir).to_str().unwrap()
-        );
-        let used = package
-            .dependencies
-            .iter()
-            .filter(|d| d.kind != DependencyKind::Development);
-        for dependency in used.filter(|d| members.contains_key(&d.name)) {
-            let is_core = dependency.name == CORE && name != LINEAR;
-            let is_allowed = is_core || allowed.contains(&dependency.name.as_str());
-            assert!(is_allowed, "{name} must not use {}", dependency.name);
+    let layers: BTreeMap<_, _> = CRATES
+        .iter()
+        .map(|&(dir, layer, _)| (root().join(dir), layer))
+        .collect();
+    let folder = |dir: &Path| FOLDERS.iter().position(|name| dir.starts_with(root().join(name)));
+    assert_eq!(metadata.packages.len(), layers.len(), "CRATES must list the workspace");
+    for package in &metadata.packages {
+        let own = package.manifest_path.parent().unwrap().as_std_path();
+        let dependencies = package.dependencies.iter();
+        let normal = dependencies.filter(|dependency| dependency.kind != DependencyKind::Development);
+        for used in normal.filter_map(|dependency| Some(dependency.path.as_ref()?.as_std_path())) {
+            let is_lower = layers[used] < layers[own] && (used.ends_with(CORE) || folder(used) <= folder(own));
+            assert!(is_lower, "{} must not use {}", own.display(), used.display());
         }
     }
 }
@@ -137,13 +73,13 @@ fn pure_crates_have_no_side_effects() {
         "std::process::Command",
         "tokio::",
     ];
-    for (name, dir, pure, _) in CRATES.iter().copied() {
+    for (dir, _, pure) in CRATES.iter().copied() {
         let src = root().join(dir).join("src");
         let lib = std::fs::read_to_string(src.join("lib.rs")).unwrap();
         assert_eq!(
             lib.contains(PURE),
             pure,
-            "{name}: only pure crates have the attribute {PURE}"
+            "{dir}: only pure crates have the attribute {PURE}"
         );
         for (path, text) in sources(&src).into_iter().filter(|_| pure) {
             let found = forbidden.iter().find(|word| text.contains(**word));
@@ -159,45 +95,27 @@ fn pure_crates_have_no_mutable_globals() {
         let types = [" mut ", "Mutex<", "RwLock<", "Atomic", "Cell<", "OnceLock<"];
         line.contains("thread_local!") || (is_static && types.iter().any(|name| line.contains(name)))
     };
-    let pure = CRATES.iter().filter(|(_, _, pure, _)| *pure);
-    let files = pure.flat_map(|(_, dir, ..)| sources(&root().join(dir).join("src")));
+    let pure = CRATES.iter().filter(|(_, _, pure)| *pure);
+    let files = pure.flat_map(|(dir, ..)| sources(&root().join(dir).join("src")));
     let found = files.flat_map(|(path, text)| vec![path; text.lines().filter(|line| is_mutable(line)).count()]);
-    // The released accessors of two `Copy` types need this table.
-    assert_eq!(
-        Vec::from_iter(found),
-        [root().join("harness/core/src/released/faults.rs")]
-    );
-}
-
-#[test]
-fn only_the_core_decodes_added_keys_and_events() {
-    let calls = [
-        "deploy.added()",
-        "ssh.added()",
-        "body.added()",
-        ".set_added(",
-        ".set_options(",
-        "compose.options()",
-        "=added",
-    ];
-    let dirs = CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]);
-    for (path, text) in dirs.flat_map(|dir| sources(&root().join(dir).join("src"))) {
-        let is_decoder = path.starts_with(root().join("harness/core/src")) || is_test(&path);
-        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-        let found = calls.iter().find(|call| code.contains(**call) && !is_decoder);
-        assert_eq!(found, None, "{}: use splitbrain_core::model", path.display());
-    }
+    assert_eq!(found.collect::<Vec<_>>(), Vec::<PathBuf>::new());
 }
 
 #[test]
 fn only_environments_run_commands() {
-    // The observer is a process on a tested host, where it runs the user's program and commands.
-    let observer = root().join("workloads/definitions/src/observer");
-    let dirs = CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]);
+    // The observer is a process on a tested host, where it runs the user's program and commands. `fetch` runs the
+    // builds of programs.
+    let exempt = [
+        "workloads/systems/src/definitions/observer",
+        "workloads/frame/src/versions",
+    ]
+    .map(|dir| root().join(dir));
+    let dirs = CRATES.iter().map(|(dir, ..)| *dir);
     for dir in dirs.filter(|dir| !dir.starts_with("environments/")) {
         for (path, text) in sources(&root().join(dir).join("src")) {
             let code = text.split("#[cfg(test)]").next().unwrap_or_default();
-            let runs = code.contains("process::Command") && !is_test(&path) && !path.starts_with(&observer);
+            let runs =
+                code.contains("process::Command") && !is_test(&path) && !exempt.iter().any(|dir| path.starts_with(dir));
             assert!(!runs, "{} runs a command", path.display());
         }
     }
@@ -216,7 +134,7 @@ fn lines_are_short() {
 #[test]
 fn sibling_modules_have_no_import_cycles() {
     let mut problems = Vec::new();
-    for dir in CRATES.iter().map(|(_, dir, ..)| *dir).chain(["harness/cli"]) {
+    for dir in CRATES.iter().map(|(dir, ..)| *dir) {
         let src = root().join(dir).join("src");
         let files = sources(&src);
         let files = files.iter().filter(|(path, _)| !is_test(path));

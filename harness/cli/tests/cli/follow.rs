@@ -20,7 +20,7 @@ fn recorded(bench: &Bench) -> (Vec<String>, usize) {
         .read_to_string(&mut text)
         .unwrap();
     let mut reader = Reader::new(text.as_bytes()).unwrap();
-    let mut judge = Judge::new(&reader.header);
+    let mut judge = Judge::new(reader.header.clone());
     let proof = std::iter::from_fn(|| reader.next_event().unwrap()).position(|event| {
         judge.process_event(&event);
         !judge.take_new_violations().is_empty()

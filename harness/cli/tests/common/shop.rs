@@ -1,7 +1,7 @@
 //! A web server that stores orders, and a client that places them, for the tests of the tap in each environment.
 use super::Bench;
+use splitbrain_core::Body;
 use splitbrain_core::writes::{WriteEvent, WriteOutcome};
-use splitbrain_core::{Body, UnsolicitedEvent};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -63,7 +63,7 @@ pub fn writes(bench: &Bench) -> Vec<WriteEvent> {
         match &event.body {
             Body::Wrote(_, write) => {
                 assert!(write.sent <= write.ended && write.ended <= event.time, "{event:?}");
-                writes.push(write);
+                writes.push(WriteEvent::clone(write));
             }
             Body::Unread(host, traffic) => panic!("{host}: {traffic:?}"),
             _ => {}

@@ -1,9 +1,9 @@
 //! Content of the events in a history. A new kind of event is a new entry of this list.
+use super::clients::{ClientsStarted, ContentsPart, OperationBatch};
 use super::declare::declare_events;
 use super::{FaultStep, RunPhase, StonithStep, TargetMatch};
 use crate::action::Proof;
 use crate::calendar::{Skip, TickEvent};
-use crate::clients::{ClientsStarted, ContentsPart, OperationBatch};
 use crate::deploy::{Sighting, SignalKey, WriterRun};
 use crate::fault::Target;
 use crate::name::Name;

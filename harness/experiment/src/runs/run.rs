@@ -282,7 +282,8 @@ impl Experiment<'_> {
 
     fn record(mut self, folder: &RunFolder, is_finished: &dyn Fn(&Event) -> bool) -> Result<Run, Error> {
         let Header { plan, seed, .. } = self.header();
-        tracing::debug!(dir = %folder.dir.path.display(), "{} in {}, seed {seed}", plan.system_name(), plan.environment);
+        let system = plan.system_name();
+        tracing::debug!(dir = %folder.dir.path.display(), "{system} in {}, seed {seed}", plan.environment);
         let (harness, dir, was_cancelled) = (self.harness, &folder.dir, self.is_cancelled);
         let _active = dir.mark_as_active();
         let is_cancelled = || was_cancelled(&harness.cancellation);

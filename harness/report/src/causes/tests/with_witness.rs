@@ -40,7 +40,7 @@ impl Story {
     /// Adds a finding whose evidence is the whole history.
     fn breaks(mut self, guarantee: Guarantee, hosts: &[&str]) -> Story {
         self.checker = guarantee.name();
-        self.shows(guarantee.family(), hosts, 1.0, 2.0)
+        self.shows(guarantee, hosts, 1.0, 2.0)
     }
 }
 
