@@ -39,10 +39,8 @@ impl FaultSampler {
 
     /// Returns `true` if the given fault can be injected in this cluster and has a target that the plan allows.
     pub fn is_fault_allowed(&mut self, entry: &ScheduledFault) -> bool {
-        let is_named = entry
-            .target
-            .as_ref()
-            .is_some_and(|target| self.named_targets.contains(target));
+        let target = entry.target.as_ref().or(entry.cut.as_ref().map(|_| &Target::All));
+        let is_named = target.is_some_and(|target| self.named_targets.contains(target));
         (is_named || self.named_targets.is_empty())
             && PlannedFault::from_entry(entry, &self.topology, &mut self.streams).is_ok()
     }

@@ -39,8 +39,8 @@ pub(crate) fn size(plan: &Plan) -> impl Ord + use<> {
         plan.time_limit,
         plan.nodes.wrapping_sub(1),
         (plan.rate * 1e3) as u64,
-        sum(|fault| u64::from(fault.shape.is_some_and(|shape| shape != Grudge::IsolateOne))),
-        sum(|fault| fault.hosts.len().max(1) as u64),
+        sum(|fault| u64::from(fault.partition_shape().is_some_and(|shape| shape != Grudge::IsolateOne))),
+        sum(|fault| fault.named_hosts().len().max(1) as u64),
         sum(|fault| {
             u64::from(
                 fault
@@ -227,7 +227,7 @@ impl Case {
             _ => self.only(faults),
         };
         // In a cluster of three, one fault affects a larger part of a quorum.
-        if self.nodes > 3 && plan.script.iter().all(|fault| fault.hosts.is_empty()) && rng.random_bool(0.5) {
+        if self.nodes > 3 && plan.script.iter().all(|fault| fault.named_hosts().is_empty()) && rng.random_bool(0.5) {
             plan.nodes = 3;
         }
         plan
@@ -323,4 +323,23 @@ impl Case {
 
 fn floor(time: Nanos, unit: Nanos) -> Nanos {
     unit * (time.0 / unit.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use splitbrain_core::{Environment, Link, name};
+
+    #[test]
+    fn a_cut_of_fewer_links_is_simpler() {
+        let cut = |receivers: &[&'static str]| {
+            let links = receivers.iter().map(|receiver| Link {
+                src: name("n1"),
+                dst: name(receiver),
+            });
+            let fault = ScheduledFault::new(FaultKind::Partition, Nanos::ZERO, Nanos::secs(1)).with_cut(links);
+            Plan::new("raft", Environment::Sim).with(|plan| plan.script.push(fault))
+        };
+        assert!(size(&cut(&["n2"])) < size(&cut(&["n2", "n3"])));
+    }
 }

@@ -260,7 +260,7 @@ impl Worker {
                 };
                 Some(Entry::Impair {
                     fault: *fault,
-                    what: impairment.kind().name().to_string(),
+                    what: impairment.kind().family().name().to_string(),
                     undo,
                 })
             }

@@ -1,5 +1,6 @@
 //! Checks the keys of a plan for leaders of keys, for several holders and for jobs, and derives their promises.
 use super::observation::CHANGEABLE;
+use crate::definitions::signal::has_keys_of_judged_signal;
 use splitbrain_core::deploy::{Column, Observe, has_group};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
@@ -146,18 +147,4 @@ pub(super) fn adapt_promises(plan: &Plan, promises: &mut Vec<Promise>) {
         let reason = format!("a lease protects a {} while processes and clocks run", shape.unit());
         add_or_replace_promise(promises, new(ExclusiveWork, holds, &reason));
     }
-}
-
-/// Returns `true` if the table has a key that only the judged election can use.
-fn has_keys_of_judged_signal(table: &Observe) -> bool {
-    let texts = [
-        &table.job,
-        &table.finished,
-        &table.probes,
-        &table.begins,
-        &table.started,
-    ];
-    let has_machine_state = table.address.is_some() || table.port.is_some() || table.outlives.is_some();
-    let has_work = table.key.is_some() || table.writes.is_some();
-    texts.iter().any(|text| text.is_some()) || table.guessed || has_machine_state || has_work
 }

@@ -136,6 +136,7 @@ impl Probe {
             () if of_database.contains(&true) && of_database.contains(&false) => "set all of logins, query and leads",
             () if self.logins.iter().any(|it| !it.contains("{name}:{port}")) => "each login needs {name}:{port}",
             () if self.observe == Observe::default() && self.key.is_none() => return Ok(()),
+            () if signal::has_keys_of_judged_signal(&self.observe) => "observe has a key that only a plan can use",
             () if !self.observe.is_sampled() => "observe needs url or command",
             () => {
                 let mut observe = self.observe.clone();

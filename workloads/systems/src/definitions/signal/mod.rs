@@ -35,6 +35,20 @@ pub fn compile(key: &str, pattern: &str) -> Result<regex::Regex, String> {
     })
 }
 
+/// Returns `true` if the table has a key that only the judged election can use.
+pub(crate) fn has_keys_of_judged_signal(table: &Observe) -> bool {
+    let texts = [
+        &table.job,
+        &table.finished,
+        &table.probes,
+        &table.begins,
+        &table.started,
+    ];
+    let has_machine_state = table.address.is_some() || table.port.is_some() || table.outlives.is_some();
+    let has_work = table.key.is_some() || table.writes.is_some();
+    texts.iter().any(|text| text.is_some()) || table.guessed || has_machine_state || has_work
+}
+
 /// Checks that the table `observe` selects one source, and that its keys fit this source. With `needs_no_signal`, the
 /// rest of the plan shows the work.
 ///
@@ -94,7 +108,12 @@ pub fn check(observe: &Observe, needs_no_signal: bool) -> Result<(), String> {
         ),
         ("post", observe.post.is_some(), "url", observe.url.is_some()),
         ("leader", observe.leader.is_some(), "url or command", has_page),
-        ("epoch", observe.epoch.is_some(), pages, observe.is_sampled()),
+        (
+            "epoch",
+            observe.epoch.is_some(),
+            pages,
+            has_page || observe.lease.is_some(),
+        ),
         (
             "interval",
             observe.interval.is_some(),
@@ -167,6 +186,7 @@ mod tests {
             ("elected = 'a'\nport = 80", "port needs address"),
             ("elected = 'a'\naddress = '10.0.0.9'", "elected and address both"),
             ("address = '127.0.0.1'", "invalid address"),
+            ("address = '10.0.0.9'\nepoch.matches = 'a'", "epoch needs url"),
         ] {
             assert!(check(text).is_err_and(|error| error.contains(expected)), "{text}");
         }
