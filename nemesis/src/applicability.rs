@@ -129,7 +129,7 @@ impl FaultScope {
         Ok(())
     }
 
-    pub(crate) fn check_target(&self, topology: &Topology, target: Target) -> Result<(), String> {
+    pub(crate) fn check_target(&self, topology: &Topology, target: &Target) -> Result<(), String> {
         self.check_hosts(topology)?;
         let hosts = self.candidates(topology);
         let name = self.name();
@@ -139,7 +139,7 @@ impl FaultScope {
                 hosts.len()
             ))
         };
-        match target {
+        match *target {
             Target::Minority | Target::Majority | Target::All | Target::Role(_) if self.has_one_target => {
                 return Err(format!("{name} of target {target}: the target must be a single host"));
             }
@@ -170,22 +170,22 @@ impl FaultScope {
             Target::Standby | Target::Standbys => {
                 if topology.observable(&hosts).len() < 2 {
                     return Err(format!("{name} of target {target} needs 2 hosts that can lead"));
-                } else if self.has_one_target && target == Target::Standbys {
+                } else if self.has_one_target && *target == Target::Standbys {
                     return Err(format!("{name} of target {target}: the target must be a single host"));
                 }
             }
-            Target::LeaderOf(_) => return self.check_target(topology, Target::Leader),
+            Target::LeaderOf(_) => return self.check_target(topology, &Target::Leader),
             Target::Process(..) if self.kind == FaultKind::Terminate && topology.units.is_some() => {
-                self.check_target(topology, target.split_process_name().0)?
+                self.check_target(topology, &target.split_process_name().0)?
             }
             Target::Process(..) if !matches!(self.kind, FaultKind::Kill | FaultKind::Pause) => {
                 return Err(format!(
                     "{name} of target {target}: only kill and pause can affect a single process"
                 ));
             }
-            Target::Process(..) => self.check_target(topology, target.split_process_name().0)?,
+            Target::Process(..) => self.check_target(topology, &target.split_process_name().0)?,
         }
-        if self.needs_others && least_struck(topology, target.clone()) >= hosts.len() {
+        if self.needs_others && least_struck(topology, target) >= hosts.len() {
             return Err(format!("{name} of target {target} leaves no host on the other side"));
         }
         Ok(())
@@ -212,9 +212,9 @@ impl FaultScope {
 }
 
 /// Returns the smallest number of hosts that `target` can select, not counting the storage.
-fn least_struck(topology: &Topology, target: Target) -> usize {
+fn least_struck(topology: &Topology, target: &Target) -> usize {
     let peers = topology.peers().len();
-    match target {
+    match *target {
         Target::All => peers,
         Target::Majority => peers / 2 + 1,
         Target::Role(HostRole::Storage) | Target::Host(_) | Target::Process(..) => 0,

@@ -29,9 +29,9 @@ impl Catalog {
         let kinds = faults.kinds.iter().map(|&kind| entries(kind, faults, topology));
         let kinds = kinds.collect::<Result<Vec<_>, _>>()?;
         for target in &faults.targets {
-            let is_used = kinds.iter().flatten().any(|entry| entry.targets.contains(&target));
+            let is_used = kinds.iter().flatten().any(|entry| entry.targets.contains(target));
             if !is_used && !kinds.is_empty() {
-                return Err(unused(target.clone(), faults, topology));
+                return Err(unused(target, faults, topology));
             }
         }
         Ok(Catalog {
@@ -45,8 +45,8 @@ impl Catalog {
     }
 
     /// Returns `true` if `target` is a possible target for randomly chosen faults of this kind.
-    pub(crate) fn allows(&self, kind: FaultKind, target: Target) -> bool {
-        self.entries(kind).any(|entry| entry.targets.contains(&target))
+    pub(crate) fn allows(&self, kind: FaultKind, target: &Target) -> bool {
+        self.entries(kind).any(|entry| entry.targets.contains(target))
     }
 
     fn entries(&self, kind: FaultKind) -> impl Iterator<Item = &Entry> {
@@ -58,7 +58,7 @@ impl Catalog {
 
     /// Selects a random fault of the given kind. If possible, the target is taken from the list `preferred`.
     pub(crate) fn draw(&self, kind: FaultKind, preferred: &[Target], rng: &mut Rng) -> (FaultScope, Target) {
-        let has_preferred = preferred.iter().any(|target| self.allows(kind, target.clone()));
+        let has_preferred = preferred.iter().any(|target| self.allows(kind, target));
         let is_possible = |target: &Target| !has_preferred || preferred.contains(target);
         let entries: Vec<&Entry> = self
             .entries(kind)
@@ -128,7 +128,7 @@ fn possible_targets(scope: &FaultScope, faults: &Faults, topology: &Topology) ->
     let mut last_error = String::new();
     let mut possible = Vec::new();
     for target in wanted {
-        match scope.check_target(topology, target.clone()) {
+        match scope.check_target(topology, target) {
             Ok(()) => possible.push(target.clone()),
             Err(error) => last_error = error,
         }
@@ -140,13 +140,13 @@ fn possible_targets(scope: &FaultScope, faults: &Faults, topology: &Topology) ->
     }
 }
 
-fn unused(target: Target, faults: &Faults, topology: &Topology) -> String {
+fn unused(target: &Target, faults: &Faults, topology: &Topology) -> String {
     let scopes = faults
         .kinds
         .iter()
         .flat_map(|&kind| faults::of_kind(kind).possible_targets(&faults.shapes));
     let mut errors: Vec<String> = scopes
-        .filter_map(|scope| scope.check_target(topology, target.clone()).err())
+        .filter_map(|scope| scope.check_target(topology, target).err())
         .collect();
     errors.dedup();
     format!(

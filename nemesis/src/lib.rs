@@ -117,7 +117,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// Like [`Nemesis::new`], for a decoded plan.
+    /// Creates a nemesis for the faults of `plan`. Returns an error if a fault is not possible on `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<Nemesis, String> {
         let topology = Topology::of_plan(plan, hosts);
         let (mut schedule, mut script) = Schedule::new(plan, seed, &topology)?;

@@ -50,9 +50,8 @@ pub fn faults_that_seed_lost(history: &History) -> Option<Vec<ScheduledFault>> {
 /// Returns a script that injects the faults of `history` at the same times and on the same hosts. On real hosts, an
 /// election has a different winner in each run, so a fault that hit the leader targets the leader again.
 pub fn recorded_faults(history: &History) -> Vec<ScheduledFault> {
-    let plan = &history.header.plan;
     let header = &history.header;
-    let topology = Topology::of_plan(plan, &header.hosts);
+    let topology = Topology::of_plan(&header.plan, &header.hosts);
     let (mut start, mut script, mut healed) = (Nanos::ZERO, BTreeMap::new(), Vec::new());
     for event in &history.events {
         let at = event.time.since(start);

@@ -16,7 +16,7 @@ pub struct FaultSampler {
 }
 
 impl FaultSampler {
-    /// Like [`FaultSampler::new`], for a decoded plan.
+    /// Creates a sampler. Returns an error if `plan` requests faults that cannot be injected on `hosts`.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec]) -> Result<FaultSampler, String> {
         let topology = Topology::of_plan(plan, hosts);
         Ok(FaultSampler {

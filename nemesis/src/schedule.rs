@@ -77,9 +77,9 @@ impl PlannedFault {
             Some(_) => Target::All,
             None => entry.target.clone().unwrap_or_else(|| scope.default_target.clone()),
         };
-        scope.check_target(topology, target.clone())?;
+        scope.check_target(topology, &target)?;
         if entry.cut().is_none() {
-            check_hosts(entry, &scope, target.clone(), topology)?;
+            check_hosts(entry, &scope, &target, topology)?;
         }
         faults::check_named_hosts(entry, topology)?;
         if let Some(peer) = entry.connection.as_ref().and_then(|table| table.peer) {
@@ -287,7 +287,7 @@ impl Random {
                 .clone_from(if missing.is_empty() { &self.kinds } else { &missing });
             self.round.shuffle(rng);
             self.round
-                .sort_by_key(|kind| is_first && self.catalog.allows(*kind, Target::Leader));
+                .sort_by_key(|kind| is_first && self.catalog.allows(*kind, &Target::Leader));
         }
         let kind = self.round.pop().expect("the plan requests a kind");
         let preferred: &[Target] = match (is_first, missing.len()) {
@@ -300,7 +300,7 @@ impl Random {
         entry.or_any_host = target.split_process_name().0 == Target::Leader
             && !is_first
             && !missing.is_empty()
-            && self.catalog.allows(kind, Target::One);
+            && self.catalog.allows(kind, &Target::One);
         let mut fault = faults::draw(kind, &mut self.streams, self.has_units);
         if self.retries > 1 && missing.contains(&kind) {
             fault.ensure_effect();
@@ -390,7 +390,7 @@ fn check_trigger(entry: &ScheduledFault, topology: &Topology) -> Result<(), Stri
     }
 }
 
-fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: Target, topology: &Topology) -> Result<(), String> {
+fn check_hosts(entry: &ScheduledFault, scope: &FaultScope, target: &Target, topology: &Topology) -> Result<(), String> {
     if entry.or_any_host && target.split_process_name().0 != Target::Leader {
         return Err(format!("or-any-host needs the target leader, not {target}"));
     }

@@ -120,7 +120,7 @@ impl Triggers {
         self.track_sessions(event, topology);
         let Some(elapsed) = elapsed else { return };
         let leads = |host| before.leader == Some(host) || matches!(event.body, Body::Elected { .. });
-        let is_selected = |of, host| match of {
+        let is_selected = |of: &Option<Target>, host| match *of {
             None => true,
             Some(Target::Leader) => leads(host),
             Some(Target::NonLeader) => !leads(host),
@@ -135,7 +135,7 @@ impl Triggers {
             let host = when.and_then(|when| match planned.entry.of.as_ref().and_then(Target::key) {
                 Some(key) => leader_of_key(when, key, event, topology, holders),
                 None => (matching_hosts(when, event, topology).iter().copied())
-                    .find(|host| is_selected(planned.entry.of.clone(), *host)),
+                    .find(|host| is_selected(&planned.entry.of, *host)),
             });
             if let Some(host) = host {
                 planned.event_host = Some(host);

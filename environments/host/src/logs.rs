@@ -180,13 +180,8 @@ impl Log {
         self.flushed().watcher = Some(Box::new(receive));
     }
 
-    /// Starts copying new lines to the `.timed` file, each with a timestamp relative to `start`.
-    pub fn start_timestamped_copy(&self, start: Instant) -> Result<()> {
-        self.start_copy_with_clock(Box::new(move || start.elapsed()))
-    }
-
-    /// Like [`Log::start_timestamped_copy`], with the timestamps of `clock`.
-    pub fn start_copy_with_clock(&self, clock: LogClock) -> Result<()> {
+    /// Starts copying new lines to the `.timed` file, each with a timestamp from `clock`.
+    pub fn start_timestamped_copy(&self, clock: LogClock) -> Result<()> {
         let mut log = self.flushed();
         let path = log.raw.path.with_extension(TIMED_EXTENSION);
         let file = BoundedFile::open(&path, log.config.limit_mb);
@@ -467,7 +462,7 @@ mod tests {
         };
         let (logs, start) = (Logs::create(dir.path(), config).unwrap(), Instant::now());
         let log = logs.log_for_process(host, "a-b").unwrap();
-        log.start_timestamped_copy(start).unwrap();
+        log.start_timestamped_copy(Box::new(move || start.elapsed())).unwrap();
         let output: String = (0..200_000).map(|n| format!("{n} 7 x\n")).collect();
         log.writer()
             .unwrap()

@@ -140,19 +140,10 @@ fn execute_actions(
 impl LiveWorld {
     /// Starts the processes of all hosts, in the given order. Fails if a process cannot be started.
     pub fn start(backend: Arc<dyn HostBackend>, processes: Vec<ProcessSpec>) -> Result<LiveWorld> {
-        LiveWorld::start_with_options(backend, processes, StartOptions::default())
+        LiveWorld::start_at_speed(backend, processes, StartOptions::default(), None, &Taps::default())
     }
 
-    /// Like [`LiveWorld::start`], but with additional options.
-    pub fn start_with_options(
-        backend: Arc<dyn HostBackend>,
-        processes: Vec<ProcessSpec>,
-        options: StartOptions,
-    ) -> Result<LiveWorld> {
-        LiveWorld::start_at_speed(backend, processes, options, None, &Taps::default())
-    }
-
-    /// Like [`LiveWorld::start_with_options`], for hosts whose time can run faster, and that can have taps.
+    /// Like [`LiveWorld::start`], with options, for hosts whose time can run faster, and that can have taps.
     pub fn start_at_speed(
         backend: Arc<dyn HostBackend>,
         processes: Vec<ProcessSpec>,
@@ -167,7 +158,7 @@ impl LiveWorld {
         for process in &processes {
             let log = backend.logs().log_for_process(process.host, &process.name)?;
             let (host, start_log, stamps, clock) = (process.host, start_log.clone(), clock.clone(), clock.clone());
-            log.start_copy_with_clock(Box::new(move || stamps.now().into()))?;
+            log.start_timestamped_copy(Box::new(move || stamps.now().into()))?;
             let mut report_matches = log_patterns::matcher(&log_patterns, host, clock.clone(), mailbox.clone());
             log.set_line_callback(move |line| {
                 report_matches(line);

@@ -88,7 +88,7 @@ pub fn written_plan(args: &RunArgs) -> Result<WrittenPlan, Failure> {
         ),
     };
     let written = file.with_flags(keys_of_flags(args)?);
-    let mut deploy = written.deploy();
+    let mut deploy = written.plan.deploy.clone();
     let given = &args.keys.0.deploy;
     if !given.candidate.command.is_empty() {
         deploy.candidate.command.clone_from(&given.candidate.command);

@@ -1,4 +1,4 @@
-//! Implements the flags `--fetch` and `--client-dir`. The crate `splitbrain-versions` implements `splitbrain fetch`.
+//! Implements the flags `--fetch` and `--client-dir`. [`splitbrain_frame::versions`] implements `splitbrain fetch`.
 use crate::exit::Failure;
 use splitbrain_core::escape::escape_lines;
 use splitbrain_core::{Environment, Plan};

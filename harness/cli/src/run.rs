@@ -67,12 +67,13 @@ pub fn run(args: &RunArgs, scenario: &ScenarioArgs, single: &SingleRunArgs) -> R
 }
 
 fn progress_printer(style: ProgressStyle, prints_folder: bool) -> impl Fn(Progress<'_>) + Send + Sync {
-    let state = Mutex::new((String::new(), None::<RunProgress>));
+    let state = Mutex::new(None::<RunProgress>);
     move |progress| {
-        let (system, line) = &mut *state.lock().expect("no thread panics while it holds the lock");
+        let line = &mut *state.lock().expect("no thread panics while it holds the lock");
         match (progress, line.as_mut()) {
-            (Progress::Starting(plan), _) => (*system, *line) = (plan.title(), Some(RunProgress::new(plan, style))),
             (Progress::RunStarted { plan, seed, dir }, _) => {
+                *line = Some(RunProgress::new(plan, style));
+                let system = plan.title();
                 let (environment, dir) = (plan.environment, dir.display());
                 // If standard output is broken, the output of the result reports it.
                 let _ = prints_folder.then(|| print(&format!("{system} in {environment}, seed {seed}: {dir}\n")));

@@ -13,7 +13,7 @@ mod start;
 pub(crate) use flags::arguments_of;
 pub use flags::{Flag, FlagValueKind, all_flags, flags_for_plan};
 pub use run_flags::{RUN_FLAGS, RunFlag};
-pub(crate) use start::{Launch, StartedProject};
+pub(crate) use start::StartedProject;
 pub use start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedRun, create_simulator};
 
 use crate::error::Error;
@@ -91,7 +91,7 @@ pub static BACKENDS: &[Backend] = &[
         platform: Platform::Sandbox,
         flags: &[],
         check_plan: |_| Ok(()),
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_local)),
+        start: |input| with_hosts!(hosts::start_local(input)),
         check_requirements: |harness| {
             with_hosts!(
                 hosts::sandbox_command_line(harness)
@@ -122,7 +122,7 @@ pub static BACKENDS: &[Backend] = &[
             (Some(_), Some(_)) => Err("--image and --base-image cannot be combined: remove one of them".to_string()),
             _ => Ok(()),
         },
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_docker)),
+        start: |input| with_hosts!(hosts::start_docker(input)),
         check_requirements: |_| with_hosts!(Ok(vec![docker::check_requirements()])),
         remove_leftovers: |scope| with_hosts!(hosts::heal_docker(scope)),
     },
@@ -175,7 +175,7 @@ pub static BACKENDS: &[Backend] = &[
             },
         ],
         check_plan: check_kubernetes,
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_pods)),
+        start: |input| with_hosts!(hosts::start_pods(input)),
         check_requirements: |_| with_hosts!(Ok(vec![kubernetes::check_requirements()])),
         remove_leftovers: |scope| with_hosts!(hosts::heal_pods(scope)),
     },
@@ -243,7 +243,7 @@ pub static BACKENDS: &[Backend] = &[
             true => Err("--env ssh needs hosts: add --hosts USER@HOST:PORT,... or [ssh] hosts to the plan".to_string()),
             false => Ok(()),
         },
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_ssh)),
+        start: |input| with_hosts!(hosts::start_ssh(input)),
         check_requirements: |_| with_hosts!(Ok(ssh::check_requirements())),
         remove_leftovers: |scope| with_hosts!(hosts::heal_ssh(scope)),
     },
@@ -258,7 +258,7 @@ pub static BACKENDS: &[Backend] = &[
             help: "vagrant: folder of the Vagrantfile, see `export vagrant` [default: environments/vagrant or .]",
         }],
         check_plan: |_| Ok(()),
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_vagrant)),
+        start: |input| with_hosts!(hosts::start_vagrant(input)),
         check_requirements: |_| Ok(Vec::new()),
         remove_leftovers: |scope| with_hosts!(hosts::heal_machines(scope, |plan| ssh::vagrant_hosts(&plan.vagrant))),
     },
@@ -273,7 +273,7 @@ pub static BACKENDS: &[Backend] = &[
             help: "compose: use running containers: a compose project, label=KEY=VALUE or name=A,B",
         }],
         check_plan: |_| Ok(()),
-        start: |input| with_hosts!(hosts::launch(input, hosts::start_compose)),
+        start: |input| with_hosts!(hosts::start_compose(input)),
         check_requirements: |_| with_hosts!(Ok(vec![docker::compose::check_requirements()])),
         // The containers have the labels of the environment docker.
         remove_leftovers: |_| Ok(HealReport::default()),
@@ -343,7 +343,7 @@ pub(crate) fn check_start(plan: &Plan, header: &Header) -> Result<(), Error> {
 }
 
 /// Starts the copy of a compose project, without agents.
-pub(crate) fn start_project(launch: &Launch) -> Result<StartedProject, Error> {
+pub(crate) fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
     with_hosts!(hosts::start_project(launch))
 }
 

@@ -84,7 +84,7 @@ fn normalize(plan: &mut Plan) -> Result<(), String> {
 }
 
 /// Like [`normalize`], for the table `[deploy]`.
-fn normalize_deploy(deploy: &mut splitbrain_core::deploy::Deploy) {
+fn normalize_deploy(deploy: &mut Deploy) {
     if let Some(list) = &mut deploy.server_system {
         let mut entries = Vec::from_iter(list.split(',').map(String::from));
         entries.iter_mut().for_each(normalize_name);
@@ -194,26 +194,17 @@ pub fn shell_quote(word: &str) -> String {
 /// Reads a plan file. The paths in the file are relative to its folder. [`complete`] checks the plan.
 /// The folder of a run stands for its `plan.toml`, and a name from [`named_plans`] for that plan.
 pub fn read(path: &Path) -> Result<Plan, Error> {
-    read_with(path, true, None)
-}
-
-/// Like [`read`]. If `needs_kinds` is false, `[faults]` may lack the key `kinds`. `failure_timeout` overrides the key
-/// of that name, on which the default times of the faults depend.
-pub fn read_with(path: &Path, needs_kinds: bool, failure_timeout: Option<Nanos>) -> Result<Plan, Error> {
-    let written = read_written(path, failure_timeout)?;
     let invalid = |why: Error| Error::usage_error(format!("invalid plan {}: {}", path.display(), why.message()));
-    match needs_kinds {
-        true => written.with_kinds().map_err(invalid),
-        false => Ok(written.plan),
-    }
+    read_written(path, None)?.with_kinds().map_err(invalid)
 }
 
 /// Like [`read`], for a caller that selects the kinds of fault itself, or injects no faults.
 pub fn read_without_kinds(path: &Path) -> Result<Plan, Error> {
-    read_with(path, false, None)
+    Ok(read_written(path, None)?.plan)
 }
 
-/// Like [`read_with`], for a caller that adds flags. They do not change the default times.
+/// Like [`read`], for a caller that adds flags. `failure_timeout` overrides the key of that name, on which the default
+/// times of the faults depend. Other flags do not change these times.
 pub fn read_written(path: &Path, failure_timeout: Option<Nanos>) -> Result<WrittenPlan, Error> {
     let stored = path.join("plan.toml");
     let path = if stored.is_file() { &stored } else { path };
@@ -326,7 +317,7 @@ pub fn validate_plan(plan: &Plan) -> Result<(), String> {
 
 /// Returns whether all settings of the plan have command-line flags. For example, the script of a plan has no flag.
 fn fits_in_flags(plan: &Plan) -> bool {
-    let deploy = splitbrain_core::deploy::Deploy {
+    let deploy = Deploy {
         // The title changes no run.
         title: plan.deploy.title.clone(),
         server_system: plan.deploy.server_system.clone(),

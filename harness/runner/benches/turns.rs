@@ -152,7 +152,7 @@ fn run(hosts: &[HostSpec], mut sink: impl FnMut(&Event) -> Result<(), String>) -
     let mut world = Nothing::new(hosts);
     let mut answered = 0u64;
     let (began, cpu) = (Instant::now(), cpu_time());
-    let ended = execute_run(EventLoopInputs {
+    let inputs = EventLoopInputs {
         fencing_device: None,
         accepts_fence_requests: false,
         belief_source: "",
@@ -173,7 +173,8 @@ fn run(hosts: &[HostSpec], mut sink: impl FnMut(&Event) -> Result<(), String>) -
             sink(&event)
         },
         stop_reason: &|| None,
-    });
+    };
+    let ended = execute_run(inputs, &Plan::new("raft", Environment::Sim), None, None);
     assert_eq!(ended, RunOutcome::Complete);
     let cpu = cpu_time() - cpu;
     [

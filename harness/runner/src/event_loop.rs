@@ -123,34 +123,20 @@ pub struct EventLoopInputs<'a> {
     pub stop_reason: &'a dyn Fn() -> Option<String>,
 }
 
-/// Executes a run from the setup phase to the end phase. Returns how the run ended.
-pub fn execute_run(setup: EventLoopInputs<'_>) -> RunOutcome {
-    execute(setup, None, None, None)
-}
-
-/// Receives each decoded event before it is recorded.
+/// Receives each event before it is recorded.
 pub type Watcher<'a> = &'a dyn Fn(&Event);
 
-/// Like [`execute_run`], with what `plan` adds: the restart policies of its hosts, and its keys, holders and jobs.
-pub fn execute_run_of_plan<'a>(
-    setup: EventLoopInputs<'a>,
+/// Executes a run of `plan` from the setup phase to the end phase. Returns how the run ended.
+pub fn execute_run<'a>(
+    mut setup: EventLoopInputs<'a>,
     plan: &Plan,
     lookout: Option<Box<dyn Lookout>>,
     watcher: Option<Watcher<'a>>,
 ) -> RunOutcome {
-    execute(setup, Some(plan), lookout, watcher)
-}
-
-fn execute<'a>(
-    mut setup: EventLoopInputs<'a>,
-    plan: Option<&Plan>,
-    lookout: Option<Box<dyn Lookout>>,
-    watcher: Option<Watcher<'a>>,
-) -> RunOutcome {
-    let revocations = plan.and_then(|plan| revocations::Revocations::of(plan, setup.limits.recovery_timeout));
-    let pace = plan.and_then(|plan| Some(pace::Pace::new(setup.world.pacing()?, plan)));
+    let revocations = revocations::Revocations::of(plan, setup.limits.recovery_timeout);
+    let pace = setup.world.pacing().map(|pacing| pace::Pace::new(pacing, plan));
     // Such a host has not crashed if it exits in the setup phase, and is restarted.
-    let restarting = plan.map_or(&[][..], |plan| &plan.compose.restarting);
+    let restarting = &plan.compose.restarting;
     if let Some(patience) = pace.as_ref().map(pace::Pace::patience) {
         let Limits {
             operation_timeout,
@@ -160,12 +146,12 @@ fn execute<'a>(
         (*operation_timeout, *heal_timeout) = (*operation_timeout * patience.div_ceil(2), *heal_timeout * patience);
     }
     let bystanders = standbys::Bystanders::of(plan, setup.hosts);
-    let requests = plan.map(|plan| requests::Requests::of(plan, setup.hosts));
-    let heartbeat = plan.and_then(Plan::heartbeat).unwrap_or_default();
+    let requests = requests::Requests::of(plan, setup.hosts);
+    let heartbeat = plan.heartbeat().unwrap_or_default();
     let mut state = RunState::new(setup.hosts);
-    state.holders = plan.map(Holders::new).unwrap_or_default();
+    state.holders = Holders::new(plan);
     let workers = state.hosts_accepting_operations();
-    let calendar = plan.and_then(|plan| calendar::Calendar::new(plan, setup.world.ticks(), workers));
+    let calendar = calendar::Calendar::new(plan, setup.world.ticks(), workers);
     let mut run = Loop {
         last_tick: setup.world.now(),
         last_stall: None,
@@ -177,7 +163,7 @@ fn execute<'a>(
         watcher,
         pace,
         calendar,
-        follows_exits: plan.is_some_and(Plan::follows_exits),
+        follows_exits: plan.follows_exits(),
         heartbeat,
         is_prolonged: false,
         setup_extension: Nanos::ZERO,
@@ -187,8 +173,8 @@ fn execute<'a>(
         fence_requests: Default::default(),
         reconfiguration: None,
         revocations,
-        requests: requests.unwrap_or_default(),
-        derived_reigns: plan.and_then(DerivedReigns::of).map(Box::new),
+        requests,
+        derived_reigns: DerivedReigns::of(plan).map(Box::new),
         bystanders,
         deferred_addition: None,
         index: 0,

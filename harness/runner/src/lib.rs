@@ -14,6 +14,6 @@ pub mod recorder;
 mod run_state;
 pub mod run_store;
 
-pub use event_loop::{EventLoopInputs, Limits, RunOutcome, execute_run, execute_run_of_plan};
+pub use event_loop::{EventLoopInputs, Limits, RunOutcome, execute_run};
 pub use recorder::Recorder;
 pub use splitbrain_analysis::writers::DerivedReigns;

@@ -3,8 +3,8 @@ use splitbrain_core::event::{Body, Event, FaultStep, Kind, Process, RunPhase};
 use splitbrain_core::fault::FaultKind;
 use splitbrain_core::world::WorldEvent;
 use splitbrain_core::{
-    Action, Answer, ClientKind, Command, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand, Op, Outcome,
-    Reign, Role, RunView, Status, Token, UnsolicitedEvent, World,
+    Action, Answer, ClientKind, Command, Environment, Epoch, Generator, HostRole, HostSpec, Name, Nanos, NextCommand,
+    Op, Outcome, Plan, Reign, Role, RunView, Status, Token, UnsolicitedEvent, World,
 };
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run};
 use std::collections::BTreeMap;
@@ -215,7 +215,7 @@ fn run(mut world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Ev
             Ok(())
         }
     };
-    let ended = execute_run(EventLoopInputs {
+    let inputs = EventLoopInputs {
         fencing_device: None,
         accepts_fence_requests: false,
         world: &mut world,
@@ -229,7 +229,8 @@ fn run(mut world: Toy, stop_after: Nanos, full_at: usize) -> (RunOutcome, Vec<Ev
         limits: Limits::new(Nanos::secs(5), Nanos::secs(5)),
         record_event: &mut |event| sink(&event),
         stop_reason: &|| (seen.get() >= stop_after).then(|| "interrupted".to_string()),
-    });
+    };
+    let ended = execute_run(inputs, &Plan::new("raft", Environment::Sim), None, None);
     (ended, events)
 }
 

@@ -233,7 +233,7 @@ impl Generator {
         if kinds.contains(&Partition) {
             self.kinds = vec![Partition];
         }
-        let fault = self.draw(&[Partition], &[target.clone()], at, lasting);
+        let fault = self.draw(&[Partition], std::slice::from_ref(&target), at, lasting);
         self.kinds = kinds;
         self.reshape(fault, Grudge::IsolateOne, target)
     }

@@ -75,7 +75,7 @@ pub(crate) fn check_named_hosts(script: &ScheduledFault, topology: &Topology) ->
     if script.cut().is_some() {
         let (uses, scope) = (StandIns::of(script, topology), scope(Grudge::SingleLink));
         for (is_used, target) in [(uses.leader, Target::Leader), (uses.standby, Target::Standby)] {
-            is_used.then(|| scope.check_target(topology, target)).transpose()?;
+            is_used.then(|| scope.check_target(topology, &target)).transpose()?;
         }
         let is_unknown = |host: &Name| topology.role(*host).is_none() && ![LEADER, STANDBY].contains(&host.as_str());
         return match script.named_hosts().into_iter().find(is_unknown) {

@@ -1,4 +1,4 @@
-//! Replaces the drivers of databases in a build for the simulator, which keeps the released types that use them.
+//! Replaces the drivers of databases in a build for the simulator. Each connection fails.
 use crate::connection::Failure;
 pub use crate::sql::{Row, SqlError};
 use crate::url::{InvalidClient, Url};

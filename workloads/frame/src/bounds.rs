@@ -24,10 +24,7 @@ pub fn options_of(system: &dyn System) -> Vec<(&'static str, &'static str)> {
 /// Returns the promises by which a run is judged. `versions` maps each program to the versions on the hosts, and is
 /// empty before the hosts exist.
 pub fn promises_of_run(system: &dyn System, plan: &Plan, versions: &BTreeMap<String, String>) -> Vec<Promise> {
-    with_adopted_bound(system.promises_of_versions(plan, versions), plan)
-}
-
-fn with_adopted_bound(mut promises: Vec<Promise>, plan: &Plan) -> Vec<Promise> {
+    let mut promises = system.promises_of_versions(plan, versions);
     let known = promises.iter().find(|p| p.guarantee == Guarantee::Progress);
     if let Ok(Some(bound)) = adopted_failover(plan)
         && known.is_none_or(|known| known.is_estimate || known.time_bound != Some(bound))

@@ -22,11 +22,6 @@ pub(crate) fn adopted_failover(plan: &Plan) -> Result<Option<Nanos>, String> {
     is_set.then(parse).transpose()
 }
 
-/// Returns an error if the plan contains an option that is not in the manifest.
-pub fn check_known_options(plan: &Plan, manifest: &Manifest) -> Result<(), String> {
-    check_option_names(plan, manifest.options)
-}
-
 fn check_option_names(plan: &Plan, options: &[(&str, &str)]) -> Result<(), String> {
     let known: Vec<&str> = options.iter().map(|(name, _)| *name).collect();
     match plan.options.keys().find(|name| !known.contains(&name.as_str())) {
@@ -237,11 +232,7 @@ mod tests {
         assert!(parse_bool(&bad, "pre-vote", true).unwrap_err().contains("'maybe'"));
         let error = parse_choice(&bad, "ttl", &[("a", 1), ("b", 2)]).unwrap_err();
         assert_eq!(error, "invalid option ttl = 'soon': expected a or b");
-        let manifest = Manifest {
-            options: &[("ttl", "")],
-            ..Manifest::OBSERVED_SYSTEM_DEFAULTS
-        };
-        let error = check_known_options(&bad, &manifest).unwrap_err();
+        let error = check_option_names(&bad, &[("ttl", "")]).unwrap_err();
         assert_eq!(error, "unknown option 'pre-vote' for etcd: expected one of ttl");
     }
 

@@ -76,7 +76,8 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Like [`Workload::new`], for a decoded plan.
+    /// Creates the workload that `plan` selects. The workload invokes operations on `hosts`. `operations` contains
+    /// the names of the operations that the system supports. For an observed program, the plan determines them.
     pub fn new(plan: &Plan, seed: u64, hosts: &[HostSpec], operations: &[&'static str]) -> Workload {
         let operations = plan.deploy.observer_operations().unwrap_or(operations);
         let source: Box<dyn OperationSource> = match plan.workload {

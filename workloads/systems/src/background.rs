@@ -123,7 +123,7 @@ impl Background {
             loop {
                 sleep(PAUSE * 5).await;
                 if let count @ 1.. = acknowledged.take() {
-                    writer.write_event(UnsolicitedEvent::BackgroundWrites { count }.into());
+                    writer.write_event(UnsolicitedEvent::BackgroundWrites { count });
                 }
             }
         };

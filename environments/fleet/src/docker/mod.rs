@@ -66,16 +66,8 @@ pub fn prepare_hosts(config: &HostBackendConfig, settings: &environment::Docker)
 
 /// Like [`prepare_hosts`], but also starts a cleanup process. If the current process is killed, the cleanup process
 /// removes the run's docker resources. `config.program` must implement [`CLEANUP_GUARD_SUBCOMMAND`].
+/// The agents of the hosts `tapped` also get the capability `NET_RAW`. `aliases` are further names of hosts.
 pub fn prepare_hosts_with_cleanup(
-    config: &HostBackendConfig,
-    settings: &environment::Docker,
-) -> Result<Vec<Arc<dyn Remote>>> {
-    prepare_hosts_with_taps(config, settings, &[], &[])
-}
-
-/// Like [`prepare_hosts_with_cleanup`]. The agents of the hosts `tapped` also get the capability `NET_RAW`.
-/// `aliases` are further names of hosts.
-pub fn prepare_hosts_with_taps(
     config: &HostBackendConfig,
     settings: &environment::Docker,
     tapped: &[Name],

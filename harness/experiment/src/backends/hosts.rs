@@ -1,5 +1,5 @@
 //! Starts runs on real hosts, and cleans up after killed runs.
-use super::start::{Launch, PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedProject, StartedRun};
+use super::start::{PCAP_START_TIME_FILE, RunStartInput, SANDBOX_COMMAND, StartedProject, StartedRun};
 use super::{HealOptions, HealReport, outside};
 use crate::error::Error;
 use crate::harness::Harness;
@@ -26,7 +26,7 @@ use std::hash::{BuildHasher, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-impl Launch<'_> {
+impl RunStartInput<'_> {
     /// Returns whether the run needs a FUSE file system to inject disk faults. The protocols of this project inject
     /// disk faults without FUSE.
     fn needs_fuse_disks(&self) -> bool {
@@ -198,34 +198,26 @@ pub fn sandbox_command_line(harness: &Harness) -> Result<Vec<String>, Error> {
     ])
 }
 
-/// Calls `start` with the model of the plan, for which the released input of a backend has no field.
-pub fn launch(input: &RunStartInput, start: fn(&Launch) -> Result<StartedRun, Error>) -> Result<StartedRun, Error> {
-    start(&Launch {
-        input: RunStartInput { ..*input },
-        plan: input.plan,
-    })
-}
-
 /// Starts a run in new containers.
-pub fn start_docker(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_docker(launch: &RunStartInput) -> Result<StartedRun, Error> {
     start_remote(launch, |config| {
         let aliases = launch.plan.deploy.server_aliases();
-        docker::prepare_hosts_with_taps(config, &launch.plan.docker, &launch.tapped_hosts(), &aliases)
+        docker::prepare_hosts_with_cleanup(config, &launch.plan.docker, &launch.tapped_hosts(), &aliases)
     })
 }
 
 /// Starts a run on the machines that the plan lists.
-pub fn start_ssh(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_ssh(launch: &RunStartInput) -> Result<StartedRun, Error> {
     start_machines(launch, || ssh::prepare_hosts(&launch.plan.ssh))
 }
 
 /// Starts a run on the machines of a Vagrantfile.
-pub fn start_vagrant(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_vagrant(launch: &RunStartInput) -> Result<StartedRun, Error> {
     start_machines(launch, || ssh::vagrant_hosts(&launch.plan.vagrant))
 }
 
 /// Starts a run in network namespaces on this machine.
-pub fn start_local(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_local(launch: &RunStartInput) -> Result<StartedRun, Error> {
     // Local hosts have a new network without a firewall, and share their programs.
     let mut requirements = Requirements::default();
     for (host, program) in launch.requirements().programs {
@@ -291,7 +283,7 @@ fn local_mounts(plan: &Plan, requirements: &Requirements) -> anyhow::Result<Vec<
 
 /// Starts a run on remote machines or containers. `connect` creates the machines or connects to them.
 fn start_remote(
-    launch: &Launch,
+    launch: &RunStartInput,
     connect: impl Fn(&HostBackendConfig) -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Error> {
     let requirements = launch.requirements();
@@ -315,7 +307,7 @@ fn start_remote(
 
 /// Starts a run on the machines that `list` returns, or attaches to the units of the plan.
 fn start_machines(
-    launch: &Launch,
+    launch: &RunStartInput,
     list: impl Fn() -> anyhow::Result<Vec<Arc<dyn Remote>>>,
 ) -> Result<StartedRun, Error> {
     let plan = launch.plan;
@@ -330,7 +322,7 @@ fn start_machines(
 }
 
 /// Starts a run in a copy of the user's compose project, or in running containers.
-pub fn start_compose(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_compose(launch: &RunStartInput) -> Result<StartedRun, Error> {
     let requirements = launch.requirements();
     let config = remote_config(launch, &requirements)?;
     let Plan { compose, docker, .. } = launch.plan;
@@ -348,13 +340,13 @@ pub fn start_compose(launch: &Launch) -> Result<StartedRun, Error> {
 }
 
 /// Starts the copy of a compose project, without agents.
-pub fn start_project(launch: &Launch) -> Result<StartedProject, Error> {
+pub fn start_project(launch: &RunStartInput) -> Result<StartedProject, Error> {
     let config = remote_config(launch, &launch.requirements())?;
     let (settings, sidecars, tapped) = (&launch.plan.compose, &launch.plan.docker, launch.tapped_hosts());
     let stand_in = outside::settings(launch.plan)?;
     let project = match launch.pacing() {
         Some(_) => RunningProject::start_paced(&config, settings, sidecars, &tapped, stand_in.as_ref())?,
-        None => RunningProject::start_copy(&config, settings, sidecars, &tapped, stand_in.as_ref(), false)?,
+        None => RunningProject::start(&config, settings, sidecars, &tapped, stand_in.as_ref(), false)?,
     };
     Ok(StartedProject {
         jobs: project.jobs().to_vec(),
@@ -367,7 +359,7 @@ pub fn start_project(launch: &Launch) -> Result<StartedProject, Error> {
 }
 
 /// Starts a run in new pods, or in running ones.
-pub fn start_pods(launch: &Launch) -> Result<StartedRun, Error> {
+pub fn start_pods(launch: &RunStartInput) -> Result<StartedRun, Error> {
     let plan = launch.plan;
     if plan.placement() == Placement::AttachedPods {
         return attach_to_pods(launch);
@@ -379,10 +371,10 @@ pub fn start_pods(launch: &Launch) -> Result<StartedRun, Error> {
 }
 
 /// Starts a run in the running pods of a workload.
-fn attach_to_pods(launch: &Launch) -> Result<StartedRun, Error> {
+fn attach_to_pods(launch: &RunStartInput) -> Result<StartedRun, Error> {
     let (requirements, plan) = (launch.requirements(), launch.plan);
     let config = remote_config(launch, &requirements)?;
-    let pods = splitbrain_fleet::kubernetes::attach::start_for_plan(config, plan, signal_filter(plan)?)?;
+    let pods = kubernetes::attach::start(config, plan, signal_filter(plan)?)?;
     launch.deploy(Arc::new(pods), &requirements)
 }
 
@@ -398,7 +390,7 @@ fn signal_filter(plan: &Plan) -> Result<Option<IsSignal>, Error> {
     })))
 }
 
-fn remote_config(launch: &Launch, requirements: &Requirements) -> Result<HostBackendConfig, Error> {
+fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<HostBackendConfig, Error> {
     let random = std::collections::hash_map::RandomState::new().build_hasher().finish();
     let mut settings = launch.plan.hosts.clone();
     if launch.plan.environment == Environment::Docker {
@@ -480,7 +472,7 @@ pub fn heal_pods(scope: &HealOptions) -> Result<HealReport, Error> {
 
 /// Heals the machines that the plan lists, or whose units it names.
 pub fn heal_ssh(scope: &HealOptions) -> Result<HealReport, Error> {
-    heal_machines(scope, |plan| ssh::prepare_hosts(&ssh::attach::ssh_settings(&plan)))
+    heal_machines(scope, |plan| ssh::prepare_hosts(&ssh::attach::ssh_settings(plan)))
 }
 
 /// Removes the remaining processes and network rules of killed runs from the machines in the plan.

@@ -41,20 +41,6 @@ pub struct RunStartInput<'a> {
     pub bypass: Option<FaultBypass>,
 }
 
-/// A [`RunStartInput`] with the model of its plan.
-pub(crate) struct Launch<'a> {
-    pub input: RunStartInput<'a>,
-    pub plan: &'a Plan,
-}
-
-impl<'a> std::ops::Deref for Launch<'a> {
-    type Target = RunStartInput<'a>;
-
-    fn deref(&self) -> &RunStartInput<'a> {
-        &self.input
-    }
-}
-
 /// A run whose processes were started.
 pub struct StartedRun {
     /// Hosts and processes of the run.
@@ -80,7 +66,7 @@ pub(crate) struct StartedProject {
     pub start_run: StartInProject,
 }
 
-type StartInProject = Box<dyn FnOnce(&Launch) -> Result<StartedRun, Error>>;
+type StartInProject = Box<dyn FnOnce(&RunStartInput) -> Result<StartedRun, Error>>;
 
 /// Starts a simulation.
 pub fn start_sim(launch: &RunStartInput) -> Result<StartedRun, Error> {

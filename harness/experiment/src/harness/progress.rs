@@ -223,7 +223,7 @@ pub enum Progress<'a> {
     MatrixEnded,
     /// The next [`Progress::Event`] is the start of a job.
     JobStarted,
-    /// The model of the plan in the step `RunStarted` or `SearchStarted`, which follows.
+    /// The plan of the step `SearchStarted`, which follows.
     Starting(&'a Plan),
     /// A row of a scorecard is the first to show this cause.
     Diagnosed(&'a Diagnosis),

@@ -58,21 +58,10 @@ pub(crate) fn add_to_plan(plan: &mut Plan) -> Result<(), Error> {
 }
 
 /// Like [`scale_default_times`], with the failure timeout of the definition that the plan selects. An invalid plan
-/// stays unchanged. `deploy` is its table `[deploy]`.
-pub(crate) fn scale_times(plan: &mut Plan, deploy: &Deploy, is_given: impl Fn(&str) -> bool) {
-    // No definition depends on the other two tables.
-    let mut complete = Plan::new("", plan.environment).with(|empty| {
-        *empty = Plan {
-            system: split_version(&plan.system).0.to_string(),
-            deploy: empty.deploy.clone(),
-            compose: empty.compose.clone(),
-            ssh: empty.ssh.clone(),
-            ..plan.clone()
-        };
-    });
-    complete.set_deploy(deploy.clone());
+/// stays unchanged.
+pub(crate) fn scale_times(plan: &mut Plan, is_given: impl Fn(&str) -> bool) {
+    let mut complete = plan.with(|copy| copy.system = split_version(&plan.system).0.to_string());
     if add_to_plan(&mut complete).is_ok() && complete.definition.is_some() {
-        let mut complete = complete;
         scale_default_times(&mut complete, is_given);
         (plan.faults, plan.time_limit) = (complete.faults, complete.time_limit);
     }

@@ -3,7 +3,6 @@ use crate::error::Error;
 use crate::plans::definition_file;
 use crate::plans::plan_text::{self, scale_default_times};
 use splitbrain_core::Plan;
-use splitbrain_core::deploy::Deploy;
 use splitbrain_core::plan::{Written, WrittenFaults};
 
 /// Error for settings of random faults that would have no effect.
@@ -38,15 +37,6 @@ impl WrittenPlan {
         self
     }
 
-    /// Returns the table `[deploy]`. That of the flags replaces that of the file.
-    pub fn deploy(&self) -> Deploy {
-        let mut tables = self.layers.iter().map(|layer| &layer.deploy);
-        tables
-            .rfind(|it| **it != Deploy::default())
-            .cloned()
-            .unwrap_or_default()
-    }
-
     /// Returns whether the file or a flag sets a key, even to its default value.
     pub fn sets<T>(&self, key: fn(&Written) -> &Option<T>) -> bool {
         self.layers.iter().any(|layer| key(layer).is_some())
@@ -55,8 +45,7 @@ impl WrittenPlan {
     /// Adapts the times that the user has not set to the failure timeout of the plan or of its definition.
     pub fn scale_times(&mut self) {
         self.scale_times_to_plan();
-        let deploy = self.deploy();
-        definition_file::scale_times(&mut self.plan, &deploy, |key| sets_time(&self.layers, key));
+        definition_file::scale_times(&mut self.plan, |key| sets_time(&self.layers, key));
     }
 
     /// Like [`WrittenPlan::scale_times`], but reads no definition.

@@ -3,7 +3,7 @@ use splitbrain_core::history::SCHEMA_VERSION;
 use splitbrain_core::{Event, Generator, Guarantee, Header, Nanos, Plan, World};
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::event_loop::Watcher;
-use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run_of_plan};
+use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run};
 use splitbrain_systems::System;
 use splitbrain_systems::bounds::promises_of_run;
 
@@ -12,7 +12,7 @@ const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);
 
 /// Creates the header of the history of a run.
 pub fn create_history_header(plan: &Plan, seed: u64, system: &dyn System) -> Header {
-    let masked = splitbrain_core::secrets::masked_plan(&plan);
+    let masked = splitbrain_core::secrets::masked_plan(plan);
     Header {
         schema_version: SCHEMA_VERSION,
         harness: Some(crate::version::build()),
@@ -68,7 +68,7 @@ pub(crate) fn run_with_faults_of(
         record_event,
         stop_reason,
     };
-    execute_run_of_plan(inputs, &header.plan, splitbrain_elections::lookout(header), watcher)
+    execute_run(inputs, &header.plan, splitbrain_elections::lookout(header), watcher)
 }
 
 fn limits(header: &Header) -> Limits {

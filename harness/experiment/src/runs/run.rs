@@ -1,5 +1,5 @@
 //! Executes one plan: resolves and validates it, records a history, judges the history and writes the reports.
-use crate::backends::{self, Launch, RunStartInput, StartedProject, backend_for_environment};
+use crate::backends::{self, RunStartInput, StartedProject, backend_for_environment};
 use crate::error::Error;
 use crate::exit_code::FailOn;
 use crate::harness::Harness;
@@ -156,7 +156,7 @@ impl Harness {
         });
         let mut results = write_reports(dir, &run, fail_on).to_vec();
         results.extend([
-            write_plan(dir, &run.history.header, &run.history.header.plan),
+            write_plan(dir, &run.history.header),
             link_run(dir, &run.history.header.plan),
         ]);
         Result::from_iter(results).map_err(Error::harness_error)
@@ -232,8 +232,8 @@ impl Experiment<'_> {
         self.execute_until(folder, &|_| false)
     }
 
-    fn launch<'a>(&'a self, dir: &'a RunDir) -> Launch<'a> {
-        let input = RunStartInput {
+    fn launch<'a>(&'a self, dir: &'a RunDir) -> RunStartInput<'a> {
+        RunStartInput {
             harness: self.harness,
             plan: &self.resolved.plan,
             system: self.resolved.system.as_ref(),
@@ -242,10 +242,6 @@ impl Experiment<'_> {
             uploads: &self.uploads,
             pcap: self.options.pcap,
             bypass: self.options.bypass,
-        };
-        Launch {
-            input,
-            plan: &self.resolved.plan,
         }
     }
 
@@ -289,7 +285,7 @@ impl Experiment<'_> {
         let is_cancelled = || was_cancelled(&harness.cancellation);
         let started = watch_start(self.resolved.plan.environment, || {
             let project = self.start_project(dir)?;
-            start(&self.launch(dir), self.plan(), project)
+            start(&self.launch(dir), project)
         });
         let (world, recorder) = started.map_err(|error| {
             dir.remove(&folder.new_parents);
@@ -341,11 +337,10 @@ impl Experiment<'_> {
 }
 
 /// Stores the plan, starts the hosts and creates the history. If the function fails, no event has been recorded.
-/// `masked` is the plan in the header.
-fn start(launch: &Launch, masked: &Plan, project: Option<StartedProject>) -> Result<(Box<dyn World>, Recorder), Error> {
-    let RunStartInput { header, dir, .. } = launch.input;
+fn start(launch: &RunStartInput, project: Option<StartedProject>) -> Result<(Box<dyn World>, Recorder), Error> {
+    let RunStartInput { header, dir, .. } = *launch;
     MemoryLimit::of_this_process().check(header)?;
-    write_plan(dir, header, masked).map_err(Error::usage_error)?;
+    write_plan(dir, header).map_err(Error::usage_error)?;
     launch.uploads.copy_to_run_dir(dir).map_err(Error::usage_error)?;
     tracing::debug!(waits_for = format!("the hosts in {}", header.plan.environment));
     let started = match project {
@@ -357,9 +352,9 @@ fn start(launch: &Launch, masked: &Plan, project: Option<StartedProject>) -> Res
         versions: super::libraries::add_to(started.versions, launch.plan, launch.uploads),
         ..header.clone()
     };
-    write_plan(dir, &header, masked).map_err(Error::usage_error)?;
+    write_plan(dir, &header).map_err(Error::usage_error)?;
     let recorder = Recorder::create(&dir.file_path(run_store::HISTORY_FILE), &header).map_err(Error::usage_error)?;
-    link_run(dir, masked).map_err(Error::usage_error)?;
+    link_run(dir, &header.plan).map_err(Error::usage_error)?;
     Ok((started.world, recorder))
 }
 
@@ -395,7 +390,6 @@ impl Recording<'_> {
             ..
         } = *self;
         let (seed, dir) = (header.seed, dir.path.as_path());
-        (self.report)(Progress::Starting(plan));
         (self.report)(Progress::RunStarted { plan, seed, dir });
         let operations = system.manifest().operations;
         let mut steps = RunSteps::new(header);
@@ -466,8 +460,8 @@ impl Recording<'_> {
 
 /// Writes `plan.toml`. The file starts with a comment that shows how to repeat the run and which program versions were
 /// used.
-fn write_plan(dir: &RunDir, header: &Header, masked: &Plan) -> Result<(), String> {
-    let mut text = plan_file::replay_command(masked, header.seed, Some(&dir.path));
+fn write_plan(dir: &RunDir, header: &Header) -> Result<(), String> {
+    let mut text = plan_file::replay_command(&header.plan, header.seed, Some(&dir.path));
     text.extend(header.harness.iter().map(|build| format!("\nsplitbrain {build}")));
     text.extend(
         header

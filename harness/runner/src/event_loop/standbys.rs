@@ -19,10 +19,9 @@ use std::collections::BTreeSet;
 pub(super) struct Bystanders(BTreeSet<Name>);
 
 impl Bystanders {
-    pub fn of(plan: Option<&Plan>, hosts: &[HostSpec]) -> Bystanders {
-        let is_scenario = plan.is_some_and(|plan| {
-            plan.awaits_takeover() && plan.has_episodes() && !plan.deploy.promises.contains_key(&Guarantee::Standbys)
-        });
+    pub fn of(plan: &Plan, hosts: &[HostSpec]) -> Bystanders {
+        let is_scenario =
+            plan.awaits_takeover() && plan.has_episodes() && !plan.deploy.promises.contains_key(&Guarantee::Standbys);
         Bystanders(hosts.iter().filter(|_| is_scenario).map(|host| host.name).collect())
     }
 

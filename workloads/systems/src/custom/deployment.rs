@@ -1,7 +1,7 @@
 //! Hosts, processes and environment variables for a run whose plan has the section `[deploy]`.
 use super::{clients, operators, shell, wait_for_servers};
 use crate::definitions::hosts::Addresses;
-use crate::definitions::observer::{self, AllSettings, KeySettings, ObserverSettings, SurveyScope};
+use crate::definitions::observer::{self, ObserverSettings};
 use crate::server_groups::{self, ServerGroup};
 use splitbrain_core::compose::{COPY_OUTPUT, SIDECAR_VARIABLE, words};
 use splitbrain_core::deploy::DeployedProgram;
@@ -33,16 +33,15 @@ pub struct Deployment<'a> {
 }
 
 impl<'a> Deployment<'a> {
-    /// Like [`Deployment::new`], for a decoded plan.
-    pub fn new(model: Plan, site: &'a ClusterLayout) -> Deployment<'a> {
-        let plan = &model;
-        let hosts = hosts(plan);
+    /// Creates a deployment. `site` must contain all hosts of the plan.
+    pub fn new(plan: Plan, site: &'a ClusterLayout) -> Deployment<'a> {
+        let hosts = hosts(&plan);
         let mut servers = client_system::host_names_with_role(&hosts, HostRole::Server);
-        servers.retain(|name| server_groups::services(plan).all(|it| it.backend_host != Some(name.as_str())));
+        servers.retain(|name| server_groups::services(&plan).all(|it| it.backend_host != Some(name.as_str())));
         let mut candidates = client_system::host_names_with_role(&hosts, HostRole::Candidate);
-        candidates.retain(|name| clients::own_hosts(plan).iter().all(|host| host.name != *name));
+        candidates.retain(|name| clients::own_hosts(&plan).iter().all(|host| host.name != *name));
         Deployment {
-            plan: model,
+            plan,
             site,
             hosts,
             servers,
@@ -68,7 +67,7 @@ impl<'a> Deployment<'a> {
             // Commands on a built-in server get the variables of the candidates, for example a database URL.
             let part = deploy.server.as_ref().unwrap_or(&deploy.candidate);
             let settings = self.server_observer(host);
-            processes.extend(settings.map(|settings| self.observer_process(part, "server", &settings)));
+            processes.extend(settings.map(|settings| self.observer_process(part, "server", settings)));
         }
         processes
     }
@@ -83,7 +82,7 @@ impl<'a> Deployment<'a> {
                 continue;
             };
             processes.extend(self.processes(part, host, "candidate", Stdio::Log, &[]));
-            processes.push(self.observer_process(part, "candidate", &settings));
+            processes.push(self.observer_process(part, "candidate", settings));
         }
         processes
     }
@@ -96,38 +95,19 @@ impl<'a> Deployment<'a> {
 
     /// Returns the process of an observer. If it receives the output of the program, it has the name of the `role`, so
     /// that the log file of the role contains this output.
-    fn observer_process(&self, part: &DeployedProgram, role: &str, settings: &ObserverSettings) -> ProcessSpec {
+    fn observer_process(&self, part: &DeployedProgram, role: &str, mut settings: ObserverSettings) -> ProcessSpec {
         let name = if settings.observe.is_some() { role } else { "observer" };
         let (host, mut env) = (settings.host, self.program_env(part, settings.host));
-        let mut all = AllSettings {
-            keys: KeySettings::of(&self.plan, settings.is_judged),
-            observer: settings.clone(),
-            clients: None,
-            client_commands: None,
-            witness: self.witness(settings),
-            polling_factor: self.plan.polling_factor(),
-            patience: self.plan.patience(),
-            calm_sampling: self.plan.calm_sampling().filter(|_| settings.is_judged),
-            load: self.plan.deploy.load.clone().filter(|_| settings.is_judged),
-            invariants: self.invariants_of(host),
-            survey: SurveyScope {
-                has_older_ports: self.plan.placement().is_supervised(),
-                has_fixed_address: !self.plan.placement().has_attached_containers(),
-                units: (self.plan.deploy.targets.iter())
-                    .filter(|machine| machine.host == settings.host)
-                    .flat_map(|machine| machine.units.clone())
-                    .collect(),
-            },
-        };
+        settings.witness = self.witness(&settings);
         if self.plan.deploy.has_clients() {
-            all.clients = self.clients(settings);
-            all.client_commands = clients::commands(&self.plan, &settings.addresses, host);
-            all.observer.workload = None;
+            settings.clients = self.clients(&settings);
+            settings.client_commands = clients::commands(&self.plan, &settings.addresses, host);
+            settings.workload = None;
             env.extend(clients::password(&self.plan).filter(|(name, _)| !part.env.contains_key(name)));
         }
         ProcessSpec {
             env,
-            ..observer::HELPER.process_spec(self.site, host, name, &all)
+            ..observer::HELPER.process_spec(self.site, host, name, &settings)
         }
     }
 
@@ -150,7 +130,7 @@ impl<'a> Deployment<'a> {
             self.observer_process(
                 &DeployedProgram::default(),
                 "client",
-                &self.observer(host.name, None, false),
+                self.observer(host.name, None, false),
             )
         };
         clients::own_hosts(&self.plan).iter().map(process).collect()

@@ -2,7 +2,7 @@
 use super::deployment::Deployment;
 use super::{operators, time_bounds};
 use crate::definitions::hosts::Addresses;
-use crate::definitions::observer::{GATE_PORT, KubernetesApi, ObserverSettings, Step};
+use crate::definitions::observer::{GATE_PORT, KeySettings, KubernetesApi, ObserverSettings, Step, SurveyScope};
 use crate::{kubernetes, server_groups};
 use splitbrain_core::deploy::DeployedProgram;
 use splitbrain_core::turns::InvariantKeys;
@@ -38,8 +38,7 @@ impl Deployment<'_> {
             steps.push(Step::OpenGate);
         }
         self.skip_earlier_data(&mut settings);
-        let has_commands =
-            !settings.steps.is_empty() || settings.effects.is_some() || !self.invariants_of(host).is_empty();
+        let has_commands = !settings.steps.is_empty() || settings.effects.is_some() || !settings.invariants.is_empty();
         (has_commands || self.clients(&settings).is_some() || self.witness(&settings).is_some()).then_some(settings)
     }
 
@@ -61,12 +60,12 @@ impl Deployment<'_> {
     }
 
     /// Returns the invariants that the observer of `host` checks.
-    pub(super) fn invariants_of(&self, host: Name) -> Vec<(String, InvariantKeys)> {
+    fn invariants_of(&self, host: Name) -> Vec<(String, InvariantKeys)> {
         let own = (self.plan.deploy.invariants.iter()).filter(|(_, it)| it.hosts(&self.hosts).contains(&host));
         own.map(|(name, it)| (name.clone(), it.keys())).collect()
     }
 
-    /// Returns the settings of an observer without any step.
+    /// Returns the settings of an observer without steps, clients and a witness.
     pub(super) fn observer(&self, host: Name, part: Option<&DeployedProgram>, is_judged: bool) -> ObserverSettings {
         let deploy = &self.plan.deploy;
         let recovery = time_bounds::recovery(&self.plan).expect("the plan was checked before the deployment");
@@ -99,6 +98,23 @@ impl Deployment<'_> {
             workload: deploy.workload.clone().filter(|_| is_judged),
             effects: effects.map(|effects| effects.command.clone()),
             writers: self.uses_containers().then(|| self.container_words()),
+            keys: KeySettings::of(&self.plan, is_judged),
+            clients: None,
+            client_commands: None,
+            survey: SurveyScope {
+                has_older_ports: self.plan.placement().is_supervised(),
+                has_fixed_address: !self.plan.placement().has_attached_containers(),
+                units: (deploy.targets.iter())
+                    .filter(|machine| machine.host == host)
+                    .flat_map(|machine| machine.units.clone())
+                    .collect(),
+            },
+            witness: None,
+            polling_factor: self.plan.polling_factor(),
+            patience: self.plan.patience(),
+            calm_sampling: self.plan.calm_sampling().filter(|_| is_judged),
+            load: deploy.load.clone().filter(|_| is_judged),
+            invariants: self.invariants_of(host),
         }
     }
 

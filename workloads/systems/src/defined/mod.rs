@@ -102,10 +102,10 @@ impl DefinedSystem {
     }
 
     /// Returns the deployment of the definition with the servers and the promises of the plan.
-    fn deploy_for(&self, plan: &Plan) -> Result<splitbrain_core::deploy::Deploy, String> {
+    fn deploy_for(&self, plan: &Plan) -> Result<Deploy, String> {
         let (name, mut own) = (&self.definition.name, plan.deploy.clone());
         let (servers, promises) = (own.server_system.take(), std::mem::take(&mut own.promises));
-        if own != splitbrain_core::deploy::Deploy::default() {
+        if own != Deploy::default() {
             return Err(format!(
                 "{name} has its own deployment, so [deploy] can set only servers and promises: remove the other keys, \
                  --failure-timeout and --file, and use the options in `splitbrain list system {}`",

@@ -105,13 +105,13 @@ impl Traffic<'_> {
     fn report(&self) {
         let changes = self.acknowledged.take();
         if !changes.is_empty() {
-            self.writer.write_event(UnsolicitedEvent::Changed { changes }.into());
+            self.writer.write_event(UnsolicitedEvent::Changed { changes });
         }
         let last = self.watched.borrow().changes.last().map(|it| it.revision);
         if let Some(after) = last {
             let changes = Vec::new();
             let batch = self.watched.replace(WatchBatch { after, changes });
-            self.writer.write_event(UnsolicitedEvent::Watched(batch).into());
+            self.writer.write_event(UnsolicitedEvent::Watched(batch));
         }
     }
 
@@ -191,7 +191,7 @@ impl Traffic<'_> {
                 index: (equal == EQUAL_STATUSES && it.applied == it.committed).then_some(it.applied),
             });
             if let Some(state) = state.filter(|it| reported != Some(*it)) {
-                self.writer.write_event(UnsolicitedEvent::Revision(state).into());
+                self.writer.write_event(UnsolicitedEvent::Revision(state));
                 reported = Some(state);
             }
             sleep(PAUSE).await;

@@ -56,7 +56,7 @@ pub fn start(
     settings: &Compose,
     sidecars: &environment::Docker,
 ) -> Result<impl HostBackend + use<>> {
-    RunningProject::start_copy(&config, settings, sidecars, &[], None, false)?.into_hosts(config)
+    RunningProject::start(&config, settings, sidecars, &[], None, false)?.into_hosts(config)
 }
 
 /// Checks whether Docker Compose is installed.

@@ -24,7 +24,10 @@ fn named_candidates(settings: &Compose) -> Vec<&str> {
 }
 
 impl Project {
-    /// Like [`Project::read`].
+    /// Lets Compose resolve the files of `settings`.
+    ///
+    /// # Errors
+    /// Returns an error if Compose is missing, or refuses the files.
     pub fn of(settings: &Compose) -> Result<Project> {
         let json = ComposeCommand::find(settings)?.on_files(&["config", "--format", "json"])?;
         let project = serde_json::from_slice(&json).context("Docker Compose printed an invalid project")?;
@@ -80,7 +83,12 @@ impl Project {
         counted.filter(|(name, count)| *count > 0 && !is_job(name)).collect()
     }
 
-    /// Like [`Project::host_services`].
+    /// Returns each service whose containers are hosts, with its number of replicas. Of the services that share a
+    /// network, this is the candidate, or else the owner of the network.
+    ///
+    /// # Errors
+    /// Returns an error if a service reaches beyond the project without the consent of the plan, or if a candidate
+    /// cannot be a host.
     pub fn hosts(&self, settings: &Compose) -> Result<Vec<(&str, u64)>> {
         sharing::check(&self.0, settings)?;
         let (candidates, jobs) = (named_candidates(settings), settings.jobs.clone().unwrap_or_default());
@@ -151,7 +159,7 @@ impl Project {
         }
     }
 
-    /// Like [`Project::may_be_job`].
+    /// Returns `true` if only a start can tell whether `service` keeps running.
     pub fn may_end(&self, service: &str, settings: &Compose) -> bool {
         settings.jobs.is_none()
             && !named_candidates(settings).contains(&service)

@@ -68,18 +68,22 @@ impl RunningProject {
         tapped: &[Name],
         stand_in: Option<&stand_in::Settings>,
     ) -> Result<Self> {
-        match RunningProject::start_copy(config, settings, sidecars, tapped, stand_in, true) {
+        match RunningProject::start(config, settings, sidecars, tapped, stand_in, true) {
             Err(error) if error.is::<Obstacle>() => Ok(RunningProject {
                 obstacle_to_speed: Some(error.to_string()),
-                ..RunningProject::start_copy(config, settings, sidecars, tapped, stand_in, false)?
+                ..RunningProject::start(config, settings, sidecars, tapped, stand_in, false)?
             }),
             started => started,
         }
     }
 
-    /// Like [`RunningProject::start`]. With `has_gates`, pacers trace the containers. The packets of the hosts
-    /// `tapped` are kept for their taps.
-    pub fn start_copy(
+    /// Starts a copy of the project, and waits until it is healthy and its jobs have ended. `sidecars` selects the
+    /// image of the agents. With `has_gates`, pacers trace the containers. The packets of the hosts `tapped` are kept
+    /// for their taps.
+    ///
+    /// # Errors
+    /// Returns an error if the project does not start. Everything that was created is then removed.
+    pub fn start(
         config: &HostBackendConfig,
         settings: &Compose,
         sidecars: &environment::Docker,

@@ -15,7 +15,7 @@ mod logs;
 mod tracer;
 mod workload;
 
-pub use workload::{running_pods, running_pods_with_grace};
+pub use workload::running_pods;
 
 use crate::Fleet;
 use crate::output::IsSignal;
@@ -23,7 +23,6 @@ use crate::user_containers::ContainerHosts;
 use anyhow::{Context, Result, ensure};
 use backend::AttachedPods;
 use splitbrain_core::compose::ComposeContainer;
-use splitbrain_core::environment::Kubernetes;
 use splitbrain_core::{FaultKind, Plan};
 use splitbrain_host::backend::{HostBackend, HostBackendConfig};
 use splitbrain_host::linux::threads::map_concurrently;
@@ -32,53 +31,20 @@ use std::sync::Arc;
 use tracer::Tracers;
 use workload::Workload;
 
-/// What a run needs in the pods in addition to the agents.
-#[derive(Default)]
-struct Needs {
-    /// Whether each container gets its tracer before the first fault.
-    tracers: bool,
-    reads_lease: bool,
-    reads_https: bool,
-}
-
-/// Starts an agent in the pod of each of `hosts`. `is_signal` is set if log lines decide who leads.
+/// Starts an agent in the pod of each host, and prepares the pods for the faults and the signal of `plan`. `is_signal`
+/// is set if log lines decide who leads.
 ///
 /// # Errors
-/// Returns an error if the namespace has not opted in, or if another run uses a pod.
-pub fn start(
-    config: HostBackendConfig,
-    settings: &Kubernetes,
-    hosts: &[ComposeContainer],
-    is_signal: Option<IsSignal>,
-) -> Result<impl HostBackend + use<>> {
-    attach(config, settings, hosts, is_signal, &Needs::default())
-}
-
-/// Like [`start`], and also prepares the pods for the faults and the signal of `plan`.
-///
-/// # Errors
-/// Also returns an error if a pod cannot get these faults, or cannot read this signal.
-pub fn start_for_plan(
-    config: HostBackendConfig,
-    plan: &Plan,
-    is_signal: Option<IsSignal>,
-) -> Result<impl HostBackend + use<>> {
-    let (signal, faults) = (plan.deploy.judged_signal(), plan.fault_kinds());
-    let needs = Needs {
-        tracers: faults.contains(&FaultKind::Kill) || faults.contains(&FaultKind::Pause),
-        reads_lease: signal.is_some_and(|signal| signal.lease.is_some()),
-        reads_https: signal.is_some_and(|signal| signal.url.as_ref().is_some_and(|url| url.starts_with("https:"))),
-    };
-    attach(config, &plan.kubernetes, &plan.compose.containers, is_signal, &needs)
-}
-
-fn attach(
-    config: HostBackendConfig,
-    settings: &Kubernetes,
-    hosts: &[ComposeContainer],
-    is_signal: Option<IsSignal>,
-    needs: &Needs,
-) -> Result<ContainerHosts<AttachedPods>> {
+/// Returns an error if the namespace has not opted in, if another run uses a pod, or if a pod cannot get these faults
+/// or cannot read this signal.
+pub fn start(config: HostBackendConfig, plan: &Plan, is_signal: Option<IsSignal>) -> Result<impl HostBackend + use<>> {
+    let settings = &plan.kubernetes;
+    let hosts = &plan.compose.containers;
+    let signal = plan.deploy.judged_signal();
+    let faults = plan.fault_kinds();
+    let needs_tracers = faults.contains(&FaultKind::Kill) || faults.contains(&FaultKind::Pause);
+    let reads_lease = signal.is_some_and(|signal| signal.lease.is_some());
+    let reads_https = signal.is_some_and(|signal| signal.url.as_ref().is_some_and(|url| url.starts_with("https:")));
     ensure!(!settings.image.is_empty(), super::MISSING_IMAGE);
     let workload = Workload::open(settings)?;
     let (pods, api) = (workload.pods()?, api_cut::addresses(&workload.kubectl)?);
@@ -86,7 +52,7 @@ fn attach(
         let pod = pods.iter().find(|pod| Some(pod.name()) == host.container.as_deref());
         let pod = pod.with_context(|| format!("the pod of {} has ended: start the run again", host.host))?;
         ensure!(
-            !needs.reads_lease || pod.account_mount().is_some(),
+            !reads_lease || pod.account_mount().is_some(),
             "the pod {} has no token of a service account, with which the observer reads the Lease: set \
              automountServiceAccountToken, or observe a gauge or log lines",
             pod.name()
@@ -94,13 +60,13 @@ fn attach(
         pod.check_unused().map(|()| (host.host, pod.clone()))
     };
     let pods = hosts.iter().map(find).collect::<Result<Vec<_>>>()?;
-    let mounts_account = needs.reads_lease || needs.reads_https;
+    let mounts_account = reads_lease || reads_https;
     let agents = Arc::new(guest::Agents::new(&workload, &settings.image, &config, mounts_account)?);
     let tracers = Tracers::new(
         agents.clone(),
         hosts.iter().map(|host| host.host),
         config.settings.dead_man,
-        needs.tracers,
+        needs_tracers,
     );
     let remotes = map_concurrently(&pods, |(_, pod)| agents.add_to(pod));
     let fleet = Fleet::start(config, remotes.into_iter().collect::<Result<_>>()?, None)?;

@@ -12,19 +12,11 @@ const OPT_IN: (&str, &str) = ("splitbrain.attach", "allowed");
 pub(super) const AGENT_PREFIX: &str = "splitbrain-";
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
-/// Returns the names of the pods that the selector of `settings` matches.
+/// Returns the name and the grace period of each pod that the selector of `settings` matches.
 ///
 /// # Errors
 /// Returns an error if the namespace has not opted in, or if a pod is not fit for faults.
-pub fn running_pods(settings: &Kubernetes) -> Result<Vec<String>> {
-    Ok(running_pods_with_grace(settings)?
-        .into_iter()
-        .map(|(name, _)| name)
-        .collect())
-}
-
-/// Like [`running_pods`], with the grace period of each pod.
-pub fn running_pods_with_grace(settings: &Kubernetes) -> Result<Vec<(String, Option<Nanos>)>> {
+pub fn running_pods(settings: &Kubernetes) -> Result<Vec<(String, Option<Nanos>)>> {
     let grace = |pod: &Replica| pod.0["spec"]["terminationGracePeriodSeconds"].as_u64().map(Nanos::secs);
     let workload = Workload::open(settings)?;
     let pods = workload.pods()?;

@@ -38,7 +38,6 @@ pub use ethtool::disable_offloads;
 pub use fabric::Counters;
 pub use frame::Mac;
 pub use socket::open_port;
-pub use splitbrain_host::network::link_shaper::{MAX_QUEUED_BYTES, MAX_QUEUED_FRAMES, MAX_QUEUEING_DELAY};
 
 use engine::{SwitchTask, SwitchThread};
 use nix::sys::eventfd::{EfdFlags, EventFd};

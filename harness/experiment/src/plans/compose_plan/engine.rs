@@ -5,7 +5,7 @@ use splitbrain_core::compose::Compose;
 use splitbrain_core::plan::Placement;
 use splitbrain_fleet::docker::attach::{RunningContainer, grace_of_container, running_containers};
 use splitbrain_fleet::docker::compose::Project;
-use splitbrain_fleet::kubernetes::attach::running_pods_with_grace;
+use splitbrain_fleet::kubernetes::attach::running_pods;
 
 /// Returns the key `x-splitbrain` of a compose file.
 pub(super) fn embedded_plan(settings: &Compose) -> anyhow::Result<Option<serde_json::Value>> {
@@ -65,10 +65,7 @@ fn pod_replicas(plan: &Plan) -> anyhow::Result<Vec<Replica>> {
         hostname: None,
         has_restart_policy: false,
     };
-    Ok((1..)
-        .zip(running_pods_with_grace(&plan.kubernetes)?)
-        .map(replica)
-        .collect())
+    Ok((1..).zip(running_pods(&plan.kubernetes)?).map(replica).collect())
 }
 
 /// Returns the name of the project, and its replicas.

@@ -38,7 +38,6 @@ type ScanResult = Result<Vec<UnsolicitedEvent>, String>;
 
 pub(super) struct Commands {
     settings: ObserverSettings,
-    columns: Option<Vec<Column>>,
     rejected: Option<Regex>,
     writes: Semaphore,
     known_jobs: KnownJobs,
@@ -46,12 +45,11 @@ pub(super) struct Commands {
 }
 
 impl Commands {
-    pub fn new(settings: &ObserverSettings, columns: Option<Vec<Column>>) -> Result<Commands> {
+    pub fn new(settings: &ObserverSettings) -> Result<Commands> {
         let rejected = (settings.workload.as_ref()).and_then(|workload| workload.rejected.as_ref());
         let rejected = rejected.map(|pattern| compile("rejected", pattern)).transpose();
         Ok(Commands {
             settings: settings.clone(),
-            columns,
             rejected: rejected.map_err(anyhow::Error::msg)?,
             writes: Semaphore::new(MAX_WRITES),
             known_jobs: KnownJobs::default(),
@@ -111,13 +109,7 @@ impl Commands {
     }
 
     pub async fn scan(&self, writer: &ProtocolWriter) -> Outcome {
-        let start = || {
-            tokio::task::spawn_local(scan(
-                self.settings.clone(),
-                self.columns.clone(),
-                self.known_jobs.clone(),
-            ))
-        };
+        let start = || tokio::task::spawn_local(scan(self.settings.clone(), self.known_jobs.clone()));
         let mut task = self.scan.take().unwrap_or_else(start);
         match timeout(SCAN_PATIENCE, &mut task).await {
             Ok(Ok(Ok(events))) => {
@@ -134,7 +126,8 @@ impl Commands {
     }
 }
 
-async fn scan(settings: ObserverSettings, columns: Option<Vec<Column>>, known_jobs: KnownJobs) -> ScanResult {
+async fn scan(settings: ObserverSettings, known_jobs: KnownJobs) -> ScanResult {
+    let columns = settings.keys.columns.as_ref();
     let output = |command: &str| {
         let script = settings.addresses.expand(command, settings.host);
         shell::output_until_silent(shell::script(&script), READ_SILENCE)
@@ -161,16 +154,17 @@ async fn scan(settings: ObserverSettings, columns: Option<Vec<Column>>, known_jo
         let mut known = known_jobs.borrow_mut();
         for (key, rows) in groups.iter().filter(|(key, rows)| known.get(*key) != Some(rows)) {
             let runs = writer_runs(rows, earlier, host_of).map_err(failed)?;
-            events.extend(runs.chunks(RUNS_PER_EVENT).map(<[_]>::to_vec).map(|runs| {
-                match key.as_str() {
-                    "" => UnsolicitedEvent::Effects { runs },
-                    key => UnsolicitedEvent::KeyEffects {
-                        key: shortened(key),
-                        runs,
-                    }
-                    .into(),
-                }
-            }));
+            events.extend(
+                runs.chunks(RUNS_PER_EVENT)
+                    .map(<[_]>::to_vec)
+                    .map(|runs| match key.as_str() {
+                        "" => UnsolicitedEvent::Effects { runs },
+                        key => UnsolicitedEvent::KeyEffects {
+                            key: shortened(key),
+                            runs,
+                        },
+                    }),
+            );
         }
         if columns.is_some_and(|columns| columns.contains(&Column::Job)) {
             *known = groups;

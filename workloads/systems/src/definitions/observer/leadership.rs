@@ -118,7 +118,7 @@ impl Leadership {
     }
 
     pub fn report(&self, event: UnsolicitedEvent) {
-        self.writer.write_event(event.into());
+        self.writer.write_event(event);
     }
 
     pub fn status(&self) -> Status {

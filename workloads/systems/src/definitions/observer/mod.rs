@@ -82,7 +82,7 @@ use variables::Variables;
 pub const HELPER: Helper = Helper {
     kind: "program-observer",
     run: |settings, stdio| {
-        helper::run(settings, stdio, |settings: AllSettings, requests, writer| async move {
+        helper::run(settings, stdio, |settings, requests, writer| async move {
             serve(ProgramObserver::new(settings, writer.clone())?, requests, &writer).await
         })
     },
@@ -128,7 +128,7 @@ trap - TERM; printf '\n%s\n' '{DONE_LINE}'; exec sleep 2000000000"#
 }
 
 /// Settings of the observer on one host. The observer has the working directory and the variables of the program.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ObserverSettings {
     /// Host of the observer.
@@ -151,34 +151,25 @@ pub struct ObserverSettings {
     pub effects: Option<String>,
     /// Words that stand for each host in the effects (default: its name and its address).
     pub writers: Option<Vec<(String, Name)>>,
-}
-
-/// The [`ObserverSettings`], and the settings that this type has no field for.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AllSettings {
-    #[serde(flatten)]
-    pub observer: ObserverSettings,
-    #[serde(default)]
+    /// Keys and jobs of the election.
     pub keys: KeySettings,
     /// Clients of this host, if it has any.
     pub clients: Option<ClientSettings>,
     /// Commands that the clients use instead of a driver.
     pub client_commands: Option<ClientCommands>,
-    #[serde(default)]
+    /// Ports that a survey may ask.
     pub survey: SurveyScope,
+    /// Witness of this host, if it has one.
     pub witness: Option<WitnessSettings>,
     /// Factor by which the observer reads its log and its status page less often. 0 counts as 1.
-    #[serde(default)]
     pub polling_factor: u32,
     /// Factor for the timeout of a status page. 0 counts as 1.
-    #[serde(default)]
     pub patience: u32,
     /// Time between two samples while the runner asks rarely.
     pub calm_sampling: Option<Nanos>,
     /// The command `load`, if this host is a replica.
     pub load: Option<String>,
     /// The invariants that this host checks.
-    #[serde(default)]
     pub invariants: Vec<(String, InvariantKeys)>,
 }
 
@@ -196,10 +187,13 @@ pub struct SurveyScope {
 /// Settings for the keys and the jobs of the judged election.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct KeySettings {
+    /// Fields of each row of the effects.
     pub columns: Option<Vec<Column>>,
+    /// Whether each key has its own leader.
     pub is_keyed: bool,
     /// Whether the hosts have jobs, but no leaders.
     pub is_pool: bool,
+    /// The key `shape` of the plan.
     pub shape: Option<WorkShape>,
 }
 
@@ -226,19 +220,15 @@ pub struct KubernetesApi {
 
 struct ProgramObserver {
     settings: ObserverSettings,
-    keys: KeySettings,
-    survey: SurveyScope,
     tick: Tick,
     patience: u32,
     calm_sampling: Option<Duration>,
-    witness: Option<WitnessSettings>,
     /// Empty unless the host has a witness.
     revocations: OnceCell<mpsc::UnboundedSender<Revocation>>,
     writer: ProtocolWriter,
     leadership: Leadership,
     commands: Commands,
     load: Option<Load>,
-    invariants: Vec<(String, InvariantKeys)>,
     /// `None` until the program starts.
     log: RefCell<Option<LogReader>>,
     /// The pipe of `log`.
@@ -251,39 +241,30 @@ struct ProgramObserver {
     asked: Cell<[Instant; 2]>,
     /// Requests that wait for the next sample.
     waiting: RefCell<Vec<oneshot::Sender<Result<(), String>>>>,
-    planned_clients: Option<(ClientSettings, Option<ClientCommands>)>,
     /// Empty until the start of the host is complete.
     clients: OnceCell<Clients>,
 }
 
 impl ProgramObserver {
-    fn new(mut all: AllSettings, writer: ProtocolWriter) -> Result<ProgramObserver> {
+    fn new(mut settings: ObserverSettings, writer: ProtocolWriter) -> Result<ProgramObserver> {
         if let Ok(hostnames) = std::env::var(HOSTNAMES_VARIABLE) {
-            let words = all
-                .observer
-                .writers
-                .get_or_insert_with(|| all.observer.addresses.words());
+            let words = settings.writers.get_or_insert_with(|| settings.addresses.words());
             add_hostnames(words, &hostnames);
-            (all.clients.iter_mut()).for_each(|clients| add_hostnames(&mut clients.servers, &hostnames));
-            (all.witness.iter_mut()).for_each(|witness| add_hostnames(&mut witness.holders, &hostnames));
+            (settings.clients.iter_mut()).for_each(|clients| add_hostnames(&mut clients.servers, &hostnames));
+            (settings.witness.iter_mut()).for_each(|witness| add_hostnames(&mut witness.holders, &hostnames));
         }
-        let (settings, keys) = (all.observer, all.keys);
         Ok(ProgramObserver {
             leadership: Leadership::new(if settings.is_judged {
                 writer.clone()
             } else {
                 election_logger()
             }),
-            commands: Commands::new(&settings, keys.columns.clone())?,
-            load: (all.load).map(|command| Load::new(settings.addresses.expand(&command, settings.host))),
-            invariants: all.invariants,
+            commands: Commands::new(&settings)?,
+            load: (settings.load.as_ref()).map(|command| Load::new(settings.addresses.expand(command, settings.host))),
+            tick: Tick(TICK * settings.polling_factor.max(1)),
+            patience: settings.patience.max(1),
+            calm_sampling: settings.calm_sampling.map(Duration::from),
             settings,
-            keys,
-            survey: all.survey,
-            tick: Tick(TICK * all.polling_factor.max(1)),
-            patience: all.patience.max(1),
-            calm_sampling: all.calm_sampling.map(Duration::from),
-            witness: all.witness,
             revocations: OnceCell::new(),
             writer,
             log: RefCell::default(),
@@ -292,14 +273,13 @@ impl ProgramObserver {
             sample_wanted: Notify::new(),
             asked: Cell::new([Instant::now(); 2]),
             waiting: RefCell::default(),
-            planned_clients: all.clients.map(|clients| (clients, all.client_commands)),
             clients: OnceCell::new(),
         })
     }
 
     /// `is_first` is `false` after a restart of the host.
     async fn start_clients(&self, is_first: bool, wait: &Wait) -> Result<()> {
-        let Some((mut settings, commands)) = self.planned_clients.clone() else {
+        let Some(mut settings) = self.settings.clients.clone() else {
             return Ok(());
         };
         let variables = Variables::read([&settings.client.url], wait).await?;
@@ -310,7 +290,10 @@ impl ProgramObserver {
         if let Some(own) = own.filter(|_| is_first && settings.client.await_servers == Some(true)) {
             wait.log_in(settings.connector(own)?.as_ref()).await?;
         }
-        let commands = commands
+        let commands = self
+            .settings
+            .client_commands
+            .clone()
             .map(CommandDriver::new)
             .transpose()
             .map_err(anyhow::Error::msg)?;
@@ -318,7 +301,7 @@ impl ProgramObserver {
         let clients = Clients::start(
             settings.clone(),
             |address| (commands.clone()).map_or_else(|| settings.connector(address), |driver| Ok(Box::new(driver))),
-            move |event| writer.write_event(event.into()),
+            move |event| writer.write_event(event),
         )?;
         self.clients.get_or_init(|| clients);
         Ok(())
@@ -327,7 +310,7 @@ impl ProgramObserver {
     /// Returns `true` if the program has no signal. The runner then says when its server acknowledges writes.
     fn leads_by_writes(&self) -> bool {
         let is_empty = |observe: &Observe| observe.has_no_source() && observe.writes.is_none();
-        self.settings.observe.as_ref().is_some_and(is_empty) && !self.keys.is_pool
+        self.settings.observe.as_ref().is_some_and(is_empty) && !self.settings.keys.is_pool
     }
 
     /// Executes the steps of the start. Returns the socket of the gate, if the host has one.
@@ -337,7 +320,7 @@ impl ProgramObserver {
         for step in &self.settings.steps {
             match step {
                 // The runner says when, so that the start meets its faults.
-                Step::StartProgram if is_first && self.keys.shape == Some(WorkShape::Once) => {}
+                Step::StartProgram if is_first && self.settings.keys.shape == Some(WorkShape::Once) => {}
                 Step::StartProgram => self.start_program().await?,
                 _ if !is_first => {}
                 Step::Connect(address) => wait.connect(*address).await?,
@@ -353,7 +336,7 @@ impl ProgramObserver {
             }
         }
         // An observer that only has a witness needs no disk, which a fault may have broken.
-        if is_first && (!self.settings.steps.is_empty() || self.planned_clients.is_some()) {
+        if is_first && (!self.settings.steps.is_empty() || self.settings.clients.is_some()) {
             let marker = File::create(STARTED_MARKER).and_then(|file| file.sync_all());
             (marker.and_then(|()| File::open(".")?.sync_all())).context("failed to create a marker file")?;
         }
@@ -372,8 +355,13 @@ impl ProgramObserver {
         };
         let _ = self.output.set(pipe.descriptor()?);
         self.log_changed.notify_one();
-        self.log
-            .replace(Some(LogReader::new(observe, &self.keys, file, pipe, self.tick)?));
+        self.log.replace(Some(LogReader::new(
+            observe,
+            &self.settings.keys,
+            file,
+            pipe,
+            self.tick,
+        )?));
         Ok(())
     }
 
@@ -498,7 +486,7 @@ impl Observer for ProgramObserver {
             }
         };
         let ports = observe.filter(|observe| observe.survey);
-        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.survey, &self.leadership));
+        let ports = ports.map(|_| PortSurvey::new(&self.settings, &self.leadership));
         let survey = async {
             match ports {
                 Some(ports) => ports?.run().await,
@@ -506,7 +494,7 @@ impl Observer for ProgramObserver {
             }
         };
         let witness = async {
-            match &self.witness {
+            match &self.settings.witness {
                 Some(witness) => {
                     let (sender, revocations) = mpsc::unbounded_channel();
                     self.revocations.get_or_init(|| sender);
@@ -572,16 +560,14 @@ impl Observer for ProgramObserver {
                 Outcome::Ok(Answer::Done)
             }
             (Op::Read, _) => {
-                for (name, keys) in &self.invariants {
+                for (name, keys) in &self.settings.invariants {
                     let check = invariants::check(name, keys, &self.settings).await;
-                    (check.into_iter()).for_each(|it| {
-                        self.writer
-                            .write_event(UnsolicitedEvent::Invariant(Box::new(it)).into())
-                    });
+                    (check.into_iter())
+                        .for_each(|it| self.writer.write_event(UnsolicitedEvent::Invariant(Box::new(it))));
                 }
                 Outcome::Ok(Answer::Done)
             }
-            (Op::Campaign, _) if self.keys.shape == Some(WorkShape::Once) && self.output.get().is_none() => {
+            (Op::Campaign, _) if self.settings.keys.shape == Some(WorkShape::Once) && self.output.get().is_none() => {
                 let started = self.start_program().await;
                 started.map_or_else(|why| Outcome::Fail(format!("{why:#}")), |()| Outcome::Ok(Answer::Done))
             }

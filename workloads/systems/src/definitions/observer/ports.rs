@@ -43,11 +43,8 @@ pub(super) struct PortSurvey<'a> {
 
 impl<'a> PortSurvey<'a> {
     /// Must be called before the program starts.
-    pub fn new(
-        settings: &'a ObserverSettings,
-        scope: &'a SurveyScope,
-        leadership: &'a Leadership,
-    ) -> Result<PortSurvey<'a>> {
+    pub fn new(settings: &'a ObserverSettings, leadership: &'a Leadership) -> Result<PortSurvey<'a>> {
+        let scope = &settings.survey;
         let own = settings.observe.as_ref().and_then(|observe| observe.probes.as_deref());
         let probes = probe::with_built_in(own).map_err(anyhow::Error::msg)?;
         let older = listening_ports().into_iter().filter(|_| !scope.has_older_ports);

@@ -25,7 +25,7 @@ impl Replay {
         let observe = plan.deploy.judged_signal().context("the program is not observed")?;
         let (writer, reported) = ProtocolWriter::new();
         Ok(Replay {
-            rules: LineRules::new(&observe, &KeySettings::of(plan, true), Tick(TICK))?,
+            rules: LineRules::new(observe, &KeySettings::of(plan, true), Tick(TICK))?,
             leadership: Leadership::new(writer),
             reported,
             tick: Tick(TICK).count(now),

@@ -150,7 +150,7 @@ pub(super) async fn run(
         (server, urls.iter().filter_map(complete).collect()),
         settings.keys.clone(),
         Rc::new(host_finder(settings, server, has_revoked.clone())),
-        move |event| writer.write_event(event.into()),
+        move |event| writer.write_event(event),
     );
     (witness.heartbeat, witness.patience) = (settings.heartbeat.map(Duration::from), settings.patience);
     (witness.reports_demands, witness.has_revoked) = (settings.reports_demands, has_revoked);
