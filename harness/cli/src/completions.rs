@@ -6,8 +6,8 @@ use clap::builder::PossibleValuesParser;
 use clap::{Arg, CommandFactory};
 use splitbrain_core::fault::{FaultKind, Grudge, Target};
 use splitbrain_core::plan::{FencingDevice, Storage, Workload};
+use splitbrain_frame::Manifest;
 use splitbrain_linear::models::ModelKind;
-use splitbrain_systems::Manifest;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 

@@ -27,11 +27,11 @@
 //! candidate wins the lock after the request has timed out, it releases the lock immediately.
 use super::helper::{answer_requests, unsupported_op_failure};
 use super::protocol_writer::ProtocolWriter;
-use crate::node::protocols::storage::{StoreOp, StoreResult};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::wire::Request;
 use splitbrain_core::{Answer, Epoch, Name, Nanos, Op, Outcome, Reign, Role, Status, Token, UnsolicitedEvent};
+use splitbrain_protocols::storage::{StoreOp, StoreResult};
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -1,7 +1,7 @@
 //! Tests of the runtime with a storage in memory.
 use super::*;
-use crate::node::protocols::storage::{Storage, StoreRequest};
 use splitbrain_core::wire::CandidateLine;
+use splitbrain_protocols::storage::{Storage, StoreRequest};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::task::LocalSet;
 

@@ -4,11 +4,11 @@
 //! properties that are computed from the plan.
 use super::processes::STORAGE_PORT;
 use super::{Helper, RequiredProgram};
-use crate::node::protocols::MutantInfo;
 use splitbrain_core::plan::{Storage, Workload};
 use splitbrain_core::script::Trigger;
 use splitbrain_core::system::Requirements;
 use splitbrain_core::{ClusterLayout, Guarantee, HostRole, HostSpec, Link, Nanos, Plan, ProcessSpec, Promise};
+use splitbrain_protocols::MutantInfo;
 use std::collections::BTreeMap;
 
 /// Events that can trigger a fault. Each event has a regular expression for the log line that reports the event.

@@ -1,9 +1,9 @@
 //! Client of the storage server. Several requests can be pending at the same time, because each reply contains the id
 //! of its request.
 use super::candidate_runtime::StorageClient;
-use crate::node::protocols::storage::{StoreOp, StoreReply, StoreRequest, StoreResult};
 use crate::node::store_client::StoreClient;
 use splitbrain_core::Name;
+use splitbrain_protocols::storage::{StoreOp, StoreReply, StoreRequest, StoreResult};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

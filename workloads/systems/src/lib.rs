@@ -55,15 +55,12 @@ mod zookeeper {
 }
 
 pub use clients::user_clients;
-pub use splitbrain_frame::{
-    Helper, InstallSource, Manifest, ParticipantKind, RequiredProgram, System, VersionQuery, bounds,
-    download_cache_folder,
-};
 
 use anyhow::{Context, Result};
 use member::BuiltinProtocolSystem;
-use splitbrain_frame::node::protocols::registry::{self, ProtocolKind};
 use splitbrain_frame::node::stdio::Stdio;
+use splitbrain_frame::{Helper, System};
+use splitbrain_protocols::registry::{self, ProtocolKind};
 
 /// Returns all systems. `splitbrain list systems` shows the systems in this order.
 pub fn all_systems() -> Vec<Box<dyn System>> {

@@ -8,7 +8,7 @@ use splitbrain_core::{
     Answer, ClusterLayout, Environment, Epoch, Op, Outcome, Plan, Reign, Role, Status, Token, UnsolicitedEvent,
 };
 use splitbrain_drivers::etcd::{EtcdClient, encode_base64};
-use splitbrain_systems::System;
+use splitbrain_frame::System;
 use splitbrain_systems::etcd_recipes::ElectionRecipe;
 use std::time::{Duration, Instant};
 

@@ -12,10 +12,10 @@ use splitbrain_core::system::ProgramRequirement;
 use splitbrain_core::time::format_exact;
 use splitbrain_core::{Environment, Plan, Promise};
 use splitbrain_experiment::Registry;
+use splitbrain_frame::bounds::options_of;
+use splitbrain_frame::{InstallSource, Manifest, System};
 use splitbrain_host::linux::threads::map_concurrently;
 use splitbrain_host::program_versions::{self, InstalledProgram};
-use splitbrain_systems::bounds::options_of;
-use splitbrain_systems::{InstallSource, Manifest, System};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 

@@ -6,8 +6,9 @@ use clap::{Arg, Command, CommandFactory};
 use splitbrain_core::fault::{Grudge, Target};
 use splitbrain_experiment::Scenarios;
 use splitbrain_experiment::corpus::{Corpus, Entry, EntryKind, Version};
-use splitbrain_systems::bounds::options_of;
-use splitbrain_systems::{System, all_systems};
+use splitbrain_frame::System;
+use splitbrain_frame::bounds::options_of;
+use splitbrain_systems::all_systems;
 use std::collections::BTreeMap;
 
 const BEGIN: &str = "<!-- begin of generated text: UPDATE=1 cargo t --lib manual -->\n";

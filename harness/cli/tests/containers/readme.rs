@@ -77,7 +77,7 @@ fn check_commands(select: fn(&str) -> bool) -> usize {
 
 /// Replaces the example names of images and hosts by real ones, and expands paths as a shell in the repository would.
 fn with_real_names(arguments: &str, bench: &Bench, hosts: &mut Option<SshHosts>) -> String {
-    let cache = splitbrain_systems::download_cache_folder().display().to_string();
+    let cache = splitbrain_frame::download_cache_folder().display().to_string();
     let mut arguments = arguments
         .replace("my-debian", machines::BASE)
         .replace("~/.cache/splitbrain", &cache);

@@ -44,7 +44,7 @@ fn check_matrix(system: &str, program: &str, vary: &str, fetched: &str) {
     let _one = one_large_cluster();
     let bench = Bench::new();
     std::os::unix::fs::symlink(
-        splitbrain_systems::download_cache_folder(),
+        splitbrain_frame::download_cache_folder(),
         bench.dir.path().join("cache"),
     )
     .unwrap();

@@ -419,7 +419,7 @@ fn remote_config(launch: &RunStartInput, requirements: &Requirements) -> Result<
 
 /// Returns the folders of all required programs that `splitbrain fetch` has installed.
 fn fetched_folders(requirements: &Requirements) -> BTreeSet<String> {
-    let cache = splitbrain_systems::download_cache_folder();
+    let cache = splitbrain_frame::download_cache_folder();
     let folder = |path: &str| {
         let name_and_version: PathBuf = Path::new(path).strip_prefix(&cache).ok()?.iter().take(2).collect();
         Some(cache.join(name_and_version).display().to_string())

@@ -4,9 +4,9 @@ use crate::harness::checker::Checker;
 use crate::plans::definition_file;
 use crate::plans::plan_text::system_name;
 use splitbrain_core::{Event, Header, Plan, Verdict};
+use splitbrain_frame::System;
 use splitbrain_protocols::ProtocolDefinition;
 use splitbrain_protocols::registry::{self as protocols, ExternalProtocol, ProtocolKind};
-use splitbrain_systems::System;
 use splitbrain_systems::member::BuiltinProtocolSystem;
 use std::sync::Arc;
 

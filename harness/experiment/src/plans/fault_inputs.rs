@@ -4,9 +4,9 @@ use splitbrain_core::plan::{Placement, Subject, Workload};
 use splitbrain_core::point::{CALLS_VARIABLE, Call, REACHED_LINE, RECORDED_CALLS_VARIABLE};
 use splitbrain_core::script::{Condition, Trigger};
 use splitbrain_core::{Environment, Guarantee, Header, Holds, HostRole, Plan, ProcessSpec};
+use splitbrain_frame::{ParticipantKind, System};
 use splitbrain_live::LogPattern;
 use splitbrain_search::Strategy;
-use splitbrain_systems::{ParticipantKind, System};
 
 /// Returns the search strategy that schedules faults based on the events and the timers of `system`.
 pub fn guided_strategy(plan: &Plan, system: &dyn System) -> Strategy {

@@ -1,11 +1,11 @@
 //! Connects a plan to the event loop of the runner: the header, the workload and the time limits.
 use splitbrain_core::history::SCHEMA_VERSION;
 use splitbrain_core::{Event, Generator, Guarantee, Header, Nanos, Plan, World};
+use splitbrain_frame::System;
+use splitbrain_frame::bounds::promises_of_run;
 use splitbrain_nemesis::Nemesis;
 use splitbrain_runner::event_loop::Watcher;
 use splitbrain_runner::{EventLoopInputs, Limits, RunOutcome, execute_run};
-use splitbrain_systems::System;
-use splitbrain_systems::bounds::promises_of_run;
 
 /// Time limit of the recovery phase if the system promises no recovery time.
 const DEFAULT_RECOVERY: Nanos = Nanos::secs(15);

@@ -12,10 +12,10 @@ use splitbrain_core::plan::{Placement, Storage, Workload};
 use splitbrain_core::script::Condition;
 use splitbrain_core::system::Stdio;
 use splitbrain_core::{ClusterLayout, FaultKind, HostRole, Name, Plan};
+use splitbrain_frame::System;
 use splitbrain_live::LogPattern;
 use splitbrain_nemesis::{InjectionSupport, Platform, host_support};
 use splitbrain_protocols::registry::ProtocolKind;
-use splitbrain_systems::System;
 use std::collections::BTreeSet;
 
 impl Registry {

@@ -3,8 +3,8 @@ use crate::error::Error;
 use crate::harness::registry::Registry;
 use crate::runs::event_loop::create_history_header;
 use splitbrain_core::{Header, Plan};
+use splitbrain_frame::System;
 use splitbrain_nemesis::Nemesis;
-use splitbrain_systems::System;
 
 pub(crate) struct ResolvedPlan {
     /// The plan with its secrets. The header has a masked copy.

@@ -23,8 +23,6 @@ pub mod store_client;
 pub mod transport;
 pub mod wal;
 
-pub use splitbrain_protocols as protocols;
-
 /// Creates the single-threaded runtime of a node process. The module [`driver`] explains why the runtime has only one
 /// thread.
 fn runtime() -> Result<tokio::runtime::Runtime> {

@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use splitbrain_core::{Name, Token};
 use splitbrain_drivers::etcd::{CallError, EtcdClient, decode_base64, encode_base64, parse_u64};
 use splitbrain_frame::candidate_runtime::StorageClient;
-use splitbrain_frame::node::protocols::storage::{StoreOp, StoreResult};
+use splitbrain_protocols::storage::{StoreOp, StoreResult};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -7,9 +7,10 @@
 use splitbrain_core::system::HostLocation;
 use splitbrain_core::wire::{CandidateLine, Request};
 use splitbrain_core::{Answer, ClusterLayout, Name, Op, Outcome, Plan, ProcessSpec, Status, UnsolicitedEvent};
+use splitbrain_frame::System;
 use splitbrain_frame::node::stdio::Stdio;
 use splitbrain_frame::node::storage::StorageConfig;
-use splitbrain_systems::{System, find_helper};
+use splitbrain_systems::find_helper;
 use std::io::{BufRead, BufReader, PipeWriter, Write};
 use std::process::{Child, Command};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};

@@ -13,9 +13,9 @@
 use crate::backends::backend_for_environment;
 use serde::{Deserialize, Serialize};
 use splitbrain_core::{Nanos, Plan};
+use splitbrain_frame::System;
 use splitbrain_host::load::{MachineUsage, SchedulingDelayMeter, run_queue};
 use splitbrain_nemesis::Platform;
-use splitbrain_systems::System;
 use std::time::{Duration, Instant};
 
 /// Share of the processor time that all clusters may cost.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::secrets::PlanSecrets;
 use splitbrain_core::{Nanos, Plan, secrets};
-use splitbrain_systems::System;
+use splitbrain_frame::System;
 use std::path::{Path, PathBuf};
 
 /// File name of the plan.
@@ -260,7 +260,7 @@ fn check_options(args: &MatrixOptions, systems: &[Box<dyn System>]) -> Result<()
 
 fn has_option(system: &dyn System, option: &str) -> bool {
     let key = option.split('=').next().unwrap_or(option);
-    splitbrain_systems::bounds::options_of(system)
+    splitbrain_frame::bounds::options_of(system)
         .iter()
         .any(|(known, _)| known.eq_ignore_ascii_case(key.trim()))
 }

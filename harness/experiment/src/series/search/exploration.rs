@@ -11,11 +11,11 @@ use splitbrain_core::plan::Subject;
 use splitbrain_core::script::ScheduledFault;
 use splitbrain_core::seed::{Rng, rng_for_label};
 use splitbrain_core::{Nanos, Plan};
+use splitbrain_frame::System;
 use splitbrain_report::scorecard::{Covered, Scorecard};
 use splitbrain_search::product::{Mechanisms, Product, Selection};
 use splitbrain_search::scenario::Case;
 use splitbrain_search::series::append;
-use splitbrain_systems::System;
 
 /// Factor of the rate from one level of load to the next. The third level saturates the clients of a database.
 const HIGH_LOAD: f64 = 10.0;

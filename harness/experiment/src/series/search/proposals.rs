@@ -9,8 +9,8 @@ use crate::harness::progress::Progress;
 use crate::runs::event_loop::create_history_header;
 use crate::series::executor::admission::{CpuDemand, cpu_demand};
 use splitbrain_core::{FaultKind, Header, Nanos, Plan};
+use splitbrain_frame::System;
 use splitbrain_search::{Cluster, Search, WRITERS, is_saturated};
-use splitbrain_systems::System;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Time for the episodes of one cluster. A longer run would report its findings later, and its later faults would

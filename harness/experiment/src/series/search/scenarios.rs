@@ -9,10 +9,10 @@ use splitbrain_core::deploy::{HoldsText, has_group};
 use splitbrain_core::plan::{Subject, Written};
 use splitbrain_core::script::{ScheduledFault, Trigger};
 use splitbrain_core::{Environment, FaultKind, Guarantee, Header, Holds, Name, Nanos, Plan, seed};
+use splitbrain_frame::System;
 use splitbrain_search::scenario::trials::Trial;
 use splitbrain_search::scenario::{Case, Scenario, ScenarioError, Stage};
 use splitbrain_search::series::{append, episode_ends};
-use splitbrain_systems::System;
 use std::path::{Path, PathBuf};
 
 /// The longest `time-limit` of a plan.

@@ -6,7 +6,8 @@ use crate::harness::registry::Registry;
 use crate::plans::fault_inputs::obstacle_to_standby_check;
 use splitbrain_core::plan::Workload;
 use splitbrain_core::{Environment, FaultKind, HostRole, Plan, seed};
-use splitbrain_systems::{System, custom, variations};
+use splitbrain_frame::System;
+use splitbrain_systems::{custom, variations};
 use std::collections::BTreeMap;
 
 type Options = BTreeMap<String, String>;
