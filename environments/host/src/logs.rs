@@ -26,7 +26,6 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
 
 /// Number of bytes that are copied at once. This is the default capacity of a pipe.
 const CHUNK: usize = 64 << 10;
@@ -429,6 +428,7 @@ pub fn make_dir(path: &Path) -> Result<()> {
 mod tests {
     use super::*;
     use std::io::Write;
+    use std::time::Instant;
 
     #[test]
     fn the_last_words_of_a_crash_end_with_its_error() {

@@ -56,13 +56,16 @@ pub const NAMES_FILE: &str = ".names";
 /// change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MachineNotice {
+    /// Name by which the machine calls itself.
     pub hostname: String,
+    /// Addresses that its interfaces have now.
     pub addresses: Vec<InterfaceAddress>,
 }
 
 /// Argument of an agent that attaches to systemd units, as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct UnitSettings {
+    /// Names of the units that run the tested program.
     pub units: Vec<String>,
     /// Whether systemd may restart a unit that was killed on its own.
     pub systemd_restarts: bool,

@@ -328,14 +328,14 @@ fn floor(time: Nanos, unit: Nanos) -> Nanos {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use splitbrain_core::{Environment, Link, name};
+    use splitbrain_core::{Environment, Link};
 
     #[test]
     fn a_cut_of_fewer_links_is_simpler() {
-        let cut = |receivers: &[&'static str]| {
+        let cut = |receivers: &[&str]| {
             let links = receivers.iter().map(|receiver| Link {
-                src: name("n1"),
-                dst: name(receiver),
+                src: "n1".parse().unwrap(),
+                dst: receiver.parse().unwrap(),
             });
             let fault = ScheduledFault::new(FaultKind::Partition, Nanos::ZERO, Nanos::secs(1)).with_cut(links);
             Plan::new("raft", Environment::Sim).with(|plan| plan.script.push(fault))

@@ -10,6 +10,7 @@ type Setter = fn(&mut Written, &str) -> Result<(), String>;
 
 /// A flag, and the function that parses its value into the keys that the user has written.
 pub struct RunFlag {
+    /// Name, kind of value and help text.
     pub flag: Flag,
     /// Receives a list with its commas.
     pub set: Setter,

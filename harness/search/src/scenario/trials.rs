@@ -30,7 +30,9 @@ const IN_LOCK: [(&str, FaultKind, &str); 3] = [
 /// One step in one situation, with one disturbance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trial {
+    /// What the replica is doing when it sends the step.
     pub situation: Situation,
+    /// The step, and what happens to it.
     pub fault: StepFault,
 }
 

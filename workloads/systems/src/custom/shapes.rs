@@ -1,7 +1,7 @@
 //! Checks the keys of a plan for leaders of keys, for several holders and for jobs, and derives their promises.
 use super::observation::CHANGEABLE;
 use crate::definitions::signal::has_keys_of_judged_signal;
-use splitbrain_core::deploy::{Column, Observe, has_group};
+use splitbrain_core::deploy::{Column, has_group};
 use splitbrain_core::plan::Workload;
 use splitbrain_core::shape::{LeaderShape, MAX_KEYS, has_key_group, too_many_keys};
 use splitbrain_core::{FaultKind, Guarantee, Holds, Plan, Promise};

@@ -29,9 +29,12 @@ pub fn place_of(address: Option<IpAddr>) -> Selector {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
+    /// A program of the user.
     #[default]
     Application,
+    /// A server that keeps the data of applications.
     Database,
+    /// A server for locks and elections, such as etcd.
     Coordination,
     /// A service without a lasting leader.
     Helper,
@@ -61,19 +64,27 @@ pub enum Fact {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Probe {
+    /// Name of the service in messages.
     pub name: String,
+    /// What the service is for.
     pub kind: Kind,
+    /// Usual ports of the service. The probe also tries all others.
     pub ports: Vec<u16>,
     send: String,
     answer: Option<Pattern>,
     observe: Observe,
+    /// Selects the keys of a page with several leaders.
     pub key: Option<KeySelector>,
+    /// URLs with `{name}:{port}` that are tried in order.
     pub logins: Vec<String>,
+    /// SQL statement or Redis command whose answer shows whether the server leads.
     pub query: Option<String>,
+    /// Statement that selects the values of [`DATABASE`] in a login.
     pub databases: Option<String>,
     leads: Option<Pattern>,
     cluster: Option<Pattern>,
     identity: Option<Pattern>,
+    /// For a database with several leaders: the scheme of a URL that lists all hosts.
     pub sharded: Option<String>,
 }
 
@@ -157,14 +168,17 @@ impl Probe {
         self.observe.url.is_some()
     }
 
+    /// Returns the bytes that the probe sends to a port.
     pub fn handshake(&self) -> Vec<u8> {
         self.send.chars().filter_map(|c| u8::try_from(c).ok()).collect()
     }
 
+    /// Returns `true` if the answer to the handshake, or the page, comes from this service.
     pub fn is_answer(&self, text: &str) -> bool {
         !text.is_empty() && self.answer.as_ref().is_some_and(|answer| answer.0.is_match(text))
     }
 
+    /// Returns `true` if `answer` is what a leader answers to the query.
     pub fn leads_in(&self, answer: &str) -> bool {
         self.leads.as_ref().is_some_and(|leads| leads.0.is_match(answer))
     }

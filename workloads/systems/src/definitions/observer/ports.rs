@@ -8,7 +8,7 @@ use super::source::Source;
 use super::startup::Wait;
 use super::unit_ports::UnitPorts;
 use super::variables::Variables;
-use super::{GATE_PORT, ObserverSettings, SurveyScope};
+use super::{GATE_PORT, ObserverSettings};
 use crate::definitions::probe::{self, DATABASE, Fact, Kind, Probe};
 use crate::definitions::signal::PageRule;
 use anyhow::Result;
